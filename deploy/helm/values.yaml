@@ -200,7 +200,8 @@ cluster:
   existingSecret: ""
   # A Secret with AWS_ACCESS_KEY_ID and other variables, if there is no role for the service account of the nodes.
   credentialsSecret: ""
-  # A Secret with `tls.crt`, `tls.key` and `ca.crt`, good for *.RELEASE-node: gateways and nodes then only talk to each other with it.
+  # A Secret with `tls.crt`, `tls.key` and `ca.crt`, good for `*.NAME-node.NAMESPACE.svc`, where NAME-node is the StatefulSet. Gateways and nodes
+  # then only talk to each other with it.
   tlsSecret: ""
 
   gateway:

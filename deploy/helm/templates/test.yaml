@@ -9,8 +9,13 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   restartPolicy: Never
+  {{- with include "zot.placement" . | trim }}{{ . | nindent 2 }}{{ end }}
+  # Enough for the strictest of the Pod Security Standards.
+  securityContext:
+    {{- include "zot.podSecurity" . | nindent 4 }}
   containers:
     - name: ready
       image: "{{ .Values.test.image.repository }}:{{ .Values.test.image.tag }}"
       {{- $scheme := .Values.cluster.enabled | ternary "http" (lower .Values.httpGet.scheme) }}
       command: [wget, -q, -O, "-", --no-check-certificate, "{{ $scheme }}://{{ include "zot.fullname" . }}:{{ .Values.service.port }}/readyz"]
+      securityContext: {{- include "zot.containerSecurity" . | nindent 8 }}

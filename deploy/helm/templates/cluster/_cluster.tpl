@@ -3,6 +3,7 @@
 runAsNonRoot: true
 runAsUser: 10001
 runAsGroup: 10001
+seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
 {{- define "zot.containerSecurity" -}}
@@ -13,6 +14,11 @@ capabilities: {drop: [ALL]}
 
 {{- define "zot.filesSecret" -}}
 {{ .Values.cluster.existingSecret | default (printf "%s-config" (include "zot.fullname" .)) }}
+{{- end }}
+
+{{/* What follows the name of its pod in the address of a node. In a certificate, `*` counts only before two more labels. */}}
+{{- define "zot.nodeDomain" -}}
+{{ include "zot.fullname" . }}-node{{ if .Values.cluster.tlsSecret }}.{{ include "zot.namespace" . }}.svc{{ end }}
 {{- end }}
 
 {{- define "zot.clusterMounts" -}}
@@ -72,7 +78,7 @@ checksum/files: {{ list (include "zot.clusterConfig" .) .Values.cluster.users .V
 {{- $first := list }}
 {{- /* More nodes join by themselves, so a larger number changes nothing here. */}}
 {{- range $index := until (min 3 (int .Values.cluster.node.replicas) | int) }}
-{{- $first = append $first (printf "%s-%d.%s:9090" $nodes $index $nodes) }}
+{{- $first = append $first (printf "%s-%d.%s:9090" $nodes $index (include "zot.nodeDomain" $)) }}
 {{- end }}
 {{- $cluster := dict "nodes" $first "claimKeyFile" "/etc/zot/claim.key" "hashKey" (printf "%s/%s" (include "zot.namespace" .) $nodes | sha256sum | trunc 16) }}
 {{- if .Values.cluster.tlsSecret }}
@@ -87,6 +93,6 @@ checksum/files: {{ list (include "zot.clusterConfig" .) .Values.cluster.users .V
 {{- $_ := set $http "auth" (dict "htpasswd" (dict "path" "/etc/zot/htpasswd")) }}
 {{- end }}
 {{- $metrics := dict "prometheus" (dict "listen" "0.0.0.0:9464") }}
-{{- $made := dict "storage" $storage "http" $http "cluster" $cluster "extensions" (dict "metrics" $metrics) }}
+{{- $made := dict "storage" $storage "http" $http "cluster" $cluster "log" (dict "level" "info") "extensions" (dict "metrics" $metrics) }}
 {{- mustMergeOverwrite $made (deepCopy .Values.cluster.config) | toPrettyJson }}
 {{- end }}

@@ -30,7 +30,6 @@ spec:
       {{- with include "zot.placement" $ | trim }}{{ . | nindent 6 }}{{ end }}
       securityContext:
         {{- include "zot.podSecurity" $ | nindent 8 }}
-        seccompProfile: {type: RuntimeDefault}
       {{- with $.Values.affinity }}
       affinity: {{- tpl (toYaml .) $ | nindent 8 }}
       {{- end }}

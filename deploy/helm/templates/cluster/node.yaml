@@ -1,5 +1,6 @@
 {{- if .Values.cluster.enabled }}
 {{- $name := printf "%s-node" (include "zot.fullname" .) }}
+{{- $domain := include "zot.nodeDomain" . }}
 {{- with .Values.cluster.node -}}
 # Nodes agree among themselves who serves what; their disks hold that agreement and a cache. Images are in the bucket, their names in the database.
 apiVersion: apps/v1
@@ -33,7 +34,6 @@ spec:
         {{- include "zot.podSecurity" $ | nindent 8 }}
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         {{- include "zot.spread" (dict "root" $ "name" $name "keys" (list "topology.kubernetes.io/zone")) | nindent 8 }}
       affinity:
@@ -50,7 +50,7 @@ spec:
         - name: node
           image: {{ include "zot.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          command: ["zot-node", "serve", "/etc/zot/config.json", "--advertise", "$(POD_NAME).{{ $name }}:9090"]
+          command: ["zot-node", "serve", "/etc/zot/config.json", "--advertise", "$(POD_NAME).{{ $domain }}:9090"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -64,12 +64,12 @@ spec:
             - {name: metrics, containerPort: 9464}
           # A day: what there is may have to be adopted first, however much that is. A start that fails ends the process by itself.
           startupProbe:
-            exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.{{ $name }}:9090 --ready"]}
+            exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.{{ $domain }}:9090 --ready"]}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 43200
           readinessProbe:
-            exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.{{ $name }}:9090 --ready"]}
+            exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.{{ $domain }}:9090 --ready"]}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
