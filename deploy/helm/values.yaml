@@ -83,7 +83,7 @@ listenerset:
     namespace: ""
   listeners: []
 
-# How Kubernetes asks for the registry's health. With `http.tls` in the configuration, the scheme is HTTPS.
+# How Kubernetes asks for the registry's health. With `http.tls` in a configuration outside `cluster.config`, set the scheme to HTTPS.
 httpGet:
   scheme: HTTP
   port: 5000

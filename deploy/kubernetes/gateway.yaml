@@ -58,15 +58,15 @@ spec:
             - {name: metrics, containerPort: 9464}
           # Only whether it listens: how long it may then take to serve is for the readiness probe.
           startupProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: HTTP}
             periodSeconds: 2
             failureThreshold: 60
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http, scheme: HTTP}
             periodSeconds: 2
             failureThreshold: 2
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: HTTP}
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:

@@ -42,6 +42,8 @@ spec:
   serviceName: zot-node
   # A majority must be up before any of them is ready.
   podManagementPolicy: Parallel
+  # A new pod has a new address, and caches of DNS may give the old one for this long. Until then, an update leaves the next node alone.
+  minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: zot-node}
   template:

@@ -26,7 +26,7 @@ pub(crate) enum ClusterCommand {
         /// Print JSON instead of tables.
         #[arg(long)]
         json: bool,
-        /// Fail unless the node that answers is up. For health checks.
+        /// Fail unless the node that answers is up and hears the leader. For health checks.
         #[arg(long)]
         ready: bool,
     },

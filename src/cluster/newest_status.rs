@@ -105,9 +105,13 @@ impl NewestStatus {
         }
     }
 
-    /// Fails unless the node that answered is up.
+    /// Fails unless the node that answered is up, and hears the leader. Otherwise it only remembers
+    /// that it was up, and a rolling update would stop the next node too early.
     pub(super) fn expect_up(&self) -> anyhow::Result<()> {
         match self.status.view.member(self.status.node) {
+            Some(Member { name, .. }) if self.status.leader.is_none() => bail!(
+                "{name} hears no leader: it must reach most nodes of its cluster. Its log says why it does not"
+            ),
             Some(Member { state: MemberState::Up, .. }) => Ok(()),
             Some(Member { name, state, .. }) => bail!("{name} is {state}"),
             None => bail!("the node belongs to no cluster"),

@@ -59,3 +59,8 @@ app.kubernetes.io/name: {{ include "zot.fullname" . }}-gateway
 {{- define "zot.clientPort" -}}
 {{ .Values.cluster.enabled | ternary "http" "zot" }}
 {{- end }}
+
+{{/* HTTP or HTTPS, as that port speaks. */}}
+{{- define "zot.clientScheme" -}}
+{{ if and .Values.cluster.enabled (dig "http" "tls" "" .Values.cluster.config) }}HTTPS{{ else }}{{ .Values.httpGet.scheme }}{{ end }}
+{{- end }}

@@ -16,6 +16,6 @@ spec:
   containers:
     - name: ready
       image: "{{ .Values.test.image.repository }}:{{ .Values.test.image.tag }}"
-      {{- $scheme := .Values.cluster.enabled | ternary "http" (lower .Values.httpGet.scheme) }}
+      {{- $scheme := include "zot.clientScheme" . | lower }}
       command: [wget, -q, -O, "-", --no-check-certificate, "{{ $scheme }}://{{ include "zot.fullname" . }}:{{ .Values.service.port }}/readyz"]
       securityContext: {{- include "zot.containerSecurity" . | nindent 8 }}

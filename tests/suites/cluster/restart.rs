@@ -1,6 +1,6 @@
 //! The whole cluster ends, in order or by force, and restarts from its disks.
 
-use zot_tests::{Cluster, Image};
+use zot_tests::{Cluster, Image, wait};
 
 use crate::start::{repositories, shared};
 
@@ -37,4 +37,20 @@ async fn a_cluster_with_shared_storage_starts_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_disks_starts_again() {
     everything_is_there_after_a_restart(Cluster::builder().start().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_is_not_ready_again_before_it_reaches_the_others() {
+    let mut cluster = Cluster::builder().start().await;
+    cluster.all_nodes_up().await;
+    cluster.kill9();
+    cluster.node(0).spawn();
+    let status =
+        cluster.status_in_which("the node answers alone", |status| status.leader.is_none()).await;
+    assert!(status.up().contains(&"node-0"), "its disk says that it is up");
+    let refusal = cluster.refuses("status", &["--ready"]).await;
+    assert!(refusal.contains("node-0 hears no leader"), "{refusal}");
+
+    cluster.node(1).spawn();
+    wait::until("it is ready", async || cluster.is_ready(0).await).await;
 }

@@ -179,7 +179,8 @@ fn a_cluster_gets_a_configuration_that_its_programs_accept() {
 
     let files = &of_kind(&objects, "Secret")["stringData"];
     let mut config: Value = serde_json::from_str(files["config.json"].as_str().unwrap()).unwrap();
-    assert_eq!(config["cluster"]["nodes"][2], "my-zot-node-2.my-zot-node:9090");
+    // The wildcard of a certificate must be followed by two labels.
+    assert_eq!(config["cluster"]["nodes"][2], "my-zot-node-2.my-zot-node.default.svc:9090");
     assert_eq!(config["cluster"]["redis"]["url"], "redis://redis:6379");
     // The paths of the pods do not exist here.
     let home = chart.directory.path();
@@ -198,6 +199,19 @@ fn a_cluster_gets_a_configuration_that_its_programs_accept() {
     config["http"]["port"] = "0".into();
     fs::write(home.join("config.json"), config.to_string()).unwrap();
     run(sandbox::command().args(["verify", "--offline"]).arg(home.join("config.json")));
+}
+
+#[test]
+fn gateways_with_tls_are_probed_with_tls() {
+    let Some(chart) = Chart::new("gateways_with_tls_are_probed_with_tls") else { return };
+    let secured = OF_A_CLUSTER.replace("http: {", "http: {tls: {cert: /tls/cert, key: /tls/key}, ");
+    for (values, scheme) in [(OF_A_CLUSTER, "HTTP"), (&secured, "HTTPS")] {
+        let objects = chart.objects(values);
+        let gateway = &of_kind(&objects, "Deployment")["spec"]["template"]["spec"]["containers"][0];
+        for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
+            assert_eq!(gateway[probe]["httpGet"]["scheme"], scheme);
+        }
+    }
 }
 
 #[test]

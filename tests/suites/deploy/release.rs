@@ -233,8 +233,9 @@ fn linters_accept_the_workflow_and_the_scripts() {
         ["compile", "debs", "image.sh", "programs.sh"].map(|name| format!("release.d/{name}"));
     run(directory
         .command("shellcheck")
-        .args(["--external-sources", "release", "publish", "package", "../tests/release"])
-        .args(["--source-path", ".."])
+        .args(["--external-sources", "release", "publish", "package"])
+        .args(["release", "kubernetes"].map(|name| format!("../tests/{name}")))
+        .args(["--check-sourced", "--source-path", ".."])
         .args(steps)
         .current_dir(path("")));
 }

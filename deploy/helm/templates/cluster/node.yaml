@@ -15,6 +15,8 @@ spec:
   serviceName: {{ $name }}
   # A majority must be up before any of them is ready.
   podManagementPolicy: Parallel
+  # A new pod has a new address, and caches of DNS may give the old one for this long. Until then, an update leaves the next node alone.
+  minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
   template:
@@ -57,7 +59,7 @@ spec:
             {{- with $.Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with $.Values.cluster.credentialsSecret }}
           envFrom:
-            - secretRef: {name: {{ . }}, optional: true}
+            - secretRef: {name: {{ . }}}
           {{- end }}
           ports:
             - {name: plane, containerPort: 9090}
