@@ -131,8 +131,16 @@ END
   done
 }
 
+# The cgroups of containers would outlive the sandbox.
+remove_containers() {
+  local runc=(runc --root /run/containerd/runc/k8s.io)
+  kill -KILL "${servers[@]}" || true
+  "${runc[@]}" list --quiet | xargs --no-run-if-empty "${runc[@]}" delete --force
+} >>tools.log 2>&1
+
 start_kubernetes() {
   local machine
+  trap '[ $? = 0 ] || show_logs >&2; remove_containers' EXIT
   protect_machine
   start_network
   start_control_plane
