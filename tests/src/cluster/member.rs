@@ -4,7 +4,7 @@ use std::{
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::ExitStatus,
+    process::{Command, ExitStatus, Stdio},
 };
 
 use serde_json::Value;
@@ -24,6 +24,8 @@ pub struct Member {
     environment: Vec<(String, String)>,
     port: u16,
     trust: Option<Trust>,
+    /// The directory with the programs of another release, for the next start only.
+    other_release: Option<PathBuf>,
     process: Option<Process>,
 }
 
@@ -38,7 +40,17 @@ impl Member {
     ) -> Self {
         let name = directory.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
         fs::create_dir_all(&directory).expect("a directory");
-        Self { name, binary, directory, config, environment, port, trust: None, process: None }
+        Self {
+            name,
+            binary,
+            directory,
+            config,
+            environment,
+            port,
+            trust: None,
+            other_release: None,
+            process: None,
+        }
     }
 
     /// Makes the gateway's clients use TLS if there is a `trust`.
@@ -94,6 +106,11 @@ impl Member {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
+    /// Takes the program for the next start from this directory. The start after it is an upgrade.
+    pub fn start_once_from(&mut self, programs: &Path) {
+        self.other_release = Some(programs.to_owned());
+    }
+
     /// Runs a command of `zot`, like `gc run`, with its configuration file and these arguments
     /// after it, and waits for its end.
     pub fn run(&self, subcommand: &str, arguments: &[&str]) -> Output {
@@ -112,8 +129,12 @@ impl Member {
     /// Starts its process without waiting.
     pub fn spawn(&mut self) {
         fs::write(self.config_file(), self.config.to_string()).expect("the configuration file");
-        let mut command = program(self.binary);
+        let mut command = match self.other_release.take() {
+            Some(programs) => Command::new(programs.join(self.binary)),
+            None => program(self.binary),
+        };
         command
+            .stdin(Stdio::null())
             .arg("serve")
             .arg(self.config_file())
             .envs(self.environment.iter().map(|(name, value)| (name, value)));

@@ -1,6 +1,6 @@
 //! The faults that tests cause in a cluster, and how they end.
 
-use std::time::Duration;
+use std::{env, path::Path, time::Duration};
 
 use serde_json::json;
 use zot_services::{Fault, Patroni, Postgres, Proxy};
@@ -19,6 +19,9 @@ const PAUSE: Duration = Duration::from_secs(3);
 const LONG_PAUSE: Duration = Duration::from_secs(12);
 /// The number of the node that loses connections.
 const CUT_OFF: usize = 0;
+/// The environment variable that names a directory with the programs of the release before. It
+/// makes a rolling restart an upgrade from these.
+const RELEASE_BEFORE: &str = "ZOT_TEST_RELEASE_BEFORE";
 
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +101,11 @@ impl Nemesis {
     /// Puts proxies that can break connections between a prepared cluster and its peers or servers,
     /// or gives it servers of its own.
     pub(super) async fn arm(self, cluster: &mut Cluster, services: &Services) -> NemesisTools {
+        if self == Self::RollingRestart
+            && let Some(programs) = env::var_os(RELEASE_BEFORE)
+        {
+            begin_with_release(cluster, Path::new(&programs));
+        }
         if self == Self::FailOverPostgres {
             return NemesisTools {
                 postgres: Some(replicated(cluster).await),
@@ -196,6 +204,16 @@ async fn replicated(cluster: &mut Cluster) -> [Postgres; 2] {
     let (servers, url) = Postgres::start_replicated().await;
     cluster.set("/storage/cacheDriver", json!({"name": "postgresql", "url": url}));
     servers
+}
+
+/// Makes all processes of a prepared cluster start with the programs in this directory.
+fn begin_with_release(cluster: &mut Cluster, programs: &Path) {
+    for node in 0..cluster.nodes().len() {
+        cluster.node(node).start_once_from(programs);
+    }
+    for gateway in 0..cluster.gateways().len() {
+        cluster.gateway(gateway).start_once_from(programs);
+    }
 }
 
 async fn kill_node(cluster: &mut Cluster, node: usize) {
