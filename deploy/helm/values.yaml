@@ -184,7 +184,7 @@ test:
 cluster:
   enabled: false
 
-  # The configuration (docs/configuration.md), as YAML: at least `storage` with a bucket and a database, and what gateways share. The chart adds
+  # The configuration (docs/reference/configuration.md), as YAML: at least `storage` with a bucket and a database, and what gateways share. The chart adds
   # addresses, directories and the names of the nodes.
   config: {}
   #  storage:
@@ -215,7 +215,7 @@ cluster:
       limits: {memory: 1Gi}
 
   node:
-    # To have fewer, remove the last ones from the cluster first: docs/cluster.md.
+    # To have fewer, remove the last ones from the cluster first: docs/operations/high-availability.md.
     replicas: 3
     # Keeps what nodes agreed on, and hot blobs. Images are in the bucket.
     storage: 20Gi

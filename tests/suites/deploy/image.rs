@@ -96,6 +96,6 @@ fn it_starts_without_a_configuration_as_zots_image_does() {
         json!({"storage": {"rootDirectory": "/var/lib/registry"}, "http": {"address": "0.0.0.0", "port": "5000"}})
     );
     let user = dockerfile.lines().find_map(|line| line.strip_prefix("USER ")).unwrap();
-    let page = fs::read_to_string(path("../docs/from-zot.md")).unwrap();
+    let page = fs::read_to_string(path("../docs/get-started/migration-from-zot.md")).unwrap();
     assert!(page.contains(&format!("chown -R {user} ")), "the page says who must own the images");
 }

@@ -11,12 +11,17 @@ fn documents() -> Vec<(String, String)> {
 
 #[test]
 fn the_documents_a_newcomer_looks_for_are_there() {
-    let wrong: Vec<String> =
-        ["README.md", "ARCHITECTURE.md", "LICENSE", "docs/configuration.md", "examples/README.md"]
-            .into_iter()
-            .filter(|name| !root().join(name).is_file())
-            .map(str::to_owned)
-            .collect();
+    let wrong: Vec<String> = [
+        "README.md",
+        "ARCHITECTURE.md",
+        "LICENSE",
+        "docs/reference/configuration.md",
+        "examples/README.md",
+    ]
+    .into_iter()
+    .filter(|name| !root().join(name).is_file())
+    .map(str::to_owned)
+    .collect();
     assert_nothing("missing documents", &wrong);
 }
 
@@ -118,7 +123,7 @@ fn sources_that_documents_name_exist() {
 /// All keys of a section are under one heading, so that readers find them in one place.
 #[test]
 fn every_key_of_the_configuration_is_documented() {
-    let page = fs::read_to_string(root().join("docs/configuration.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap();
     let documented: Vec<BTreeSet<&str>> = page.split("\n#").map(rows).collect();
     let sources = sources().into_iter().filter(|(path, _)| path.starts_with("cluster/config/src/"));
     let mut wrong = Vec::new();
@@ -131,14 +136,14 @@ fn every_key_of_the_configuration_is_documented() {
         }
     }
     assert_nothing(
-        "sections whose keys do not all stand under one heading of docs/configuration.md",
+        "sections whose keys do not all stand under one heading of docs/reference/configuration.md",
         &wrong,
     );
 }
 
 #[test]
 fn every_metric_is_documented() {
-    let page = fs::read_to_string(root().join("docs/watching.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/operations/monitoring.md")).unwrap();
     let documented = rows(&page);
     let mut wrong = Vec::new();
     for (path, text) in sources().iter().filter(|(path, _)| !path.starts_with("tests/")) {
@@ -152,7 +157,7 @@ fn every_metric_is_documented() {
             );
         }
     }
-    assert_nothing("metrics that docs/watching.md lacks", &wrong);
+    assert_nothing("metrics that docs/operations/monitoring.md lacks", &wrong);
 }
 
 /// Returns the keys in a `section!`, with their older names: the texts in quotes before `=>`.

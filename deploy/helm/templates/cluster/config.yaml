@@ -1,6 +1,6 @@
 {{- if and .Values.cluster.enabled (not .Values.cluster.existingSecret) }}
 {{- if not (and (dig "storage" "storageDriver" "" .Values.cluster.config) (dig "storage" "cacheDriver" "" .Values.cluster.config)) }}
-{{- fail "cluster.config.storage: a cluster needs a bucket (`storageDriver`) and a database (`cacheDriver`): see docs/storage.md" }}
+{{- fail "cluster.config.storage: a cluster needs a bucket (`storageDriver`) and a database (`cacheDriver`): see docs/guides/storage.md" }}
 {{- end }}
 {{- if not .Values.cluster.claimKey }}
 {{- fail "cluster.claimKey: set a secret for gateways and nodes. `openssl rand -hex 32` prints one" }}
