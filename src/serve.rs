@@ -68,10 +68,14 @@ async fn serve_clients(
         }),
     };
     let opened = process.unless_signalled(front.open(process, served)).await;
-    if opened.transpose()?.is_some() {
-        process.signal().await;
-    }
-    front.drain().await.map(drop)
+    let ended = match opened.transpose()? {
+        Some(()) => tokio::select! {
+            () = process.signal() => Ok(()),
+            refusal = node.refused() => Err(refusal.into()),
+        },
+        None => Ok(()),
+    };
+    front.drain().await.and(ended)
 }
 
 /// Runs a gateway and a node of a cluster in one process.

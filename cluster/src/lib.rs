@@ -24,5 +24,5 @@ pub use cluster_id::ClusterId;
 pub use member::{Member, MemberState, NodeId};
 pub use placement::{HashKey, RepositoryPlacement};
 pub use status::{ClusterState, JobStatus};
-pub use stores::{UsedStore, UsedStores};
+pub use stores::{StoreHeartbeat, StoreHeartbeats, UsedStore, UsedStores};
 pub use view::{ClusterView, ContentLossPolicy, MemberStorage};

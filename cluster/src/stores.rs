@@ -18,6 +18,18 @@ pub struct UsedStore {
     pub places: BTreeMap<String, String>,
 }
 
+/// The last heartbeat that a node wrote to a store. A node with the same store finds it there.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreHeartbeat {
+    /// Identifies the run of the node's process.
+    pub process: String,
+    /// The number of the heartbeat.
+    pub sequence: u64,
+}
+
+/// The last heartbeats of a node, by the places of its stores.
+pub type StoreHeartbeats = BTreeMap<String, StoreHeartbeat>;
+
 impl UsedStores {
     /// Says which setting leads to another store than `theirs`, if one does. `others` are the nodes
     /// that use those. Sections that only one side has are not compared: the release before names

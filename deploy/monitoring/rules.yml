@@ -52,6 +52,16 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.store }} fail"
           action: See whether the service is up and answers in time. The logs name the calls that were given up.
 
+      - alert: ZotSecondWriter
+        expr: max by (store) (zot_store_second_writer) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Another registry uses the bucket or the database of {{ $labels.store }}"
+          action: >-
+            The logs name its host and process. Stop it, and give it its own bucket and its own database. Until then, garbage collection is
+            paused.
+
       - alert: ZotJobFails
         expr: >-
           max by (name) (zot_job_last_run_timestamp_seconds{result="failed"})

@@ -10,7 +10,7 @@ use std::{
 
 use futures::{
     StreamExt as _,
-    stream::{self, BoxStream},
+    stream::{self, BoxStream, FuturesUnordered},
 };
 use zot_cluster::UsedStores;
 use zot_config::{Config, extensions::SyncConfig, storage::StoreConfig};
@@ -32,12 +32,13 @@ use crate::{
     control::{self, ControlExecutor},
     disks,
     events::{self, EventReceiver},
+    guarded_registry::GuardedRegistry,
     jobs,
     replication::{ReplicatedStores, Replicator},
     retention::ForecastCache,
     routed_registry::{RoutedRegistry, route_of},
     scans::ImageScanner,
-    stores::{self, OpenedStore, SharedStoreServices},
+    stores::{self, OpenedStore, SharedStoreServices, StoreUser},
 };
 
 /// How long a client may use a link to a blob (`redirectBlobURL`), as with zot. The blob store
@@ -86,9 +87,21 @@ impl StorageNode {
         progress: Progress<'_>,
         tasks: &BackgroundTasks,
     ) -> Result<Self, OpenStoreError> {
+        Self::open_as(StoreUser::Server, config, ownership, progress, tasks).await
+    }
+
+    /// Like [`StorageNode::open`], also for a command.
+    #[boxed]
+    pub(crate) async fn open_as(
+        user: StoreUser,
+        config: &Config,
+        ownership: Option<&RepositoryOwnership>,
+        progress: Progress<'_>,
+        tasks: &BackgroundTasks,
+    ) -> Result<Self, OpenStoreError> {
         let (services, receivers) = (SharedStoreServices::open(config)?, events::open(config)?);
-        let default =
-            stores::open(config, &config.storage.default, &services, ownership, progress).await?;
+        let open = |store| stores::open(config, store, &services, ownership, user, progress);
+        let default = open(&config.storage.default).await?;
         let (registry, mut stores) = (serving(&default, &config.storage.default), vec![default]);
         let (mut routes, mut numbers) = (BTreeMap::new(), BTreeMap::new());
         for (route, store) in &config.storage.sub_paths {
@@ -96,7 +109,7 @@ impl StorageNode {
             let number = match stores.iter().position(|open| open.is_of(store)) {
                 Some(number) => number,
                 None => {
-                    stores.push(stores::open(config, store, &services, ownership, progress).await?);
+                    stores.push(open(store).await?);
                     stores.len() - 1
                 }
             };
@@ -114,6 +127,7 @@ impl StorageNode {
             .collect();
         let has_routes = !routes.is_empty();
         let routed = Arc::new(RoutedRegistry::new(registry.clone(), routes));
+        routed.warn_of_hidden(config).await;
         let registry: Arc<dyn Registry> =
             if has_routes { Arc::clone(&routed) as _ } else { Arc::new(registry) };
         // Outside, so that fetched content is stored like a push, in the store that its
@@ -127,6 +141,8 @@ impl StorageNode {
         let replicator = Replicator::open(config, replicated, tasks)
             .map_err(|error| OpenStoreError::new("extensions.replication", error))?;
         let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
+        let guards = stores.iter().filter_map(|store| store.writer_guard.clone()).collect();
+        let registry = GuardedRegistry::around(registry, guards);
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
         let (ownership, forecasts) = (ownership.cloned(), ForecastCache::new(tasks.clone()));
@@ -167,6 +183,21 @@ impl StorageNode {
             tasks,
         );
         jobs::start(self, config, tasks, roles);
+    }
+
+    /// Returns once this process has to end, because it turned out to run on a copy of the database
+    /// or the bucket of another registry.
+    #[boxed]
+    pub async fn refused(&self) -> OpenStoreError {
+        let refusals = self.stores.iter().filter_map(|store| {
+            let guard = store.writer_guard.as_ref()?;
+            Some(async move { OpenStoreError::new(store.place(), guard.refused().await) })
+        });
+        let mut refusals: FuturesUnordered<_> = refusals.collect();
+        match refusals.next().await {
+            Some(refusal) => refusal,
+            None => std::future::pending().await,
+        }
     }
 
     /// The stores that this node shares with the other members of its cluster.

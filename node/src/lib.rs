@@ -10,6 +10,7 @@ mod cooldown;
 mod copying;
 mod disks;
 mod events;
+mod guarded_registry;
 mod jobs;
 mod metrics;
 mod open_store_error;

@@ -48,6 +48,7 @@ mod retention;
 mod scans;
 mod scrub;
 mod search;
+mod second_writer;
 mod start;
 mod stopping;
 mod stores;

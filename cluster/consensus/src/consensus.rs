@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -11,7 +11,9 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
-use zot_cluster::{ClusterState, ClusterView, ContentLossPolicy, MemberState, NodeId};
+use zot_cluster::{
+    ClusterState, ClusterView, ContentLossPolicy, MemberState, NodeId, StoreHeartbeats,
+};
 use zot_macros::boxed;
 use zot_runtime::tasks::BackgroundTasks;
 
@@ -97,6 +99,7 @@ impl Consensus {
             )),
             seeds,
             misplaced: Mutex::default(),
+            store_heartbeats: OnceLock::new(),
             returns,
             options,
         };
@@ -172,6 +175,33 @@ impl Consensus {
     #[boxed]
     pub async fn confirm_stores(&self) -> Result<(), ConsensusError> {
         self.0.request(self.0.join_request(true)).await.map(drop)
+    }
+
+    /// Lets other nodes ask for this node's `last` heartbeats in its stores.
+    pub fn share_store_heartbeats(
+        &self,
+        last: impl Fn() -> StoreHeartbeats + Send + Sync + 'static,
+    ) {
+        self.0.store_heartbeats.get_or_init(|| Box::new(last));
+    }
+
+    /// Returns the name of the leader, and its last heartbeats in its stores.
+    ///
+    /// # Errors
+    /// No leader is known, or it does not respond.
+    #[boxed]
+    pub async fn leader_heartbeats(&self) -> Result<(String, StoreHeartbeats), ConsensusError> {
+        let leader = self.0.leader().ok_or(ConsensusError::NoLeader)?;
+        let response = if leader.id == self.0.id {
+            ConsensusResponse::Hello(self.0.own_hello())
+        } else {
+            let within = self.0.timings().operation;
+            self.0.outbound.ask_node(&leader, ConsensusRequest::Hello, within).await?
+        };
+        match response {
+            ConsensusResponse::Hello(hello) => Ok((hello.name, hello.heartbeats)),
+            _ => Err(ConsensusError::Malformed("the leader did not describe itself".to_owned())),
+        }
     }
 
     /// Takes a member's repositories away, so that it can be stopped without a client noticing.

@@ -1,7 +1,7 @@
 //! The state that the tasks of a node share, and its requests to the leader.
 
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -10,7 +10,7 @@ use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
-use zot_cluster::NodeId;
+use zot_cluster::{NodeId, StoreHeartbeats};
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
@@ -53,6 +53,8 @@ pub(crate) struct ConsensusNode {
     pub(crate) seeds: Mutex<Vec<String>>,
     /// Why the configured nodes are none of this node's cluster, if their storage is another one.
     pub(crate) misplaced: Mutex<Option<ConsensusError>>,
+    /// Returns the last heartbeats of this node in its stores.
+    pub(crate) store_heartbeats: OnceLock<Box<dyn Fn() -> StoreHeartbeats + Send + Sync>>,
 }
 
 impl ConsensusNode {

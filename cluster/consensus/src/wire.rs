@@ -6,7 +6,9 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use zot_cluster::{ClusterId, ClusterState, ContentLossPolicy, MemberStorage, NodeId, UsedStores};
+use zot_cluster::{
+    ClusterId, ClusterState, ContentLossPolicy, MemberStorage, NodeId, StoreHeartbeats, UsedStores,
+};
 
 use crate::{
     error::{ConsensusError, NodeContact},
@@ -140,6 +142,9 @@ pub(crate) struct NodeDescription {
     /// The shared stores that it uses.
     #[serde(default)]
     pub(crate) stores: UsedStores,
+    /// Its last heartbeats in them; none if its release writes none.
+    #[serde(default)]
+    pub(crate) heartbeats: StoreHeartbeats,
 }
 
 /// Encodes a message.

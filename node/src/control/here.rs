@@ -11,7 +11,10 @@ use zot_contract::Registry;
 use zot_runtime::tasks::BackgroundTasks;
 
 use super::{ControlError, ControlExecutor, ControlProgress, ControlRequest, ControlResponse};
-use crate::{RepositoryOwnership, StorageNode, stores};
+use crate::{
+    RepositoryOwnership, StorageNode,
+    stores::{self, StoreUser},
+};
 
 /// The longest time for saving what the command changed.
 const CLOSE_WITHIN: Duration = Duration::from_secs(60);
@@ -107,8 +110,13 @@ async fn open(
     // With this ownership, shared stores leave image layouts to the registries that own the
     // repositories.
     let (ownership, tasks) = (RepositoryOwnership::default(), BackgroundTasks::new());
-    let mut opening =
-        std::pin::pin!(StorageNode::open(config, Some(&ownership), &progress, &tasks));
+    let mut opening = std::pin::pin!(StorageNode::open_as(
+        StoreUser::Command,
+        config,
+        Some(&ownership),
+        &progress,
+        &tasks
+    ));
     loop {
         tokio::select! {
             opened = &mut opening => return Ok(opened?),

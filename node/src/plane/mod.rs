@@ -12,6 +12,7 @@ mod ownership;
 mod starting;
 mod state_disk;
 mod storage_record;
+mod store_proof;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -110,8 +111,8 @@ impl ClusteredNode {
         ownership.know_members(consensus.clone());
         let key = HashKey::new(cluster.hash_key_bytes().context("read cluster.hashKey")?);
         let storage = storage(&process.config);
-        let misplaced =
-            follow_stores(process, cluster, &consensus, ClusterStorageRecord { storage, stores })?;
+        let used = ClusterStorageRecord { storage, stores };
+        let misplaced = follow_stores(process, cluster, &consensus, node, used)?;
         process.tasks.spawn(
             "follow-views",
             ownership.follow(consensus.id(), storage, consensus.views(), key, process.tasks.stop()),
@@ -231,15 +232,32 @@ impl ClusteredNode {
     }
 }
 
-/// Has the leader check the storage of a node that does not remember its cluster's, and remembers
-/// it then. Returns why the cluster refuses it, once it does.
+/// Proves that this node has the leader's stores. Also has the leader check the storage of a node
+/// that does not remember its cluster's, and remembers it then. Returns why this node must not use
+/// its storage, once that is known.
 fn follow_stores(
     process: &ServerProcess,
     cluster: &ClusterConfig,
     consensus: &Consensus,
+    node: &Arc<StorageNode>,
     used: ClusterStorageRecord,
 ) -> anyhow::Result<watch::Receiver<Option<String>>> {
     let (refused, misplaced) = watch::channel(None);
+    if used.storage == MemberStorage::Shared {
+        // The node holds the consensus through its ownership.
+        let own = Arc::downgrade(node);
+        consensus.share_store_heartbeats(move || {
+            own.upgrade().map(|node| store_proof::own_heartbeats(&node)).unwrap_or_default()
+        });
+        let (node, consensus) = (Arc::clone(node), consensus.clone());
+        let (refused, stop) = (refused.clone(), process.tasks.stop());
+        process.tasks.spawn("prove-stores", async move {
+            let refusal = store_proof::wait_for_refusal(&node, &consensus);
+            if let Some(why) = stop.run_until_cancelled(refusal).await {
+                refused.send_replace(Some(why));
+            }
+        });
+    }
     let known = ClusterStorageRecord::load(&process.config)?;
     let Some(directory) = storage_record::lasting_state_directory(&process.config, cluster)
         .filter(|_| known.as_ref() != Some(&used))

@@ -160,6 +160,7 @@ impl Job for CollectGarbage {
             );
             return Ok(JobReport::nothing());
         }
+        store.engine.content.expect_sole_writer().await?;
         let begun = Instant::now();
         if let Some(ahead) = settings.clock.jumped() {
             *settings.last.lock() = Some(begun);

@@ -2,6 +2,7 @@
 //! chooses the store.
 
 mod catalog;
+mod hidden;
 
 use std::collections::BTreeMap;
 

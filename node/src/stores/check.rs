@@ -97,6 +97,7 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
             expect_lost(config, store).await?;
         }
         records.expect_images(config, store, &*bucket).await?;
+        records.expect_no_second_writer(&bucket).await?;
         Ok(is_emptied && store.database().is_some())
     };
     let late = |_| {

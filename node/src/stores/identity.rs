@@ -9,8 +9,12 @@ use zot_config::{Config, ConfigProblem, KeyPath, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_runtime::telemetry::chain;
 use zot_storage::{
-    StoreIdentity, StoreMisfit, StorePlaces, drivers::ImageBucket, has_rows,
-    metadata::MetadataStore, missing_images,
+    StoreIdentity, StoreMisfit, StorePlaces,
+    drivers::ImageBucket,
+    has_rows,
+    metadata::MetadataStore,
+    missing_images,
+    writers::{HeartbeatStores, WriterConflict, WriterGuard},
 };
 
 use super::{
@@ -20,6 +24,7 @@ use super::{
     metadata,
     opened::OpenedStore,
     peers,
+    writers::{self, StoreUser},
 };
 use crate::plane::ClusterStorageRecord;
 
@@ -48,6 +53,9 @@ pub(crate) enum WrongStore {
         "{0}. Give all nodes of the cluster the same `storage`, or empty their `cluster.directory` to form another cluster"
     )]
     OfCluster(String),
+    /// Another registry runs on one part of the store.
+    #[error(transparent)]
+    SecondWriter(WriterConflict),
 }
 
 impl WrongStore {
@@ -57,7 +65,7 @@ impl WrongStore {
             Self::Misfit { section, misfit } => {
                 ConfigProblem { path: section.key(misfit.setting()), message: misfit.to_string() }
             }
-            Self::Emptied(..) | Self::OfCluster(_) => {
+            Self::Emptied(..) | Self::OfCluster(_) | Self::SecondWriter(_) => {
                 ConfigProblem { path: section.clone(), message: self.to_string() }
             }
         }
@@ -115,6 +123,19 @@ impl StoreIdentityRecords {
         }
     }
 
+    /// Fails if another registry runs on the bucket or on the database, but not on both.
+    pub(super) async fn expect_no_second_writer(
+        &self,
+        bucket: &Arc<dyn ImageBucket>,
+    ) -> Result<(), BoxError> {
+        let stores = HeartbeatStores { bucket: bucket.clone(), metadata: self.database.clone() };
+        match stores.find_conflict().await? {
+            // A start waits for that command, so nothing is wrong with the configuration.
+            None | Some(WriterConflict::Exclusive(_)) => Ok(()),
+            Some(conflict) => Err(WrongStore::SecondWriter(conflict).into()),
+        }
+    }
+
     /// Returns the identifier of the store, or `None` if it is new.
     pub(super) fn agree(
         &self,
@@ -142,6 +163,8 @@ pub(super) struct BucketMetadata {
     pub(super) identity: StoreIdentity,
     /// The right to the bucket, if the metadata are on the disk of this process.
     pub(super) holder: Option<Arc<BucketLease>>,
+    /// The guard against a second writer, if they are in a database.
+    pub(super) writer_guard: Option<Arc<WriterGuard>>,
 }
 
 /// Opens the metadata of a store, and gives its parts a record if they have none.
@@ -150,6 +173,7 @@ pub(super) async fn open(
     store: &StoreConfig,
     disk: Option<&LockedDirectory>,
     bucket: &Arc<dyn ImageBucket>,
+    user: StoreUser,
 ) -> Result<BucketMetadata, BoxError> {
     let records = StoreIdentityRecords::read(config, store, &**bucket).await?;
     let id = records.agree(config, store)?;
@@ -158,26 +182,44 @@ pub(super) async fn open(
     }
     let holder = bucket_lease::hold(store, disk, bucket).await?;
     let metadata = metadata::open(store, disk).await?;
-    let identity = StoreIdentity::new(id, store.places());
-    if records.are_both(&identity) {
-        return Ok(BucketMetadata { metadata, identity, holder });
+    let mut identity = StoreIdentity::new(id, store.places());
+    let is_recorded = records.are_both(&identity);
+    if !is_recorded {
+        // One of the two is from a release without records, or was emptied.
+        expect_images(config, store, &**bucket, &*metadata).await?;
     }
-    // One of the two is from a release without records, or was emptied.
-    expect_images(config, store, &**bucket, &*metadata).await?;
+    let writer_guard = writers::start_guard(config, store, user, bucket, &metadata).await?;
+    if !is_recorded {
+        let recording = record(config, store, disk, &records, &**bucket, &*metadata);
+        identity = writers::leave_on_error(writer_guard.as_deref(), recording.await).await?;
+    }
+    Ok(BucketMetadata { metadata, identity, holder, writer_guard })
+}
+
+/// Gives the parts of a store the record that they lack. Returns the one that they have afterwards.
+async fn record(
+    config: &Config,
+    store: &StoreConfig,
+    disk: Option<&LockedDirectory>,
+    records: &StoreIdentityRecords,
+    bucket: &dyn ImageBucket,
+    metadata: &dyn MetadataStore,
+) -> Result<StoreIdentity, BoxError> {
+    let identity = StoreIdentity::new(records.agree(config, store)?, store.places());
     let noted = match store.database() {
-        Some(_) => identity.note(&*metadata).await?,
+        Some(_) => identity.note(metadata).await?,
         None => identity,
     };
     // Another process may have written the row first.
     let id = StoreIdentity::find(&store.places(), records.in_bucket.as_ref(), Some(&noted));
     id.map_err(|misfit| WrongStore::Misfit { section: section(config, store), misfit })?;
     if records.in_bucket.as_ref() != Some(&noted) {
-        noted.note_in_bucket(&**bucket).await?;
+        noted.note_in_bucket(bucket).await?;
     }
     if store.database().is_none() {
         noted.save(&LockedDirectory::wanted(disk)?.path().join(FILE))?;
     }
-    Ok(BucketMetadata { metadata, identity: noted, holder })
+    Ok(noted)
 }
 
 /// Fails if another node has metadata where this one finds none: then they are not lost, but

@@ -25,6 +25,7 @@ pub(super) async fn open(
         place,
         identity: None,
         holder: None,
+        writer_guard: None,
         garbage: GarbageSettings::of(store)?,
         orphans: None,
         guard: Some(Box::new(local)),

@@ -15,6 +15,7 @@ mod peers;
 mod rebuild_step;
 mod remote;
 mod services;
+mod writers;
 
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub(crate) use locked_directory::{metadata_file, own_directory};
 pub(crate) use opened::OpenedStore;
 pub use rebuild_step::{RebuildProgress, RebuildStep};
 pub(crate) use services::{SharedStoreServices, too_large};
+pub(crate) use writers::StoreUser;
 
 /// How long the services of a store may take to answer at the start, and the pause between two
 /// attempts.
@@ -77,13 +79,14 @@ pub(crate) async fn open(
     store: &StoreConfig,
     services: &SharedStoreServices,
     ownership: Option<&RepositoryOwnership>,
+    user: StoreUser,
     progress: Progress<'_>,
 ) -> Result<OpenedStore, OpenStoreError> {
     let opened = match &store.storage_driver {
         None => local::open(config, store, progress).await,
         Some(_) => {
             open_patiently(&store.place(), || {
-                remote::open(config, store, services, ownership, progress)
+                remote::open(config, store, services, ownership, user, progress)
             })
             .await
         }

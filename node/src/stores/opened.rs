@@ -3,7 +3,10 @@
 use std::{any::Any, sync::Arc};
 
 use zot_config::storage::StoreConfig;
-use zot_storage::{Engine, GarbageCollector, RebuildResult, RetentionRules as _, StoreIdentity};
+use zot_storage::{
+    Engine, GarbageCollector, RebuildResult, RetentionRules as _, StoreIdentity,
+    writers::WriterGuard,
+};
 
 use super::{bucket_lease::BucketLease, orphaned_bytes::OrphanedBytes};
 use crate::retention::GarbageSettings;
@@ -19,6 +22,8 @@ pub(crate) struct OpenedStore {
     pub(super) identity: Option<StoreIdentity>,
     /// The right to a bucket whose metadata are on the disk of this process.
     pub(crate) holder: Option<Arc<BucketLease>>,
+    /// Knows whether another registry uses the bucket or the database; `None` without a database.
+    pub(crate) writer_guard: Option<Arc<WriterGuard>>,
     /// How garbage is collected; nothing if it is not.
     pub(crate) garbage: Option<GarbageSettings>,
     /// Finds and removes bytes in a remote store that no upload and no row refers to.

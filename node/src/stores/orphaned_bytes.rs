@@ -28,6 +28,7 @@ impl OrphanedBytes {
         collector: &GarbageCollector,
         age: Duration,
     ) -> zot_storage::Result<usize> {
+        engine.content.expect_sole_writer().await?;
         let uploads = self
             .bucket
             .remove_abandoned_uploads(age, self.sessions.as_ref(), &|upload| {

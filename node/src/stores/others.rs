@@ -1,5 +1,5 @@
-//! Finds processes that use the same remote stores. These have no lock, so that only the configured
-//! addresses can tell.
+//! Finds processes at the configured addresses. That is quicker than to wait for a heartbeat, and
+//! also finds those of releases that write none.
 
 use std::time::Duration;
 

@@ -12,6 +12,7 @@ use zot_redis_stores::RedisSessions;
 use zot_storage::{
     FormatCheck, Mine, Progress, RebuildResult, SharedStores, UnreferencedBytes,
     blobs::{BlobStore, CachedBlobs},
+    drivers::ImageBucket,
     has_rows,
     sessions::UploadSessionStore,
     show_all,
@@ -26,9 +27,9 @@ use super::{
     metadata,
     opened::{OpenedStore, adopted},
     orphaned_bytes::OrphanedBytes,
-    others::refuse_while_served,
     rebuild_step::{RebuildProgress, RebuildStep},
     services::SharedStoreServices,
+    writers::{self, StoreUser},
 };
 use crate::{RepositoryOwnership, retention::GarbageSettings};
 
@@ -37,6 +38,7 @@ pub(super) async fn open(
     store: &StoreConfig,
     services: &SharedStoreServices,
     ownership: Option<&RepositoryOwnership>,
+    user: StoreUser,
     progress: Progress<'_>,
 ) -> Result<OpenedStore, BoxError> {
     let disk = disk(config, store)?;
@@ -54,18 +56,21 @@ pub(super) async fn open(
     let readers = ownership.filter(|_| config.cluster.is_some()).cloned();
     let format_check =
         readers.map(|members| Arc::new(move |format| members.check_format(format)) as FormatCheck);
-    let BucketMetadata { metadata, identity, holder } =
-        identity::open(config, store, disk.as_ref(), &bucket).boxed().await?;
+    let BucketMetadata { metadata, identity, holder, writer_guard } =
+        identity::open(config, store, disk.as_ref(), &bucket, user).boxed().await?;
+    let layouts = writer_guard.iter().fold(bucket.image_layouts(), |all, it| it.guard_layouts(all));
     let shared = SharedStores {
         metadata,
         blobs,
         sessions: sessions.clone(),
-        layouts: bucket.image_layouts(),
+        layouts,
         dedupe: store.dedupe,
         mine: store.database().map(|_| mine),
         format_check: format_check.filter(|_| store.database().is_some()),
     };
-    let (engine, found) = shared.open(progress).await?;
+    let (engine, found) =
+        writers::leave_on_error(writer_guard.as_deref(), shared.open(progress).await).await?;
+    let engine = engine.with_writer_guard(writer_guard.clone());
     let place = store.place();
     adopted(&place, found);
     // A member of a cluster that does not know the uploads of the others cannot tell their bytes
@@ -84,6 +89,7 @@ pub(super) async fn open(
         place,
         identity,
         holder,
+        writer_guard,
         garbage,
         orphans,
         guard: Some(Box::new(disk)),
@@ -98,11 +104,21 @@ pub(super) async fn rebuild(
     services: &SharedStoreServices,
     progress: RebuildProgress<'_>,
 ) -> Result<RebuildResult, BoxError> {
-    refuse_while_served(config).await?;
-    let disk = disk(config, store)?;
     let bucket = open_bucket(store).await?;
-    identity::expect_rebuildable(config, store, &*bucket).boxed().await?;
-    let holder = bucket_lease::hold(store, disk.as_ref(), &bucket).await?;
+    let rebuilding = replace_rows(config, store, services, &bucket, progress).boxed();
+    writers::exclusively(config, store, &bucket, rebuilding).await
+}
+
+async fn replace_rows(
+    config: &Config,
+    store: &StoreConfig,
+    services: &SharedStoreServices,
+    bucket: &Arc<dyn ImageBucket>,
+    progress: RebuildProgress<'_>,
+) -> Result<RebuildResult, BoxError> {
+    let disk = disk(config, store)?;
+    identity::expect_rebuildable(config, store, &**bucket).boxed().await?;
+    let holder = bucket_lease::hold(store, disk.as_ref(), bucket).await?;
     let mine = store.database().map(|_| Arc::new(|_: &RepositoryName| true) as Mine);
     // The layouts may list images that the database has lost. Without `mine`, they are taken over
     // like those of another program.
@@ -113,7 +129,7 @@ pub(super) async fn rebuild(
     show_all(metadata::open(store, disk.as_ref()), blobs, layouts, showing).await?;
     metadata::empty(store, disk.as_ref(), &RebuildStep::DeleteRows.of(progress)).await?;
     let metadata = metadata::open(store, disk.as_ref()).await?;
-    identity::pair(config, store, disk.as_ref(), &*bucket, &*metadata).boxed().await?;
+    identity::pair(config, store, disk.as_ref(), &**bucket, &*metadata).boxed().await?;
     let shared = SharedStores {
         metadata,
         blobs: bucket.clone(),
@@ -133,17 +149,25 @@ pub(super) async fn rebuild(
 /// moved, copied or restored. Returns whether the next start has to read the metadata from the
 /// image layouts.
 pub(super) async fn pair(config: &Config, store: &StoreConfig) -> Result<bool, BoxError> {
-    refuse_while_served(config).await?;
-    let disk = disk(config, store)?;
     let bucket = open_bucket(store).await?;
-    let holder = bucket_lease::hold(store, disk.as_ref(), &bucket).await?;
+    writers::exclusively(config, store, &bucket, replace_identity(config, store, &bucket).boxed())
+        .await
+}
+
+async fn replace_identity(
+    config: &Config,
+    store: &StoreConfig,
+    bucket: &Arc<dyn ImageBucket>,
+) -> Result<bool, BoxError> {
+    let disk = disk(config, store)?;
+    let holder = bucket_lease::hold(store, disk.as_ref(), bucket).await?;
     if let Some(database) = database_driver(store) {
         database.accept_names().await?;
     }
     let metadata = metadata::open(store, disk.as_ref()).await?;
     let paired = async {
-        identity::expect_images(config, store, &*bucket, &*metadata).await?;
-        identity::pair(config, store, disk.as_ref(), &*bucket, &*metadata).await?;
+        identity::expect_images(config, store, &**bucket, &*metadata).await?;
+        identity::pair(config, store, disk.as_ref(), &**bucket, &*metadata).await?;
         Ok(!has_rows(&*metadata).await?)
     };
     let paired = paired.boxed().await;

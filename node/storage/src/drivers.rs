@@ -17,6 +17,7 @@ use zot_contract::{BoxError, UploadId};
 use crate::{
     ListedBytes, Progress, Result, StoreIdentity, backup::BackupFiles, blobs::BlobStore,
     layouts::LayoutStore, metadata::MetadataStore, sessions::UploadSessionStore,
+    writers::HeartbeatBucket,
 };
 
 /// The bucket of a configuration, before it is opened.
@@ -36,7 +37,7 @@ pub trait BucketDriver: Debug + Send + Sync {
 /// A bucket with the images of a store, which several processes may use: its bytes, its image
 /// layouts, and the notes that say to which metadata it belongs.
 #[async_trait::async_trait]
-pub trait ImageBucket: BlobStore {
+pub trait ImageBucket: BlobStore + HeartbeatBucket {
     /// Returns the image layouts.
     fn image_layouts(&self) -> Arc<dyn LayoutStore>;
 
@@ -65,10 +66,6 @@ pub trait ImageBucket: BlobStore {
 
     /// Replaces a note.
     async fn set_note(&self, note: BucketNote, content: Bytes) -> Result<()>;
-
-    /// Returns the time by the clock of the service, in milliseconds since the Unix epoch, as far
-    /// as it is known. Processes on several hosts compare their notes by it.
-    fn unix_ms(&self) -> u64;
 }
 
 /// A note that a process leaves in a bucket for others.

@@ -4,6 +4,8 @@ use std::{io, path::PathBuf, time::Duration};
 
 use zot_contract::{BoxError, OutOfReach};
 
+use crate::writers::WriterConflict;
+
 /// When a client should try again after a storage failure.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
@@ -83,6 +85,9 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
+    /// Another process uses the bucket or the database of the store.
+    #[error(transparent)]
+    SecondWriter(#[from] WriterConflict),
     /// A directory or bucket has no backups, or cannot take any.
     #[error("cannot use `{place}` for backups")]
     Backups {
@@ -187,6 +192,7 @@ impl From<Error> for zot_contract::RegistryError {
             | Error::Remote { .. }
             | Error::MetadataClosed
             | Error::InUse { .. }
+            | Error::SecondWriter(_)
             | Error::Backups { .. }
             | Error::Interrupted(_) => Self::Unavailable {
                 what: "storage",

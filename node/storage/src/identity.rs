@@ -87,7 +87,8 @@ pub enum StoreMisfit {
 }
 
 /// The advice that follows every misfit.
-const REMEDY: &str = "correct the file. If this store was moved, copied or restored, stop its processes and run `zot pair`";
+const REMEDY: &str = "correct the file. If this store was moved, copied or restored, stop its processes and run `zot pair`. \
+                      A copy that runs beside the original needs its own bucket and its own database";
 
 fn quoted(value: &str, absent: &str) -> String {
     if value.is_empty() { absent.to_owned() } else { format!("`{value}`") }

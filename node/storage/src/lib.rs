@@ -39,6 +39,7 @@ pub mod sessions;
 mod sizes;
 mod stores;
 mod wall;
+pub mod writers;
 
 /// Test suites for the contracts of the ports. Each implementation runs them against an empty
 /// store.

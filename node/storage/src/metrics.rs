@@ -8,6 +8,13 @@ use zot_metrics::{Gauges, Histogram, Histograms, SECONDS};
 pub(crate) static OPEN_UPLOADS: Gauges<0> =
     Gauges::new("zot_uploads_open", "Uploads in progress.", []);
 
+/// Whether this process has found a second writer of a store.
+pub(crate) static SECOND_WRITER: Gauges<1> = Gauges::new(
+    "zot_store_second_writer",
+    "1 while another registry uses only the bucket or only the database of a store, so that deletion is paused; by store.",
+    ["store"],
+);
+
 static LOCKS: Histograms<2> = Histograms::new(
     "zot_storage_lock_latency_seconds",
     "Time for which changes to the metadata on the local disk waited for others, by directory.",

@@ -23,6 +23,7 @@ mod node;
 mod process;
 mod rounds;
 mod simulation;
+mod staging;
 mod stores;
 mod upload;
 mod wall;
@@ -95,4 +96,9 @@ fn sessions_that_are_acknowledged_and_not_saved_are_noticed() {
 #[test]
 fn bytes_that_are_spoken_of_although_they_were_condemned_are_noticed() {
     assert!(is_noticed(Broken::Condemnations));
+}
+
+#[test]
+fn a_second_writer_without_the_guard_is_noticed() {
+    assert!(is_noticed(Broken::WriterGuard));
 }

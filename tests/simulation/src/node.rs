@@ -11,17 +11,16 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use zot_cluster::{ClaimKey, ClusterView, HashKey, MemberStorage, NodeId, RepositoryPlacement};
-use zot_consensus::{
-    ClusterParticipation, Consensus, ConsensusOpenError, ConsensusOptions, JobLease,
-};
+use zot_consensus::{ClusterParticipation, Consensus, ConsensusOptions, JobLease};
+use zot_contract::BoxError;
 use zot_node::{AuthorizedRegistry, ConsensusPlane, OwnedRegistry};
 use zot_oci::RepositoryName;
 use zot_proto::{PlaneServices, serve_connections, updates};
-use zot_storage::{Engine, GarbageCollector, RetentionRules, UntaggedRules, WallClock};
+use zot_storage::{GarbageCollector, RetentionRules, UntaggedRules, WallClock};
 
 use crate::{
     network::End,
-    stores::{KEPT_FOR, Stores},
+    stores::{KEPT_FOR, Stores, Way},
 };
 
 /// The key that decides which node owns a repository.
@@ -73,7 +72,7 @@ impl Inside {
 /// A node's network, stores and clock.
 pub(crate) struct Means {
     pub(crate) end: End,
-    pub(crate) engine: Engine,
+    pub(crate) way: Way,
     pub(crate) stores: Stores,
     pub(crate) wall: WallClock,
 }
@@ -83,8 +82,9 @@ pub(crate) async fn run(
     options: ConsensusOptions,
     means: Means,
     inside: Arc<Mutex<Inside>>,
-) -> Result<(), ConsensusOpenError> {
-    let Means { end, engine, stores, wall } = means;
+) -> Result<(), BoxError> {
+    let Means { end, way, stores, wall } = means;
+    let engine = stores.guarded(stores.engine(&way, wall.clone()), &way).await?;
     let consensus = Consensus::open(options, Arc::new(end.clone())).await?;
     inside.lock().consensus = Some(consensus.clone());
     let nobody = ClusterView {

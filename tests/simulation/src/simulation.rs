@@ -22,6 +22,7 @@ use crate::{
     nemesis::Nemesis,
     network::{End, Network},
     node::{self, Inside, Means},
+    staging,
     stores::{Broken, Stores, Way},
     wall::Wall,
 };
@@ -77,6 +78,7 @@ pub(crate) struct Simulation {
     pub(crate) fronts: Vec<Front>,
     pub(crate) stores: Stores,
     gateways: Gateways,
+    /// The machine of the clients, and of a staging registry.
     clients: Host,
     random: SeededRandom,
     views: Views,
@@ -96,6 +98,7 @@ pub(crate) fn run(seed: u64, broken: Broken) -> History {
     let mut simulation = Simulation::new(seed, broken);
     let ends = Arc::new(AtomicBool::new(false));
     let clients = simulation.start_clients(&ends);
+    simulation.start_staging();
     simulation.pass(QUIET, |_| {});
     let mut nemesis = Nemesis::new(simulation.random.fork());
     simulation.pass(TROUBLE, |simulation| nemesis.act(simulation));
@@ -161,6 +164,12 @@ impl Simulation {
         pushing.chain(readers.into_iter().map(|client| handle.spawn(client.read()))).collect()
     }
 
+    fn start_staging(&self) {
+        let wall = Wall::new(&self.random).clock(&self.history);
+        let (stores, history) = (self.stores.clone(), self.history.clone());
+        self.clients.handle().spawn(staging::run(stores, self.random.fork(), wall, history));
+    }
+
     fn client(&self, name: String, ends: &Arc<AtomicBool>) -> Client {
         Client {
             name,
@@ -191,8 +200,7 @@ impl Simulation {
         let host = Host::start(self.now, machine.speed);
         let end = End { network: self.network.clone(), address };
         let wall = machine.wall.clock(&self.history);
-        let engine = self.stores.engine(&machine.way, wall.clone());
-        let means = Means { end, engine, stores: self.stores.clone(), wall };
+        let means = Means { end, way: machine.way.clone(), stores: self.stores.clone(), wall };
         let running = node::run(options, means, Arc::clone(&machine.inside));
         let history = self.history.clone();
         host.handle().spawn(async move {

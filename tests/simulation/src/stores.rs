@@ -23,6 +23,7 @@ use zot_storage::{
         RowKey, RowKind, RowRange, RowWrite, Transaction,
     },
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
+    writers::{HeartbeatBucket, HeartbeatStores, MemoryHeartbeats, WriterConflict, WriterGuard},
 };
 
 use zot_services::SeededRandom;
@@ -46,11 +47,13 @@ pub(crate) enum Broken {
     Sessions,
     /// Rows refer to bytes although cleanup has condemned these.
     Condemnations,
+    /// Processes delete bytes without looking for a second writer.
+    WriterGuard,
 }
 
 impl Broken {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Nothing, Self::Rows, Self::Sessions, Self::Condemnations];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Nothing, Self::Rows, Self::Sessions, Self::Condemnations, Self::WriterGuard];
 }
 
 /// The stores.
@@ -58,6 +61,7 @@ impl Broken {
 pub(crate) struct Stores {
     metadata: Arc<MemoryMetadata>,
     blobs: Arc<MemoryBlobs>,
+    heartbeats: Arc<MemoryHeartbeats>,
     sessions: Arc<Mutex<Arc<MemorySessions>>>,
     /// How often sessions were emptied or could not be saved: the bytes of an upload are then in
     /// the memory of one node alone, which is said to go on nevertheless.
@@ -91,6 +95,7 @@ impl Stores {
         Self {
             metadata,
             blobs: Arc::new(MemoryBlobs::remote()),
+            heartbeats: Arc::default(),
             sessions,
             unsaved: Arc::default(),
             collects,
@@ -114,6 +119,29 @@ impl Stores {
         let engine = Engine::new(Arc::new(far(way)), Arc::new(far(way)), Arc::new(far(way)), true)
             .with_wall_clock(wall);
         if self.collects { engine.with_collection(KEPT_FOR) } else { engine }
+    }
+
+    /// Joins the writers of the stores, and gives `engine` the guard.
+    pub(crate) async fn guarded(
+        &self,
+        engine: Engine,
+        way: &Way,
+    ) -> std::result::Result<Engine, WriterConflict> {
+        if self.broken == Broken::WriterGuard {
+            return Ok(engine);
+        }
+        let far = Arc::new(Far { stores: self.clone(), way: way.clone() });
+        let stores = HeartbeatStores { bucket: far.clone(), metadata: Some(far) };
+        let guard = WriterGuard::start("store".to_owned(), stores, None).await?;
+        Ok(engine.with_writer_guard(Some(Arc::new(guard))))
+    }
+
+    /// Returns the same bucket with a copy of the metadata, as it is now.
+    pub(crate) fn with_copied_metadata(&self) -> Self {
+        let metadata = Arc::<MemoryMetadata>::default();
+        metadata.restore(&self.metadata.backup());
+        let sessions = Arc::new(Mutex::new(Arc::new(MemorySessions::shared())));
+        Self { metadata, sessions, unsaved: Arc::default(), ..self.clone() }
     }
 
     /// Returns the places of larger blobs, including those that no row refers to.
@@ -323,6 +351,29 @@ impl BlobStore for Far {
 
     async fn discard(&self, upload: UploadId, state: &[u8]) -> Result<Vec<String>> {
         self.way.call(self.stores.blobs.discard(upload, state)).await
+    }
+}
+
+#[async_trait::async_trait]
+impl HeartbeatBucket for Far {
+    async fn list_heartbeats(&self) -> Result<Vec<String>> {
+        self.way.call(self.stores.heartbeats.list_heartbeats()).await
+    }
+
+    async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>> {
+        self.way.call(self.stores.heartbeats.get_heartbeat(process)).await
+    }
+
+    async fn put_heartbeat(&self, process: &str, heartbeat: Bytes) -> Result<()> {
+        self.way.call(self.stores.heartbeats.put_heartbeat(process, heartbeat)).await
+    }
+
+    async fn delete_heartbeat(&self, process: &str) -> Result<()> {
+        self.way.call(self.stores.heartbeats.delete_heartbeat(process)).await
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.stores.heartbeats.unix_ms()
     }
 }
 

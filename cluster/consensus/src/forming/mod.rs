@@ -164,6 +164,7 @@ impl ConsensusNode {
             proofs: ExpectedProofs::OfAll,
             storage,
             stores,
+            heartbeats: self.store_heartbeats.get().map(|last| last()).unwrap_or_default(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Tests of the next step of a node without a cluster, after it asked the configured nodes.
 
-use zot_cluster::UsedStores;
+use zot_cluster::{StoreHeartbeats, UsedStores};
 
 use super::*;
 
@@ -16,6 +16,7 @@ fn seed(
         proofs: ExpectedProofs::OfAll,
         storage: None,
         stores: UsedStores::default(),
+        heartbeats: StoreHeartbeats::new(),
     });
     (format!("n{id}:9090"), hello.ok_or(ConsensusError::NoLeader))
 }

@@ -1,4 +1,4 @@
-//! The port [`ImageBucket`] over a bucket of any service.
+//! The ports [`ImageBucket`] and [`HeartbeatBucket`] over a bucket of any service.
 
 use std::{
     sync::Arc,
@@ -12,9 +12,10 @@ use zot_storage::{
     drivers::{BucketNote, ImageBucket},
     layouts::LayoutStore,
     sessions::UploadSessionStore,
+    writers::HeartbeatBucket,
 };
 
-use crate::{BucketBlobs, PlacedBlob};
+use crate::{BucketBlobs, PlacedBlob, keys::WRITERS};
 
 #[async_trait::async_trait]
 impl ImageBucket for BucketBlobs {
@@ -48,6 +49,30 @@ impl ImageBucket for BucketBlobs {
 
     async fn set_note(&self, note: BucketNote, content: Bytes) -> Result<()> {
         self.store().bucket.put_bytes(&self.store().keys.of(note.object()), content).await
+    }
+}
+
+#[async_trait::async_trait]
+impl HeartbeatBucket for BucketBlobs {
+    async fn list_heartbeats(&self) -> Result<Vec<String>> {
+        let prefix = self.store().keys.of(WRITERS);
+        let listed = self.store().bucket.list(&prefix).await?;
+        let names = listed.iter().filter_map(|object| object.what.strip_prefix(&prefix));
+        // Some tools that copy buckets create an object for the folder itself.
+        Ok(names.filter(|name| !name.is_empty()).map(str::to_owned).collect())
+    }
+
+    async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>> {
+        self.layouts().get(&[WRITERS, process].concat()).await
+    }
+
+    async fn put_heartbeat(&self, process: &str, heartbeat: Bytes) -> Result<()> {
+        let key = self.store().keys.of(&[WRITERS, process].concat());
+        self.store().bucket.put_bytes(&key, heartbeat).await
+    }
+
+    async fn delete_heartbeat(&self, process: &str) -> Result<()> {
+        self.store().bucket.delete(&self.store().keys.of(&[WRITERS, process].concat())).await
     }
 
     fn unix_ms(&self) -> u64 {

@@ -7,6 +7,7 @@
 //! <prefix>_tails/<upload>/<nonce>                 further bytes of an unfinished upload that do not fill a part yet
 //! <prefix>_zot/store.json                         which metadata belong to the bucket
 //! <prefix>_zot/holder.json                        the process that has them on its own disk
+//! <prefix>_zot/writers/<process>                  the heartbeat of a process that has them in a database
 //! <prefix><repository>/oci-layout, index.json     the repository as an OCI image layout: its manifests and tags
 //! <prefix><repository>/blobs/<algorithm>/<hex>    its manifests and other small content
 //! <prefix><repository>/_pointers/<algorithm>/<hex>.<size>
@@ -29,6 +30,9 @@ const OWN: &str = "_own/";
 const UPLOADED: &str = "_uploaded/";
 /// The start of names of the unfinished ends of uploads.
 const TAILS: &str = "_tails/";
+
+/// The start of names of heartbeats.
+pub(crate) const WRITERS: &str = "_zot/writers/";
 
 /// The names from the first to the second belong to no repository: they begin with `_`, which no
 /// repository's name does.

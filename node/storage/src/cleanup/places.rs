@@ -11,6 +11,8 @@
 //!    are removed, then removes them. If a push committed just before step 1, the place is
 //!    *pardoned*: the row is deleted.
 //!
+//! Both steps also ask the image layouts, so that nothing is removed on the word of the rows alone.
+//!
 //! Step 2 changes the row only in the version that was read before the references were. So a
 //! process that paused meanwhile and was replaced by another neither removes pardoned bytes nor
 //! pardons removed ones.
@@ -24,6 +26,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
 
 use crate::{
@@ -36,6 +39,9 @@ use crate::{
 
 /// Rows of condemned places read at a time.
 const CONDEMNED_PAGE: usize = 1000;
+
+/// Sizes of objects requested at a time.
+const SIZES_AT_A_TIME: usize = 16;
 
 /// The most condemned places held at a time: 10 MB at some 100 bytes each. Later runs handle the
 /// others.
@@ -65,6 +71,7 @@ impl GarbageCollector {
         &self,
         places: impl IntoIterator<Item = String> + Send,
     ) -> Result<usize> {
+        self.content.expect_sole_writer().await?;
         self.content.compare_layouts().await?;
         let Some(rows) = self.content.complete_rows().await? else { return Ok(0) };
         if self.content.is_collection_held().await? {
@@ -77,6 +84,7 @@ impl GarbageCollector {
         unreferenced.extend(condemned.keys().cloned());
         if !unreferenced.is_empty() {
             self.drop_referenced(&mut unreferenced).await?;
+            self.drop_referenced_by_layouts(&mut unreferenced).await?;
         }
         // A rebuild may have started meanwhile: its rows do not refer to everything yet.
         if self.content.complete_rows().await? != Some(rows) || !self.content.has_all_rows() {
@@ -156,6 +164,30 @@ impl GarbageCollector {
         Ok(())
     }
 
+    /// Removes from `places` those that an image layout points to. The rows may be an old copy, and
+    /// a writer that has no heartbeat may have pushed the images.
+    async fn drop_referenced_by_layouts(&self, places: &mut BTreeSet<String>) -> Result<()> {
+        let Some(projector) = self.content.projector.as_ref().filter(|_| !places.is_empty()) else {
+            return Ok(());
+        };
+        let measuring = stream::iter(places.clone()).map(|place| async move {
+            let size = self.content.blobs.size(&BlobAddress::unknown_at(place.clone())).await?;
+            Ok::<_, Error>(size.map(|size| (place, size)))
+        });
+        let sizes: Vec<_> = measuring.buffer_unordered(SIZES_AT_A_TIME).try_collect().await?;
+        let sizes = sizes.into_iter().flatten().collect();
+        let kept = projector.layouts.referenced_places(&sizes).await?;
+        if let Some(example) = kept.first() {
+            tracing::warn!(
+                objects = kept.len(),
+                example,
+                "image layouts need objects that the metadata does not know, so cleanup keeps them. Check that no other registry writes to this bucket"
+            );
+        }
+        places.retain(|place| !kept.contains(place));
+        Ok(())
+    }
+
     /// Removes the bytes at a condemned place, or pardons it if a row refers to them. Returns
     /// whether it removed them.
     async fn settle(
@@ -178,7 +210,7 @@ impl GarbageCollector {
         }
         let settled = self.content.metadata.commit(transaction).await? == CommitOutcome::Committed;
         if settled && is_unreferenced {
-            self.content.blobs.delete(&BlobAddress::unknown_at(place.to_owned())).await?;
+            self.content.delete_bytes(&BlobAddress::unknown_at(place.to_owned())).await?;
         }
         Ok(settled && is_unreferenced)
     }

@@ -36,6 +36,7 @@ use crate::{
     quota::QuotaCounters,
     replication::{ChangeSource, OwnSite},
     stores::is_complete,
+    writers::WriterGuard,
 };
 pub use cooldown::{CooldownRecord, NewWait};
 pub(crate) use deletions::DeletionId;
@@ -76,6 +77,8 @@ pub struct ContentStore {
     pub(crate) site: Option<Arc<OwnSite>>,
     /// The source of the changes that this handle makes.
     pub(crate) source: ChangeSource,
+    /// Knows whether another registry uses the stores; absent if none can.
+    pub(crate) writer_guard: Option<Arc<WriterGuard>>,
 }
 
 impl ContentStore {
@@ -98,6 +101,7 @@ impl ContentStore {
             events: None,
             site: None,
             source: ChangeSource::Here,
+            writer_guard: None,
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 
 use super::ContentStore;
 use crate::{
@@ -18,6 +19,22 @@ use crate::{
 const PUSH_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl ContentStore {
+    /// Fails if another registry may need what these rows do not: see [`crate::writers`].
+    #[boxed]
+    pub async fn expect_sole_writer(&self) -> Result<()> {
+        match &self.writer_guard {
+            Some(guard) => guard.expect_sole_writer().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Deletes bytes that no row needs any more. If a second writer prevents that, a later
+    /// [cleanup](crate::cleanup::places) finds them.
+    pub(crate) async fn delete_bytes(&self, at: &BlobAddress) -> Result<()> {
+        self.expect_sole_writer().await?;
+        self.blobs.delete(at).await
+    }
+
     /// Condemns a place. If an earlier call noted it as removed and failed to remove the bytes,
     /// removes them. Returns whether it did.
     pub(crate) async fn condemn(&self, place: String) -> Result<bool> {
@@ -32,7 +49,7 @@ impl ContentStore {
             self.metadata.get(&key).await?.map(|row| row.read::<CondemnedRow>(&key)).transpose()?;
         let again = condemned.is_some_and(|row| row.removed);
         if again {
-            self.blobs.delete(&BlobAddress::unknown_at(place)).await?;
+            self.delete_bytes(&BlobAddress::unknown_at(place)).await?;
         }
         Ok(again)
     }

@@ -28,6 +28,7 @@ use crate::{
     quota::{QuotaCounters, RepositoryLimit},
     replication::OwnSite,
     sessions::{MemorySessions, UploadSessionStore},
+    writers::WriterGuard,
 };
 pub(crate) use findings::scan_of;
 pub use findings::{SCANNER, ScannedImage};
@@ -44,6 +45,9 @@ use uploads::{OpenUploads, save_all};
 /// A row is read in microseconds, and one sync makes many rows durable. A file needs two `fsync` of
 /// its own.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
+
+/// How long a stop waits for stores that may be unreachable, to delete its heartbeat.
+const HEARTBEAT_DELETED_WITHIN: Duration = Duration::from_secs(2);
 
 /// How long a stop looks for files that are missing in image layouts.
 const FILES_COMPARED_WITHIN: Duration = Duration::from_secs(3);
@@ -157,6 +161,13 @@ impl Engine {
         self
     }
 
+    /// Deletes bytes only while `guard` finds no second writer.
+    #[must_use]
+    pub fn with_writer_guard(mut self, guard: Option<Arc<WriterGuard>>) -> Self {
+        self.content.writer_guard = guard;
+        self
+    }
+
     /// Reports the changes that the metadata store tells `watchers`.
     pub(crate) fn with_watchers(self, watchers: ChangeWatchers) -> Self {
         Self { watchers, ..self }
@@ -206,6 +217,9 @@ impl Engine {
         }
         // If this fails, the next recount corrects the usage.
         timeout(until(95), self.content.save_usage()).await.ok();
+        if let Some(guard) = &self.content.writer_guard {
+            timeout(until(98).min(HEARTBEAT_DELETED_WITHIN), guard.leave()).await.ok();
+        }
         let closed = in_time(until(100), self.content.metadata.close()).await;
         saved.and(projected).and(closed)
     }

@@ -6,7 +6,11 @@ mod memory;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod suite;
 
-use std::{fmt::Debug, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    time::SystemTime,
+};
 
 use bytes::Bytes;
 use zot_oci::{Digest, RepositoryName};
@@ -65,6 +69,12 @@ pub trait LayoutStore: Debug + Send + Sync {
 
     /// Lists the content in the layout of a repository.
     async fn contents(&self, repository: &RepositoryName) -> Result<Vec<LayoutBlob>>;
+
+    /// Returns those of some places in the blob store, given with their sizes, that any layout
+    /// points to. Layouts that have their own link to the bytes point to none.
+    async fn referenced_places(&self, _sizes: &BTreeMap<String, u64>) -> Result<BTreeSet<String>> {
+        Ok(BTreeSet::new())
+    }
 
     /// Whether content exists in a layout and matches its digest. Reads all of it.
     async fn is_intact(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool>;

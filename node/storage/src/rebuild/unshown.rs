@@ -71,6 +71,7 @@ fn is_damage(error: &Error) -> bool {
         | Error::OlderMember { .. }
         | Error::InUse { .. }
         | Error::Backups { .. }
+        | Error::SecondWriter(_)
         | Error::Interrupted(_) => false,
     }
 }

@@ -9,7 +9,7 @@
 mod items;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::SystemTime,
 };
@@ -242,6 +242,25 @@ impl LayoutStore for BucketLayouts {
                 modified: modified(shown),
             })
             .collect())
+    }
+
+    /// Lists all layouts once. The name of a pointer has the size, so only few have to be read.
+    async fn referenced_places(&self, sizes: &BTreeMap<String, u64>) -> Result<BTreeSet<String>> {
+        let (keys, mut pointers) = (&self.store.keys, Vec::new());
+        let wanted: HashSet<u64> = sizes.values().copied().collect();
+        let [from, to] = keys::NO_REPOSITORIES.map(|name| keys.of(name));
+        let visit = |object: BucketListEntry<String>| {
+            let is_candidate = |name: &&str| {
+                keys::digest_of_pointer(name).is_some_and(|(_, size)| wanted.contains(&size))
+            };
+            pointers.extend(keys.name(&object.what).filter(is_candidate).map(str::to_owned));
+        };
+        self.store.bucket.visit_around(keys.prefix(), (&from, &to), visit).await?;
+        let reading = stream::iter(pointers).map(|name| async move { self.get(&name).await });
+        let targets: Vec<Option<Bytes>> =
+            reading.buffer_unordered(REQUESTS_MAX).try_collect().await?;
+        let targets = targets.iter().flatten().map(|to| String::from_utf8_lossy(to).into_owned());
+        Ok(targets.filter(|place| sizes.contains_key(place)).collect())
     }
 
     async fn read(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Bytes>> {

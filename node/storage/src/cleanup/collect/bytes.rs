@@ -98,7 +98,7 @@ impl GarbageCollector {
             }
             after = names.into_iter().next_back().filter(|_| is_full);
             if after.is_none() {
-                return self.content.blobs.delete(at).await.map(|()| true);
+                return self.content.delete_bytes(at).await.map(|()| true);
             }
         }
     }
@@ -152,7 +152,7 @@ impl GarbageCollector {
             return Ok(BytesRemovalOutcome::Needless);
         }
         if let Some(at) = blob.address(digest) {
-            self.content.blobs.delete(&at).await?;
+            self.content.delete_bytes(&at).await?;
         }
         Ok(BytesRemovalOutcome::Freed(blob.size))
     }
@@ -187,13 +187,13 @@ impl GarbageCollector {
             let Some(_name) = self.content.names.remove(digest) else { return Ok(false) };
             let is_unneeded = !self.refers_to(name, at).await?;
             if is_unneeded {
-                self.content.blobs.delete(at).await?;
+                self.content.delete_bytes(at).await?;
             }
             return Ok(is_unneeded);
         }
         if !at.place.is_empty() {
             // No place is used twice, and the row that referred to it is gone.
-            return self.content.blobs.delete(at).await.map(|()| true);
+            return self.content.delete_bytes(at).await.map(|()| true);
         }
         // The key may be used again at any time.
         self.content.condemn(at.as_str().to_owned()).await?;

@@ -220,6 +220,7 @@ impl GarbageCollector {
         'collecting: while !candidates.is_empty() {
             let mut next = Vec::new();
             for some in candidates.chunks(ROWS_AT_A_TIME) {
+                self.content.expect_sole_writer().await?;
                 if !self.content.has_all_rows() {
                     return Err(Error::Interrupted(
                         "the metadata may have lost their last changes".into(),

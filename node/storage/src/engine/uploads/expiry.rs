@@ -61,9 +61,10 @@ impl Engine {
             if expired
                 && self.uploads.get(id).is_none()
                 && let Some(saved) = self.sessions.load(id).await?
-                && self.forget(id, &saved).await?
             {
-                reaped += 1;
+                // A copy of a database has the sessions of the original's uploads.
+                self.content.expect_sole_writer().await?;
+                reaped += usize::from(self.forget(id, &saved).await?);
             }
         }
         Ok(reaped)

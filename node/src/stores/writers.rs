@@ -1,0 +1,78 @@
+//! Connects the guard against a second writer to the stores of a configuration.
+
+use std::sync::Arc;
+
+use zot_config::{Config, storage::StoreConfig};
+use zot_contract::BoxError;
+use zot_storage::{
+    drivers::ImageBucket,
+    metadata::MetadataStore,
+    writers::{ExclusiveAccess, HeartbeatStores, StoreRoutes, WriterGuard},
+};
+
+use super::{drivers::database_driver, others::refuse_while_served};
+
+/// The purpose for which a process opens its stores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StoreUser {
+    /// It serves clients.
+    Server,
+    /// It runs one command. Its configuration has no say in the routes of the servers.
+    Command,
+}
+
+/// Joins the writers of a store whose metadata is in a database.
+pub(super) async fn start_guard(
+    config: &Config,
+    store: &StoreConfig,
+    user: StoreUser,
+    bucket: &Arc<dyn ImageBucket>,
+    metadata: &Arc<dyn MetadataStore>,
+) -> Result<Option<Arc<WriterGuard>>, BoxError> {
+    if store.database().is_none() {
+        return Ok(None);
+    }
+    // All nodes have the default store, so that is where they compare their routes.
+    let is_default = store.place() == config.storage.default.place();
+    let routes = (is_default && user == StoreUser::Server).then(|| routes(config));
+    let stores = HeartbeatStores { bucket: bucket.clone(), metadata: Some(metadata.clone()) };
+    Ok(Some(Arc::new(WriterGuard::start(store.place(), stores, routes).await?)))
+}
+
+/// Deletes the heartbeat if opening the store failed, so that the next attempt need not wait for it.
+pub(super) async fn leave_on_error<T, E>(
+    guard: Option<&WriterGuard>,
+    opened: Result<T, E>,
+) -> Result<T, E> {
+    if let Some(guard) = guard.filter(|_| opened.is_err()) {
+        guard.leave().await;
+    }
+    opened
+}
+
+/// Returns the routes that lead to another store than the default one.
+fn routes(config: &Config) -> StoreRoutes {
+    let default = config.storage.default.place();
+    let places =
+        config.storage.sub_paths.iter().map(|(route, store)| (route.clone(), store.place()));
+    places.filter(|(_, place)| *place != default).collect()
+}
+
+/// Runs `work` while no other process uses the bucket or the database of a store.
+pub(super) async fn exclusively<T>(
+    config: &Config,
+    store: &StoreConfig,
+    bucket: &Arc<dyn ImageBucket>,
+    work: impl Future<Output = Result<T, BoxError>>,
+) -> Result<T, BoxError> {
+    refuse_while_served(config).await?;
+    let metadata = match database_driver(store) {
+        Some(database) => database.open_existing().await?,
+        None => None,
+    };
+    let stores = HeartbeatStores { bucket: bucket.clone(), metadata };
+    let access = ExclusiveAccess::take(&store.place(), stores).await?;
+    let done = work.await;
+    access.release().await;
+    done
+}

@@ -1,0 +1,202 @@
+//! The heartbeat of a process, and its two places: a row in the database and an object in the
+//! bucket.
+
+use std::{collections::BTreeMap, fmt, fs, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rustix::{io::Errno, process::Pid};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::{
+    Error, Result,
+    metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction},
+};
+
+/// The prefix of the rows. They are of the same kind as those of background jobs, which other
+/// releases neither read nor change.
+const ROWS: &str = "writer/";
+
+/// Rows read at a time.
+const ROWS_PAGE: usize = 1000;
+
+/// The age at which a heartbeat is stale whatever the clocks say: bucket services refuse requests
+/// whose time is more than 15 minutes off.
+const STALE_AGE: Duration = Duration::from_secs(60 * 60);
+
+/// The stores of `storage.subPaths`: the place of each, by its route.
+pub type StoreRoutes = BTreeMap<String, String>;
+
+/// The port for the heartbeats in a bucket: one small object for each process.
+#[async_trait::async_trait]
+pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
+    /// Lists the processes that have a heartbeat.
+    async fn list_heartbeats(&self) -> Result<Vec<String>>;
+
+    /// Reads the last heartbeat of a process, if it has one.
+    async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>>;
+
+    /// Replaces the heartbeat of a process.
+    async fn put_heartbeat(&self, process: &str, heartbeat: Bytes) -> Result<()>;
+
+    /// Deletes the heartbeat of a process, if it has one.
+    async fn delete_heartbeat(&self, process: &str) -> Result<()>;
+
+    /// Returns the time by the clock of the service, in milliseconds since the Unix epoch, as far
+    /// as it is known. Processes on several hosts compare their times by it.
+    fn unix_ms(&self) -> u64;
+}
+
+/// A process, as an operator finds it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProcessAddress {
+    host: String,
+    pid: u32,
+    /// The boot of the kernel and the PID namespace in which `pid` is valid; empty if unknown.
+    pid_space: String,
+}
+
+impl ProcessAddress {
+    pub(super) fn current() -> Self {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id");
+        let pid_space = match (boot, fs::read_link("/proc/self/ns/pid")) {
+            (Ok(boot), Ok(namespace)) => format!("{} {}", boot.trim(), namespace.display()),
+            _ => String::new(),
+        };
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        Self { host, pid: std::process::id(), pid_space }
+    }
+
+    /// Whether the kernel of the process `here` knows that this one has exited.
+    fn has_exited(&self, here: &Self) -> bool {
+        let is_local = !here.pid_space.is_empty()
+            && (&self.host, &self.pid_space) == (&here.host, &here.pid_space);
+        let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw).filter(|_| is_local);
+        pid.is_some_and(|pid| rustix::process::test_kill_process(pid) == Err(Errno::SRCH))
+    }
+}
+
+impl fmt::Display for ProcessAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "process {} on host `{}`", self.pid, self.host)
+    }
+}
+
+/// One heartbeat of a process. A process writes it to the database first, and then to the bucket.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Heartbeat {
+    /// Identifies one run of a process.
+    pub(super) process: String,
+    pub(super) address: ProcessAddress,
+    /// Grows with every heartbeat.
+    pub(super) sequence: u64,
+    /// The last `sequence` that the bucket acknowledged; zero before the first.
+    pub(super) published: u64,
+    pub(super) at_unix_ms: u64,
+    /// Whether the process needs the store for itself, as `zot rebuild` does. Such a heartbeat is
+    /// in the bucket only.
+    pub(super) is_exclusive: bool,
+    /// The routes with which the process serves clients. Commands have none.
+    pub(super) routes: Option<StoreRoutes>,
+    /// Processes that have a row and no object yet. One that finds itself here, in its own bucket,
+    /// has the proof that it shares both stores with this process.
+    pub(super) newcomers: Vec<String>,
+}
+
+impl Heartbeat {
+    /// Returns the state of this process before its first heartbeat.
+    pub(super) fn first() -> Self {
+        let process = Uuid::new_v4().simple().to_string();
+        Self { process, address: ProcessAddress::current(), ..Self::default() }
+    }
+
+    /// Whether the process has ended, as far as that is certain without waiting for its next
+    /// heartbeat.
+    pub(super) fn is_stale(&self, here: &ProcessAddress, now_unix_ms: u64) -> bool {
+        let age_ms = now_unix_ms.saturating_sub(self.at_unix_ms);
+        u128::from(age_ms) > STALE_AGE.as_millis() || self.address.has_exited(here)
+    }
+
+    fn encode(&self) -> Bytes {
+        // A struct of texts and numbers can always be written.
+        serde_json::to_vec(self).unwrap_or_default().into()
+    }
+
+    fn decode(bytes: &[u8], place: impl fmt::Display) -> Result<Self> {
+        serde_json::from_slice(bytes).map_err(|error| {
+            Error::damaged(format!("the heartbeat {place}"), format!("{error}; delete it"))
+        })
+    }
+}
+
+/// The bucket and the database in which the processes of a store keep their heartbeats.
+#[derive(Debug, Clone)]
+pub struct HeartbeatStores {
+    /// The bucket.
+    pub bucket: Arc<dyn HeartbeatBucket>,
+    /// The database. Without one, no process has a row.
+    pub metadata: Option<Arc<dyn MetadataStore>>,
+}
+
+impl HeartbeatStores {
+    /// Reads the heartbeats in the database, by their processes.
+    pub(super) async fn list_rows(&self) -> Result<BTreeMap<String, Heartbeat>> {
+        let (mut rows, mut after) = (BTreeMap::new(), None);
+        let Some(metadata) = &self.metadata else { return Ok(rows) };
+        loop {
+            let range = RowRange::Progress(ROWS.to_owned(), after.take());
+            let page = metadata.scan(&range, ROWS_PAGE).await?;
+            let is_last = page.len() < ROWS_PAGE;
+            for (key, row) in page {
+                let RowKey::Progress(name) = key else { continue };
+                let heartbeat = Heartbeat::decode(&row.value, format_args!("row `{name}`"))?;
+                rows.insert(heartbeat.process.clone(), heartbeat);
+                after = Some(name);
+            }
+            if is_last {
+                return Ok(rows);
+            }
+        }
+    }
+
+    pub(super) async fn get_object(&self, process: &str) -> Result<Option<Heartbeat>> {
+        let bytes = self.bucket.get_heartbeat(process).await?;
+        bytes.map(|bytes| Heartbeat::decode(&bytes, format_args!("object `{process}`"))).transpose()
+    }
+
+    pub(super) async fn put_row(&self, heartbeat: &Heartbeat) -> Result<()> {
+        let mut transaction = Transaction::new();
+        transaction.put(row_key(&heartbeat.process), RowCondition::Anything, heartbeat.encode());
+        self.commit(transaction).await
+    }
+
+    pub(super) async fn put_object(&self, heartbeat: &Heartbeat) -> Result<()> {
+        self.bucket.put_heartbeat(&heartbeat.process, heartbeat.encode()).await
+    }
+
+    pub(super) async fn delete_row(&self, process: &str) -> Result<()> {
+        let mut transaction = Transaction::new();
+        transaction.delete(row_key(process), RowCondition::Anything);
+        self.commit(transaction).await
+    }
+
+    /// Deletes the heartbeat of a process from both places.
+    pub(super) async fn delete(&self, process: &str) -> Result<()> {
+        let (row, object) =
+            tokio::join!(self.delete_row(process), self.bucket.delete_heartbeat(process));
+        row.and(object)
+    }
+
+    async fn commit(&self, transaction: Transaction) -> Result<()> {
+        match &self.metadata {
+            Some(metadata) => metadata.commit(transaction).await.map(drop),
+            None => Ok(()),
+        }
+    }
+}
+
+fn row_key(process: &str) -> RowKey {
+    RowKey::Progress(format!("{ROWS}{process}"))
+}

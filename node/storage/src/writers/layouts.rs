@@ -1,0 +1,97 @@
+//! Image layouts that only a confirmed writer changes. Two registries that wrote them in turns
+//! would each take the other's tags for its own lost ones.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use zot_oci::{Digest, RepositoryName};
+
+use super::WriterGuard;
+use crate::{
+    BlobKey, Result,
+    layouts::{IndexStamp, LayoutBlob, LayoutChange, LayoutStore},
+};
+
+#[derive(Debug)]
+struct GuardedLayouts {
+    layouts: Arc<dyn LayoutStore>,
+    guard: Arc<WriterGuard>,
+}
+
+impl WriterGuard {
+    /// Wraps `layouts`, so that each change needs [`WriterGuard::expect_sole_writer`].
+    pub fn guard_layouts(self: &Arc<Self>, layouts: Arc<dyn LayoutStore>) -> Arc<dyn LayoutStore> {
+        Arc::new(GuardedLayouts { layouts, guard: Arc::clone(self) })
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
+#[async_trait::async_trait]
+impl LayoutStore for GuardedLayouts {
+    async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
+        self.guard.expect_sole_writer().await?;
+        self.layouts.apply(repository, changes).await
+    }
+
+    async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()> {
+        self.guard.expect_sole_writer().await?;
+        self.layouts.write_index(repository, index).await
+    }
+
+    async fn remove(&self, repository: &RepositoryName) -> Result<()> {
+        self.guard.expect_sole_writer().await?;
+        self.layouts.remove(repository).await
+    }
+
+    async fn sync(&self) -> Result<()> {
+        self.layouts.sync().await
+    }
+
+    async fn repositories(&self) -> Result<Vec<RepositoryName>> {
+        self.layouts.repositories().await
+    }
+
+    async fn index(&self, repository: &RepositoryName) -> Result<Option<Bytes>> {
+        self.layouts.index(repository).await
+    }
+
+    fn has_stamps(&self) -> bool {
+        self.layouts.has_stamps()
+    }
+
+    async fn index_stamp(&self, repository: &RepositoryName) -> Result<Option<IndexStamp>> {
+        self.layouts.index_stamp(repository).await
+    }
+
+    async fn keep_index(&self, repository: &RepositoryName) -> Result<String> {
+        self.layouts.keep_index(repository).await
+    }
+
+    async fn contents(&self, repository: &RepositoryName) -> Result<Vec<LayoutBlob>> {
+        self.layouts.contents(repository).await
+    }
+
+    async fn referenced_places(&self, sizes: &BTreeMap<String, u64>) -> Result<BTreeSet<String>> {
+        self.layouts.referenced_places(sizes).await
+    }
+
+    async fn is_intact(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool> {
+        self.layouts.is_intact(repository, digest).await
+    }
+
+    async fn read(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Bytes>> {
+        self.layouts.read(repository, digest).await
+    }
+
+    async fn keep(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        key: &BlobKey,
+    ) -> Result<String> {
+        self.layouts.keep(repository, digest, key).await
+    }
+}

@@ -1,0 +1,46 @@
+//! Heartbeats in memory, for tests.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::HeartbeatBucket;
+use crate::Result;
+
+/// The heartbeats of a bucket in memory. Its clock stands still, so none becomes stale by its age.
+#[derive(Debug, Default)]
+pub struct MemoryHeartbeats(Mutex<BTreeMap<String, Bytes>>);
+
+impl MemoryHeartbeats {
+    /// Returns a copy of the bucket.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        Self(Mutex::new(self.0.lock().clone()))
+    }
+}
+
+#[async_trait::async_trait]
+impl HeartbeatBucket for MemoryHeartbeats {
+    async fn list_heartbeats(&self) -> Result<Vec<String>> {
+        Ok(self.0.lock().keys().cloned().collect())
+    }
+
+    async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>> {
+        Ok(self.0.lock().get(process).cloned())
+    }
+
+    async fn put_heartbeat(&self, process: &str, heartbeat: Bytes) -> Result<()> {
+        self.0.lock().insert(process.to_owned(), heartbeat);
+        Ok(())
+    }
+
+    async fn delete_heartbeat(&self, process: &str) -> Result<()> {
+        self.0.lock().remove(process);
+        Ok(())
+    }
+
+    fn unix_ms(&self) -> u64 {
+        0
+    }
+}

@@ -1,0 +1,107 @@
+//! One node of a cluster has another file than the rest.
+
+use serde_json::{Value, json};
+use zot_services::{S3, wait};
+use zot_tests::{Client, Cluster, cluster::BUCKET};
+
+use super::{OTHER_DATABASE, assert_fails_with, assert_pulls, copy_of, image, with_postgres};
+
+/// The node whose file is changed first.
+const CHANGED: usize = 2;
+
+/// Enough repositories for every node to own some.
+fn repositories(route: &str) -> impl Iterator<Item = String> {
+    (0..12).map(move |number| format!("{route}/app-{number}"))
+}
+
+async fn restart_with(cluster: &mut Cluster, node: usize, settings: &[(&str, Value)]) {
+    let node = cluster.node(node);
+    if node.is_running() {
+        assert!(node.terminate().await.success());
+    }
+    settings.iter().for_each(|(path, value)| node.set(path, value.clone()));
+    node.spawn();
+}
+
+async fn assert_ends_with(cluster: &mut Cluster, error: &str) {
+    let node = cluster.node(CHANGED);
+    wait::until(error, async || node.has_ended()).await;
+    assert!(node.logs().text().contains(error), "{error}: {}", node.logs());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_on_a_copy_of_the_database_or_of_both_stores_stays_out() {
+    let Some((server, endpoints)) = with_postgres("a_node_on_a_copy").await else { return };
+    let copied_bucket = "is a copy of the cluster's bucket";
+    let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
+    let mut cluster =
+        builder.tolerate_errors(OTHER_DATABASE).tolerate_errors(copied_bucket).start().await;
+    cluster.all_nodes_up().await;
+    let (old, other_s3) = tokio::join!(copy_of(&server), S3::start());
+    other_s3.create_bucket(BUCKET);
+    let client = cluster.gateway(0).client().patient();
+    for repository in repositories("team") {
+        client.push_image(&repository, "v1", &image(1)).await;
+    }
+
+    let (url, bucket) = ("/storage/cacheDriver/url", "/storage/storageDriver/regionendpoint");
+    restart_with(&mut cluster, CHANGED, &[(url, old.url("postgres").into())]).await;
+    assert_ends_with(&mut cluster, OTHER_DATABASE).await;
+    assert_fails_with(&cluster.node(CHANGED).run("verify", &[]), OTHER_DATABASE);
+    // Now its stores fit each other, have the right names, and nobody else uses them.
+    restart_with(&mut cluster, CHANGED, &[(bucket, other_s3.endpoint().into())]).await;
+    assert_ends_with(&mut cluster, copied_bucket).await;
+
+    let right = [(url, server.url("postgres").into()), (bucket, endpoints.s3.clone().into())];
+    restart_with(&mut cluster, CHANGED, &right).await;
+    cluster.all_nodes_up().await;
+    for repository in repositories("team") {
+        assert_pulls(&client, &repository, "v1", &image(1)).await;
+    }
+}
+
+/// Whether every attempt to start an upload below `/team` gets this status.
+async fn uploads_get(client: &Client, status: u16) -> bool {
+    for repository in repositories("team") {
+        if client.post(&format!("/v2/{repository}/blobs/uploads/")).await.status.as_u16() != status
+        {
+            return false;
+        }
+    }
+    true
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
+    let Some((_server, endpoints)) = with_postgres("a_new_route").await else { return };
+    let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
+    let mut cluster = builder.tolerate_errors("storage.subPaths").start().await;
+    cluster.all_nodes_up().await;
+    let client = cluster.gateway(0).client();
+    client.clone().patient().push_image("team/old", "v1", &image(1)).await;
+    let mut store = endpoints.store();
+    store["rootDirectory"] = json!(cluster.directory().join("team"));
+    let route = [("/storage/subPaths", json!({"/team": store}))];
+
+    restart_with(&mut cluster, CHANGED, &route).await;
+    cluster.all_nodes_up().await;
+    wait::until("no node accepts a push", async || uploads_get(&client, 503).await).await;
+    let logs = cluster.node(CHANGED).logs();
+    for warning in ["hides repositories of the default store, such as team/old", "get 503"] {
+        assert!(logs.text().contains(warning), "{warning}: {logs}");
+    }
+    let patient = client.clone().patient();
+    for repository in repositories("other") {
+        patient.push_image(&repository, "v1", &image(2)).await;
+    }
+
+    for node in 0..CHANGED {
+        restart_with(&mut cluster, node, &route).await;
+        cluster.all_nodes_up().await;
+    }
+    wait::until("all nodes accept pushes", async || uploads_get(&client, 202).await).await;
+    for repository in repositories("team") {
+        patient.push_image(&repository, "v1", &image(3)).await;
+        assert_pulls(&patient, &repository, "v1", &image(3)).await;
+    }
+}
