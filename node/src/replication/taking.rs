@@ -1,8 +1,11 @@
 //! Reads the changes of another site, and applies those that are later than the last ones here.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    pin::pin,
+};
 
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesOrdered};
 use zot_config::extensions::ReplicationAction;
 use zot_contract::ManifestPush;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
@@ -27,6 +30,9 @@ const PAGES_MAX: usize = 100_000;
 const BLOCKED_MAX: usize = 10_000;
 /// How often they are tried again, and how often signatures of signatures are looked for.
 const DEPTH_MAX: usize = 4;
+
+/// A change, whether it needs its image, and the image if it was fetched ahead.
+type FetchedChange = (KnownChange, bool, Option<Result<ManifestPush, PeerError>>);
 
 /// The work on some changes of one repository.
 struct RepositoryTaking<'a> {
@@ -135,32 +141,50 @@ impl RepositoryTaking<'_> {
                 .boxed(),
             );
         }
-        // The fetches go on while a change is applied.
-        let (fetched, mut ready) = futures::channel::mpsc::channel(0);
-        let fetching = stream::iter(steps).buffered(IMAGES_AHEAD).map(Ok).forward(fetched);
-        let applying = async {
-            let mut broken = HashMap::new();
-            while let Some((known, needs_image, image)) = ready.next().await {
-                let KnownChange { change, .. } = &known;
-                let fetch = ChangeFetch { replicator, site, repository, known: &known };
-                let image = match (image, broken.get(&change.digest).cloned()) {
-                    (Some(image), _) => image.map(Some),
-                    (None, _) if !needs_image => Ok(None),
-                    (None, Some(error)) => Err(error),
-                    (None, None) => fetch.image().await.map(Some),
-                };
-                match image {
-                    Ok(image) => self.apply(&known, image.as_ref()).await,
-                    Err(error) => {
-                        self.fail(change, &error);
-                        broken.insert(change.digest, error);
-                    }
+        let (mut steps, mut broken) = (steps.into_iter(), HashMap::new());
+        let (mut fetching, mut fetched) = (FuturesOrdered::new(), VecDeque::new());
+        loop {
+            let room = IMAGES_AHEAD - fetching.len() - fetched.len();
+            fetching.extend(steps.by_ref().take(room));
+            if fetched.is_empty() {
+                fetched.extend(fetching.next().await);
+            }
+            let Some(next) = fetched.pop_front() else { return Ok(()) };
+            // Every fetch that has started is polled: it may hold the lock of a blob, or a download
+            // slot, that this change or another repository waits for.
+            let mut applying = pin!(self.apply_fetched(next, &mut broken));
+            loop {
+                tokio::select! {
+                    biased;
+                    () = &mut applying => break,
+                    Some(done) = fetching.next() => fetched.push_back(done),
                 }
             }
+        }
+    }
+
+    /// Applies a change. `broken` has the images that could not be fetched.
+    async fn apply_fetched(
+        &mut self,
+        (known, needs_image, image): FetchedChange,
+        broken: &mut HashMap<Option<Digest>, PeerError>,
+    ) {
+        let (replicator, site, repository) = (self.replicator, self.site, self.repository);
+        let (fetch, change) =
+            (ChangeFetch { replicator, site, repository, known: &known }, &known.change);
+        let image = match (image, broken.get(&change.digest).cloned()) {
+            (Some(image), _) => image.map(Some),
+            (None, _) if !needs_image => Ok(None),
+            (None, Some(error)) => Err(error),
+            (None, None) => fetch.image().await.map(Some),
         };
-        // The channel is read to its end, so nothing fails to be sent.
-        let (_, ()) = tokio::join!(fetching, applying);
-        Ok(())
+        match image {
+            Ok(image) => self.apply(&known, image.as_ref()).await,
+            Err(error) => {
+                self.fail(change, &error);
+                broken.insert(change.digest, error);
+            }
+        }
     }
 
     /// Returns the changes that are to be applied, and whether each needs its image.

@@ -21,12 +21,22 @@ pub(crate) struct StorageAvailability(Mutex<StorageFailureTimes>);
 struct StorageFailureTimes {
     failed_at: Option<Instant>,
     logged_at: Option<Instant>,
+    /// The last failure.
+    cause: String,
 }
 
 impl StorageAvailability {
     /// Whether to store what is fetched.
     pub(crate) fn is_there(&self) -> bool {
         self.0.lock().failed_at.is_none_or(|at| at.elapsed() >= PAUSE)
+    }
+
+    /// Fails with the cause while nothing is stored.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.is_there() {
+            return Ok(());
+        }
+        Err(format!("storing is paused after a failure: {}", self.0.lock().cause))
     }
 
     /// Notes an error of the registry here. Only failing storage stops the cache: an error of one
@@ -41,6 +51,7 @@ impl StorageAvailability {
     pub(crate) fn note_failure(&self, error: &(dyn std::error::Error + 'static)) {
         let (mut lack, now) = (self.0.lock(), Instant::now());
         lack.failed_at = Some(now);
+        lack.cause = chain(error).to_string();
         if lack.logged_at.is_none_or(|at| now - at >= REMINDER) {
             lack.logged_at = Some(now);
             tracing::warn!(
@@ -66,5 +77,13 @@ mod tests {
         assert!(!room.is_there());
         room.0.lock().failed_at = Instant::now().checked_sub(PAUSE);
         assert!(room.is_there());
+    }
+
+    #[test]
+    fn a_pause_names_its_cause() {
+        let room = StorageAvailability::default();
+        assert_eq!(room.check(), Ok(()));
+        room.note_failure(&io::Error::other("the database is down"));
+        assert!(room.check().unwrap_err().ends_with("the database is down"));
     }
 }

@@ -1,10 +1,6 @@
 //! Bringing one blob from an upstream registry into a temporary file and into the store.
 
-use std::{
-    io::{self, ErrorKind},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{io, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, channel::mpsc};
@@ -71,9 +67,7 @@ impl BlobDownload {
             received
         };
         let storing = async {
-            if !room.is_there() {
-                return Err(UpstreamFailure::unavailable("there is no room to store it"));
-            }
+            room.check().map_err(UpstreamFailure::unavailable)?;
             let stored = store(registry, repository, digest, of_store).await;
             stored
                 .inspect_err(|error| room.note_refusal(error))
@@ -138,9 +132,7 @@ impl TemporaryFile {
     /// has costs no file.
     fn append(&self, piece: &[u8]) -> io::Result<()> {
         if self.file.written() == 0 {
-            if !self.room.is_there() {
-                return Err(ErrorKind::StorageFull.into());
-            }
+            self.room.check().map_err(io::Error::other)?;
             let new = tempfile::tempfile_in(&self.directory);
             self.file.open(Arc::new(new.inspect_err(|error| self.room.note_failure(error))?));
         }
