@@ -116,7 +116,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "zot-dynamodb",
-        &["zot-aws", "zot-config", "zot-macros", "zot-metrics", "zot-oci", "zot-storage"],
+        &[
+            "zot-aws",
+            "zot-config",
+            "zot-macros",
+            "zot-metrics",
+            "zot-oci",
+            "zot-storage",
+            "zot-traces",
+        ],
     ),
     (
         "zot-postgresql",

@@ -65,8 +65,8 @@ pub(crate) enum LoadSignal {
     TooMuch,
 }
 
-/// Admits calls.
-#[derive(Debug)]
+/// Admits calls. Clones share the limit.
+#[derive(Debug, Clone)]
 pub(crate) struct CallAdmission {
     state: Arc<Mutex<AdmissionState>>,
     /// Only answers that come within this time raise the limit.

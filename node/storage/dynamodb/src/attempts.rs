@@ -8,6 +8,7 @@ use std::{
 
 use aws_sdk_dynamodb::error::{ProvideErrorMetadata, SdkError};
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use zot_metrics::MeasuredStore;
 use zot_storage::{Error, Result};
 
@@ -83,27 +84,38 @@ impl<'a> DynamoCallAttempts<'a> {
     }
 
     /// Makes an attempt as soon as it is admitted. Fails if that takes too long.
-    pub(crate) async fn make<T, E>(
+    ///
+    /// The attempt is a task, so that a caller whose future is not polled holds no permit.
+    pub(crate) async fn make<T: Send + 'static, E: Send + 'static>(
         &mut self,
-        attempt: impl Future<Output = std::result::Result<T, E>>,
+        attempt: impl Future<Output = std::result::Result<T, E>> + Send + 'static,
     ) -> Result<std::result::Result<T, E>> {
-        let connection = self.connection;
-        let Some(_permit) =
-            connection.admission.enter(CallPriority::of(self.operation), self.give_up).await
+        let Self { connection, operation, give_up, .. } = *self;
+        let (admission, counters) = (connection.admission.clone(), connection.counters.clone());
+        let (clock, attempt) = (connection.clock.clone(), Box::pin(attempt));
+        let admitted = async move {
+            let _permit = admission.enter(CallPriority::of(operation), give_up).await?;
+            counters.count(operation);
+            let (signed_ahead, begun) = (clock.ahead_seconds(), Instant::now());
+            let call = MeasuredStore::DynamoDb.call(operation.name());
+            let made = attempt.await;
+            // A refused condition is an answer too. `wait` counts the errors.
+            call.ended(false);
+            if made.is_ok() {
+                admission.learn(begun, LoadSignal::Answered);
+            }
+            Some((signed_ahead, begun, made))
+        };
+        let ended = AbortOnDropHandle::new(tokio::spawn(zot_traces::carry(admitted))).await;
+        let Some((signed_ahead, begun, made)) =
+            ended.map_err(|error| Error::Interrupted(error.into()))?
         else {
             return Err(self.over(DynamoFailure::Crowded));
         };
-        connection.counters.count(self.operation);
-        self.signed_ahead = connection.clock.ahead_seconds();
-        self.begun = Instant::now();
-        let call = MeasuredStore::DynamoDb.call(self.operation.name());
-        let made = attempt.await;
-        // A refused condition is an answer too. `wait` counts the errors.
-        call.ended(false);
+        (self.signed_ahead, self.begun) = (signed_ahead, begun);
         if made.is_ok() {
             connection.silence.end();
             connection.budget.refund();
-            connection.admission.learn(self.begun, LoadSignal::Answered);
         }
         Ok(made)
     }

@@ -1,5 +1,7 @@
 //! The client of DynamoDB: region, credentials, timeouts, and the loop of attempts.
 
+use std::sync::Arc;
+
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_sdk_dynamodb::{
     Client,
@@ -27,7 +29,7 @@ const SOON_IN: u32 = 3;
 #[derive(Debug)]
 pub(crate) struct DynamoConnection {
     pub(crate) client: Client,
-    pub(crate) counters: DynamoCallCounters,
+    pub(crate) counters: Arc<DynamoCallCounters>,
     pub(crate) budget: DynamoRetryBudget,
     pub(crate) admission: CallAdmission,
     pub(crate) silence: OutageDetector,
@@ -74,8 +76,9 @@ impl DynamoConnection {
         attempt: impl Fn() -> F,
     ) -> Result<T>
     where
+        T: Send + 'static,
         E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
-        F: Future<Output = std::result::Result<T, SdkError<E>>>,
+        F: Future<Output = std::result::Result<T, SdkError<E>>> + Send + 'static,
     {
         let mut attempts = self.attempts(operation);
         loop {

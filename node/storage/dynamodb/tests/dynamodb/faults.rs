@@ -378,3 +378,23 @@ async fn a_secret_that_is_wrong_is_not_a_clock_that_is() {
     assert_eq!(made, 1, "nothing is gained by asking again");
     assert!(told(&got.unwrap_err()).contains("InvalidSignatureException"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_that_are_not_polled_hold_no_permits() {
+    let Some(server) = server("faults::calls_that_are_not_polled_hold_no_permits").await else {
+        return;
+    };
+    let (store, key) = (open(&one_table(&server.endpoint())).await, tag("app", "v1"));
+    // More than are admitted at a time.
+    let mut parked = Vec::new();
+    for _ in 0..40 {
+        let mut call = store.get(&key);
+        if futures::poll!(&mut call).is_pending() {
+            parked.push(call);
+        }
+    }
+    assert_eq!(store.get(&key).await.unwrap(), None);
+    for call in parked {
+        assert_eq!(call.await.unwrap(), None);
+    }
+}
