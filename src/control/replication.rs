@@ -26,26 +26,38 @@ pub(crate) fn run(ReplicationCommand::Status(arguments): ReplicationCommand) -> 
     )
 }
 
-/// Draws a table of the sites, one of their repositories, and the last conflicts.
+/// Draws a table of the sites, one of their repositories, warnings, and the last conflicts.
 fn draw(lines: Vec<ReplicationLine>, now: SystemTime) -> String {
     let when = |unix_ms: Option<u64>| unix_ms.map_or("-".to_owned(), |unix_ms| ago(unix_ms, now));
     let mut sites = vec![
-        ["SITE", "DIRECTION", "WAITING", "OLDEST", "COMPARED", "CONFLICTS", "FAILURE"]
-            .map(str::to_owned),
+        [
+            "SITE",
+            "DIRECTION",
+            "REPOSITORIES",
+            "WAITING",
+            "OLDEST",
+            "COMPARED",
+            "CONFLICTS",
+            "FAILURE",
+        ]
+        .map(str::to_owned),
     ];
     let mut repositories = vec![
         ["SITE", "REPOSITORY", "WAITING", "OLDEST", "SENT", "RECEIVED", "FAILURE"]
             .map(str::to_owned),
     ];
-    let mut conflicts = String::new();
+    let mut notes = String::new();
     for line in lines {
         match line {
             ReplicationLine::Site(site) => {
-                conflicts
-                    .extend(site.last_conflict.map(|text| format!("\nLast conflict: {text}\n")));
+                notes.extend(
+                    site.warning.map(|text| format!("\nWarning for {}: {text}\n", site.name)),
+                );
+                notes.extend(site.last_conflict.map(|text| format!("\nLast conflict: {text}\n")));
                 sites.push([
                     site.name,
                     site.direction,
+                    site.matching_repositories.map_or("-".to_owned(), |count| count.to_string()),
                     site.waiting.to_string(),
                     when(site.waiting_since_unix_ms),
                     when(site.compared_unix_ms),
@@ -70,5 +82,5 @@ fn draw(lines: Vec<ReplicationLine>, now: SystemTime) -> String {
         text.push('\n');
         align(&mut text, &repositories);
     }
-    text + &conflicts
+    text + &notes
 }

@@ -34,7 +34,7 @@ impl ControlExecutor {
         if !self.is_running {
             return Err("no registry runs with this configuration on this host: run this command beside the registry, or beside a node of its cluster".into());
         }
-        for mut site in replicator.status().await {
+        for mut site in replicator.status_with_matches().await {
             let (name, repositories) = (site.name.clone(), std::mem::take(&mut site.repositories));
             answers.item(&ReplicationLine::Site(site)).await?;
             for status in repositories {

@@ -101,19 +101,16 @@ impl Replicator {
     ) -> BTreeSet<RepositoryName> {
         let mut pause = PAUSE_MIN;
         loop {
-            let listed = async {
-                let there = match site {
-                    Some(site) => site.link.repositories().await?,
-                    None => Vec::new(),
-                };
-                Ok::<_, PeerError>([there, self.own_repositories().await?].concat())
-            };
-            let listed = listed.await;
+            let listed = self.list_repositories(site).await;
             if site.is_some() {
                 peer.progress.listed(listed.as_ref().err());
             }
             match listed {
                 Ok(names) => {
+                    // What a site sends is not among the repositories here until it has arrived.
+                    if site.is_some() || peer.direction != "both" {
+                        peer.progress.note_mismatch(peer.selection.mismatch(&names));
+                    }
                     return names.into_iter().filter(|name| peer.selection.has(name)).collect();
                 }
                 Err(PeerError::Unreachable { pause, .. }) => sleep(pause).await,
@@ -123,6 +120,18 @@ impl Replicator {
                 }
             }
         }
+    }
+
+    /// Returns all repositories here and at `site`, selected or not.
+    pub(super) async fn list_repositories(
+        &self,
+        site: Option<&OtherSite>,
+    ) -> Result<BTreeSet<RepositoryName>, PeerError> {
+        let there = match site {
+            Some(site) => site.link.repositories().await?,
+            None => Vec::new(),
+        };
+        Ok(there.into_iter().chain(self.own_repositories().await?).collect())
     }
 
     /// Returns the repositories here, also those of which only deletions are left.

@@ -1,6 +1,6 @@
 //! The part that sites and targets have in common: a name, a selection of images, and a queue.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use regex::RegexSet;
 use tokio::sync::Notify;
@@ -78,6 +78,15 @@ impl ImageSelection {
 
     pub(super) fn has(&self, repository: &RepositoryName) -> bool {
         self.repositories.matches(repository.as_str())
+    }
+
+    /// Returns a warning if there are repositories, and none of them is selected.
+    pub(super) fn mismatch(&self, all: &BTreeSet<RepositoryName>) -> Option<String> {
+        let example = all.first().filter(|_| !all.iter().any(|name| self.has(name)))?;
+        Some(format!(
+            "`repositories` matches none of {} repositories, such as `{example}`: nothing is replicated; check its patterns",
+            all.len()
+        ))
     }
 
     /// Whether some tags are left out. Manifests without a tag then go only with a selected image.

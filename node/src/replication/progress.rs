@@ -26,6 +26,8 @@ pub(super) struct PeerProgress {
 pub(super) struct NotedProgress {
     pub(super) unreachable: Option<String>,
     pub(super) unlisted: Option<String>,
+    /// Whether the patterns selected no repository at the last comparison.
+    matches_nothing: bool,
     pub(super) compared_unix_ms: Option<u64>,
     pub(super) clock_ahead_ms: Option<i64>,
     pub(super) conflicts: u64,
@@ -79,6 +81,15 @@ impl PeerProgress {
                 error,
                 "could not compare the repositories with {site}; trying again"
             );
+        }
+    }
+
+    /// Notes whether the patterns select no repository.
+    pub(super) fn note_mismatch(&self, warning: Option<String>) {
+        let site = &self.name;
+        let before = std::mem::replace(&mut self.noted.lock().matches_nothing, warning.is_some());
+        if let (false, Some(warning)) = (before, warning) {
+            tracing::warn!(site, "replication with {site}: {warning}");
         }
     }
 

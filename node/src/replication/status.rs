@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use zot_cluster::ReplicationActivity;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
@@ -14,6 +15,8 @@ use super::{Replicator, metrics, peer::ReplicationPeer};
 /// How often the metrics are brought up to date. Each change that waits makes that a millisecond
 /// rarer, because they are counted.
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
+/// How long the status waits for the lists of repositories.
+const LISTED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The replication with a site or a target, as one process sees it. Times are milliseconds since
 /// the Unix epoch.
@@ -26,6 +29,11 @@ pub struct PeerStatus {
     pub direction: String,
     /// Why it cannot be reached or compared with.
     pub failure: Option<String>,
+    /// The repositories that match its patterns, here or at a site that sends to this one; nothing
+    /// if they were not listed.
+    pub matching_repositories: Option<u64>,
+    /// A likely mistake in the configuration.
+    pub warning: Option<String>,
     /// The changes of tags and manifests that it has not taken yet.
     pub waiting: u64,
     /// When the first of them was made.
@@ -95,6 +103,28 @@ impl Replicator {
         all
     }
 
+    /// Like [`Self::status`], and counts the repositories that match each peer's patterns. That
+    /// lists all repositories, also at other sites.
+    #[boxed]
+    pub async fn status_with_matches(&self) -> Vec<PeerStatus> {
+        let statuses: Vec<_> = self.peers().map(|peer| self.counted_status_of(peer)).collect();
+        join_all(statuses).await
+    }
+
+    async fn counted_status_of(&self, peer: &ReplicationPeer) -> PeerStatus {
+        let mut status = self.status_of(peer).await;
+        let source = self.sites.iter().find(|site| site.peer.name == peer.name && site.receives());
+        let listing = self.list_repositories(source.map(|site| &**site));
+        if source.is_none_or(|site| site.is_connected())
+            && let Ok(Ok(all)) = timeout(LISTED_WITHIN, listing).await
+        {
+            let matching = all.iter().filter(|name| peer.selection.has(name)).count();
+            status.matching_repositories = Some(matching as u64);
+            status.warning = peer.selection.mismatch(&all);
+        }
+        status
+    }
+
     async fn status_of(&self, peer: &ReplicationPeer) -> PeerStatus {
         let (mut waiting, mut unread) = (BTreeMap::new(), None);
         for store in &self.stores.all {
@@ -128,6 +158,8 @@ impl Replicator {
             failure: unread
                 .or_else(|| noted.unreachable.clone())
                 .or_else(|| noted.unlisted.clone()),
+            matching_repositories: None,
+            warning: None,
             waiting: waiting.values().map(|changes| changes.count).sum(),
             waiting_since_unix_ms: waiting.values().map(|changes| changes.since_unix_ms).min(),
             compared_unix_ms: noted.compared_unix_ms,

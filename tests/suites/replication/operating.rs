@@ -3,9 +3,16 @@
 use std::fs;
 
 use serde_json::json;
-use zot_tests::{Image, PASSWORDS, Sandbox, shapes::Shape, wait};
+use zot_services::Postgres;
+use zot_tests::{
+    Image, PASSWORDS, Sandbox,
+    cluster::{Endpoints, Services},
+    shapes::Shape,
+    skip::skip,
+    wait,
+};
 
-use super::{TestSite, cut, digest, heal, pair, pull};
+use super::{SiteProcesses, TestSite, cut, digest, heal, pair, pull};
 
 async fn two() -> (TestSite, TestSite) {
     (
@@ -191,6 +198,60 @@ async fn a_quota_holds_for_the_images_of_another_site() {
     wait::until("the log says why", async || west.logs().contains("has no room for the content"))
         .await;
     east.has("small/app", &["v1"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_site_catches_up_without_starving_its_connection_pool() {
+    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
+        return skip("an_empty_site_catches_up_without_starving_its_connection_pool", &reason);
+    }
+    let (database, services) = tokio::join!(Postgres::start(), Services::shared());
+    let stores = Endpoints { postgresql: Some(database.url("postgres")), ..services.endpoints() };
+    let builder = Sandbox::builder().shared(&stores).set("/storage/cacheDriver/pool_size", 2);
+    let downloads = builder.directory().join("downloads");
+    let east = builder.set("/extensions/replication/downloadDir", json!(downloads)).prepare();
+    let mut east = TestSite::of("east", SiteProcesses::One(Box::new(east))).await;
+    let mut west = TestSite::prepare("west", Shape::AllInOne).await;
+    west.start(vec![east.entry(json!({"direction": "send"}))]).await;
+    // More images than are fetched ahead. They share a layer, and each has two tags.
+    let (base, mut tags) = (zot_tests::content::bytes(0, 100), Vec::new());
+    for seed in 1..=24 {
+        let image =
+            Image::with_layers(seed, vec![base.clone(), zot_tests::content::bytes(seed, 100)]);
+        let (first, second) = (format!("v{seed:02}"), format!("v{seed:02}.0"));
+        west.client().push_image("app", &first, &image).await;
+        west.client().put_manifest("app", &second, &image.manifest).await.expect(201);
+        tags.extend([first, second]);
+    }
+    east.start(vec![west.entry(json!({"direction": "receive"}))]).await;
+    east.has("app", &tags.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    let logs = east.logs();
+    assert!(
+        !logs.contains("all connections are in use") && !logs.contains("could not replicate"),
+        "{logs}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn patterns_that_match_no_repository_cause_a_warning() {
+    let (mut west, mut east) = two().await;
+    west.start(vec![east.entry(json!({}))]).await;
+    west.client().push_image("apps/web", "v1", &Image::small(1)).await;
+    east.start(vec![west.entry(json!({"repositories": ["app/**"]}))]).await;
+    let warning = "`repositories` matches none of 1 repositories, such as `apps/web`";
+    wait::until("the log warns", async || east.logs().contains(warning)).await;
+    let status = east.sandbox().run("replication status");
+    assert!(status.stdout.contains(&format!("Warning for west: {warning}")), "{status:?}");
+    let status = |site: &mut TestSite| {
+        let printed = site.sandbox().run_with("replication status", &["--json"]).stdout;
+        let lines: serde_json::Value = serde_json::from_str(&printed).unwrap();
+        (lines[0]["matchingRepositories"].as_u64(), lines[0]["warning"].is_string())
+    };
+    assert_eq!(status(&mut east), (Some(0), true));
+
+    east.start(vec![west.entry(json!({"repositories": ["apps/**"]}))]).await;
+    east.has("apps/web", &["v1"]).await;
+    assert_eq!(status(&mut east), (Some(1), false));
 }
 
 #[test]
