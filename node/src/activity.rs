@@ -6,14 +6,15 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use tokio::time::{Instant, timeout_at};
+use futures::future::join_all;
+use tokio::time::{Instant, timeout, timeout_at};
 use zot_cluster::{
     BackgroundActivity, HELD_BACK_MAX, HeldBackTag, JobRun, LimitedSpace, UpstreamActivity,
 };
 use zot_macros::boxed;
 use zot_metrics::DiskSpace;
 use zot_oci::RepositoryName;
-use zot_runtime::schedule::JobRuns;
+use zot_runtime::{schedule::JobRuns, telemetry::chain};
 use zot_storage::QuotaUsage;
 use zot_sync::RegistryCopier;
 
@@ -21,6 +22,8 @@ use crate::StorageNode;
 
 /// How long a page waits for the list of images that wait.
 const LISTED_WITHIN: Duration = Duration::from_secs(1);
+/// How long a store may take to respond to a probe.
+const PROBED_WITHIN: Duration = Duration::from_secs(2);
 
 impl StorageNode {
     /// Returns what this process does in the background.
@@ -46,6 +49,21 @@ impl StorageNode {
             changes,
             replication,
         }
+    }
+
+    /// Reads from each store, and returns the failures.
+    pub(crate) async fn probe_stores(self: Arc<Self>) -> Vec<String> {
+        let mut probes = Vec::new();
+        for store in self.stores() {
+            probes.push(async move {
+                let failure = match timeout(PROBED_WITHIN, store.engine.content.probe()).await {
+                    Ok(probed) => chain(&probed.err()?).to_string(),
+                    Err(_) => format!("no response within {} s", PROBED_WITHIN.as_secs()),
+                };
+                Some(format!("{}: {failure}", store.place()))
+            });
+        }
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     /// Returns the new images of other registries that wait, and whether there may be more.

@@ -36,6 +36,11 @@ pub trait ClusterPlane: Send + Sync + 'static {
     /// Returns what this node knows about the cluster.
     async fn status(&self) -> Result<ClusterState, PlaneError>;
 
+    /// Reads from each store of this node, and returns the failures.
+    async fn probe_stores(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns what this node does in the background.
     async fn activity(&self) -> BackgroundActivity;
 

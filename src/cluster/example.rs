@@ -42,6 +42,7 @@ pub(super) fn details() -> BTreeMap<NodeId, MemberDetails> {
         share: Some(251),
         version: Some("1.2.3".to_owned()),
         secret: Some(SecretAge::New),
+        store_failures: Vec::new(),
     };
     BTreeMap::from([(NodeId(1), details)])
 }

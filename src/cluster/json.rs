@@ -45,6 +45,9 @@ struct ShownMember<'a> {
     /// Absent unless the configuration names an old secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<SecretAge>,
+    /// Absent unless the member cannot read from a store.
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    store_failures: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -95,6 +98,7 @@ fn show<'a>(member: &'a Member, details: Option<&'a MemberDetails>) -> ShownMemb
             .map_or(0.0, |share| share as f64 / 10.0),
         version: details.and_then(|details| details.version.as_deref()),
         secret: details.and_then(|details| details.secret),
+        store_failures: details.map_or(&[], |details| &details.store_failures),
     }
 }
 

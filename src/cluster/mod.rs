@@ -18,8 +18,8 @@ use zot_process::output;
 /// The commands on a cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the nodes with their state and share of the repositories, the leader, and the
-    /// background jobs.
+    /// Show the nodes with their state and share of the repositories, the leader, the
+    /// background jobs, and the stores that a node cannot read from.
     Status {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -97,9 +97,11 @@ impl ClusterCommand {
     async fn run(self) -> anyhow::Result<String> {
         match self {
             Self::Status { cluster, json, ready } => {
-                let asked = NewestStatus::find(&cluster).await?;
+                let mut asked = NewestStatus::find(&cluster).await?;
                 if ready {
                     asked.expect_up()?;
+                } else {
+                    asked.probe_stores().await;
                 }
                 let details = asked.details();
                 if json {
@@ -159,6 +161,8 @@ struct MemberDetails {
     version: Option<String>,
     /// The newest secret of the configuration that it knows, if that names an old one too.
     secret: Option<SecretAge>,
+    /// Why it cannot read from its stores.
+    store_failures: Vec<String>,
 }
 
 /// One of the two secrets that a configuration names while the cluster changes from one to the

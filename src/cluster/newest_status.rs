@@ -25,6 +25,9 @@ const OTHERS_WITHIN: Duration = Duration::from_millis(500);
 /// and these may be busy.
 const LEADER_WITHIN: Duration = Duration::from_secs(5);
 
+/// How long a node may take to probe its stores. It has a shorter limit for each.
+const PROBED_WITHIN: Duration = Duration::from_secs(4);
+
 /// The node with the newest state, and its answer.
 pub(super) struct NewestStatus {
     pub(super) client: ClusterClient,
@@ -33,6 +36,8 @@ pub(super) struct NewestStatus {
     pub(super) refusals: Vec<RefusingNode>,
     /// The facts that nodes told about themselves.
     told: BTreeMap<NodeId, MemberDetails>,
+    /// The nodes that responded.
+    clients: Vec<(NodeId, ClusterClient)>,
     hash_key: HashKey,
 }
 
@@ -118,6 +123,23 @@ impl NewestStatus {
         }
     }
 
+    /// Makes each node that responded read from its stores, and notes the failures.
+    pub(super) async fn probe_stores(&mut self) {
+        let mut probing = JoinSet::new();
+        for (id, client) in self.clients.clone() {
+            probing.spawn(async move { (id, timeout(PROBED_WITHIN, client.probe_stores()).await) });
+        }
+        for (id, probed) in probing.join_all().await {
+            self.told.entry(id).or_default().store_failures = match probed {
+                Ok(Ok(failures)) => failures,
+                Ok(Err(error)) => {
+                    vec![format!("could not be probed: {}", telemetry::chain(&error))]
+                }
+                Err(_) => vec!["could not be probed: the node does not respond".to_owned()],
+            };
+        }
+    }
+
     /// The details of the members.
     pub(super) fn details(&self) -> BTreeMap<NodeId, MemberDetails> {
         let mut details = self.told.clone();
@@ -183,10 +205,16 @@ impl StatusResponses {
         let details = |(_, status, secret): &(_, ClusterState, _)| {
             (
                 status.node,
-                MemberDetails { share: None, version: status.version.clone(), secret: *secret },
+                MemberDetails {
+                    version: status.version.clone(),
+                    secret: *secret,
+                    ..MemberDetails::default()
+                },
             )
         };
         let details = told.iter().map(details).collect();
+        let clients =
+            told.iter().map(|(client, status, _)| (status.node, client.clone())).collect();
         let newest =
             told.into_iter().max_by_key(|(_, status, _)| (companions(status), status.knowledge()));
         let Some((client, status, _)) = newest else {
@@ -198,7 +226,7 @@ impl StatusResponses {
             .into_iter()
             .filter_map(|(address, error)| refusal(&status, address, &error, config))
             .collect();
-        Ok(NewestStatus { client, status, refusals, told: details, hash_key })
+        Ok(NewestStatus { client, status, refusals, told: details, clients, hash_key })
     }
 }
 

@@ -7,7 +7,7 @@ use zot_cluster::{ClusterState, MemberStorage, NodeId};
 use super::{MemberDetails, RefusingNode, SecretAge};
 use crate::{readable::ago, table::align};
 
-/// Draws a status as tables: the members, then the jobs.
+/// Draws a status as tables: the members, their unavailable stores, then the jobs.
 pub(super) fn draw(
     status: &ClusterState,
     details: &BTreeMap<NodeId, MemberDetails>,
@@ -38,7 +38,7 @@ pub(super) fn draw(
         .map(str::to_owned),
     ];
     rows.extend(view.members.iter().map(|member| {
-        let MemberDetails { share, version, secret } =
+        let MemberDetails { share, version, secret, .. } =
             details.get(&member.id).cloned().unwrap_or_default();
         let share = share.map(|share| format!("{}.{} %", share / 10, share % 10));
         let secret = match secret {
@@ -60,6 +60,16 @@ pub(super) fn draw(
         ]
     }));
     align(&mut text, &rows);
+    let mut rows = vec![["NODE", "UNAVAILABLE STORE"].map(str::to_owned)];
+    for (id, details) in details {
+        rows.extend(
+            details.store_failures.iter().map(|failure| [view.name_of(*id), failure.clone()]),
+        );
+    }
+    if rows.len() > 1 {
+        text.push('\n');
+        align(&mut text, &rows);
+    }
     if !status.jobs.is_empty() {
         let mut rows = vec![["JOB", "HELD BY", "EPOCH", "LAST RUN", "RESULT"].map(str::to_owned)];
         rows.extend(status.jobs.iter().map(|job| {

@@ -58,6 +58,7 @@ pub struct ConsensusPlane {
     callers: CallerLog,
     changes: ChangesOf,
     activity: ActivityOf,
+    probe: StoreProbe,
     /// The last changes in the audit logs of gateways, the last one first.
     audited: Mutex<Vec<AuditedChange>>,
 }
@@ -67,6 +68,9 @@ type ChangesOf = Box<dyn Fn() -> BoxStream<'static, RegistryChanges> + Send + Sy
 
 /// Returns what this node does in the background.
 type ActivityOf = Box<dyn Fn() -> BoxFuture<'static, BackgroundActivity> + Send + Sync>;
+
+/// Reads from the stores of this node, and returns the failures.
+type StoreProbe = Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync>;
 
 impl ConsensusPlane {
     /// Answers callers that know one of the cluster's secrets.
@@ -81,6 +85,7 @@ impl ConsensusPlane {
             callers: CallerLog::default(),
             changes,
             activity,
+            probe: Box::new(|| future::ready(Vec::new()).boxed()),
             audited: Mutex::default(),
         }
     }
@@ -101,6 +106,15 @@ impl ConsensusPlane {
         activity: impl Fn() -> BoxFuture<'static, BackgroundActivity> + Send + Sync + 'static,
     ) -> Self {
         Self { activity: Box::new(activity), ..self }
+    }
+
+    /// Lets `zot cluster status` probe the stores of this node.
+    #[must_use]
+    pub fn probing(
+        self,
+        probe: impl Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { probe: Box::new(probe), ..self }
     }
 }
 
@@ -136,6 +150,10 @@ impl ClusterPlane for ConsensusPlane {
     async fn status(&self) -> Result<ClusterState, PlaneError> {
         let status = self.consensus.status().await.map_err(refused)?;
         Ok(ClusterState { version: Some(version::full()), ..status })
+    }
+
+    async fn probe_stores(&self) -> Vec<String> {
+        (self.probe)().await
     }
 
     async fn activity(&self) -> BackgroundActivity {

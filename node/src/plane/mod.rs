@@ -130,10 +130,11 @@ impl ClusteredNode {
             Arc::new(OwnedRegistry::new(node.registry(), consensus.id(), ownership.placement()));
         let vouched = AuthorizedRegistry::new(owned, claims.clone());
         let registry: Arc<dyn Registry> = Arc::new(TracedRegistry::new(Arc::new(vouched)));
-        let described = Arc::clone(node);
+        let (described, probed) = (Arc::clone(node), Arc::clone(node));
         let activity = move || Arc::clone(&described).activity().boxed();
         let agreement = ConsensusPlane::new(consensus.clone(), claims)
             .telling(node.changes())
+            .probing(move || Arc::clone(&probed).probe_stores().boxed())
             .describing(activity);
         let services =
             PlaneServices { registry: Arc::clone(&registry), cluster: Some(Arc::new(agreement)) };

@@ -89,11 +89,19 @@ impl ClusterClient {
     #[boxed]
     pub async fn status(&self) -> Result<ClusterState, PlaneError> {
         let status = self
-            .answer(self.client.clone().status(self.prover.request(v1::StatusRequest {})))
+            .answer(self.client.clone().status(self.prover.request(v1::StatusRequest::default())))
             .await?;
         status.try_into().map_err(|error: crate::convert::MalformedMessage| {
             PlaneError::Unavailable(error.into())
         })
+    }
+
+    /// Makes the node read from each of its stores, and returns the failures. Older releases report
+    /// none.
+    #[boxed]
+    pub async fn probe_stores(&self) -> Result<Vec<String>, PlaneError> {
+        let request = self.prover.request(v1::StatusRequest { probe_stores: true });
+        Ok(self.answer(self.client.clone().status(request)).await?.store_failures)
     }
 
     /// Returns what the node does in the background.

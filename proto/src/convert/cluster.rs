@@ -86,6 +86,7 @@ impl From<ClusterState> for v1::ClusterStatus {
             view: Some((&status.view).into()),
             jobs: status.jobs.into_iter().map(Into::into).collect(),
             version: status.version,
+            store_failures: Vec::new(),
         }
     }
 }

@@ -151,6 +151,7 @@ fn status() -> v1::ClusterStatus {
         last_result: Some("done".to_owned()),
     };
     v1::ClusterStatus {
+        store_failures: Vec::new(),
         node: 1,
         leader: Some(2),
         term: 6,

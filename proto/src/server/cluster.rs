@@ -75,8 +75,9 @@ impl ClusterService for ServedCluster {
     }
 
     async fn status(&self, request: Request<v1::StatusRequest>) -> Answer<v1::ClusterStatus> {
-        self.admitted(request)?;
-        Ok(Response::new(self.plane.status().await?.into()))
+        let probes = self.admitted(request)?.probe_stores;
+        let store_failures = if probes { self.plane.probe_stores().await } else { Vec::new() };
+        Ok(Response::new(v1::ClusterStatus { store_failures, ..self.plane.status().await?.into() }))
     }
 
     async fn activity(&self, request: Request<v1::ActivityRequest>) -> Answer<v1::NodeActivity> {

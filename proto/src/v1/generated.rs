@@ -1265,7 +1265,11 @@ pub struct ChangedRepository {
     pub subjects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StatusRequest {}
+pub struct StatusRequest {
+    /// Whether the node reads from each of its stores first.
+    #[prost(bool, tag = "1")]
+    pub probe_stores: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterStatus {
     /// The node that says so.
@@ -1283,6 +1287,9 @@ pub struct ClusterStatus {
     /// The version and commit of the node that says so.
     #[prost(string, optional, tag = "6")]
     pub version: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why the node cannot read from its stores, if it probed them.
+    #[prost(string, repeated, tag = "7")]
+    pub store_failures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobStatus {

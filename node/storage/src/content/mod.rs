@@ -15,6 +15,7 @@ mod links;
 mod manifests;
 mod names;
 mod places;
+mod probe;
 mod references;
 
 use std::{
