@@ -1,12 +1,20 @@
 //! Images in S3 and their metadata in PostgreSQL.
 
-use zot_services::{PgBouncer, Postgres};
+use std::{fs, sync::Arc};
+
+use serde_json::json;
+use zot_services::{
+    PgBouncer, Postgres, Redis,
+    postgres::{CAREFUL_USER, PASSWORD},
+};
 use zot_tests::{
-    Image,
+    Cluster, Image, Sandbox,
     cluster::{Endpoints, Services},
     content, digest_of, in_each_shape,
+    sandbox::OUTAGE,
     shapes::{Settings, Shape},
     skip::skip,
+    wait,
 };
 
 async fn images_are_kept(shape: Shape) {
@@ -59,3 +67,96 @@ async fn images_are_kept(shape: Shape) {
 }
 
 in_each_shape!(images_are_kept_in_a_bucket_and_a_database, images_are_kept);
+
+/// Returns the shared servers, or reports that `test` is skipped.
+async fn services(test: &str) -> Option<Arc<Services>> {
+    let available = Services::available().and_then(|()| Postgres::available());
+    available.inspect_err(|reason| skip(&format!("postgresql::{test}"), reason)).ok()?;
+    Some(Services::shared().await)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fresh_server_with_a_dump_replaces_a_promoted_one() {
+    let test = "a_fresh_server_with_a_dump_replaces_a_promoted_one";
+    let Some(services) = services(test).await else { return };
+    let (first, fresh) = tokio::join!(Postgres::start(), Postgres::start());
+    let mut server = first.standby().await;
+    drop(first);
+    server.promote();
+    let endpoints = Endpoints { postgresql: Some(server.url("postgres")), ..services.endpoints() };
+    let mut registry = Sandbox::builder().shared(&endpoints).start().await;
+    OUTAGE.iter().for_each(|error| registry.tolerate_errors(error));
+    let (client, image) = (registry.client().patient(), Image::small(1));
+    client.push_image("app", "v1", &image).await;
+
+    for section in ["pre-data", "data", "post-data"] {
+        server.copy_section(section, &fresh);
+    }
+    server.replace_by(fresh).await;
+    assert!(client.get_manifest("app", "v1").await.expect(200).body == image.manifest.bytes);
+    client.push_image("app", "v2", &Image::small(2)).await;
+    assert!(registry.logs().text().contains("upgraded or replaced by another instance"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_password_is_reported_until_the_file_has_it() {
+    let test = "a_changed_password_is_reported_until_the_file_has_it";
+    let Some(services) = services(test).await else { return };
+    let server = Postgres::start().await;
+    server.ask(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
+    let (socket, port) = (server.directory().display(), server.port());
+    let url = format!("postgresql://{CAREFUL_USER}@/postgres?host={socket}&port={port}");
+    let endpoints = Endpoints { postgresql: Some(url), ..services.endpoints() };
+    let builder = Cluster::builder().sized(1, 2).shared(&endpoints);
+    let file = builder.directory().join("password");
+    fs::write(&file, PASSWORD).unwrap();
+    let mut cluster = builder.set("/storage/cacheDriver/password_file", json!(file)).start().await;
+    let refusal = "password authentication failed";
+    cluster.tolerate_errors(refusal);
+    cluster.all_nodes_up().await;
+    let client = cluster.gateways()[0].client().patient();
+    client.push_image("app", "v1", &Image::small(1)).await;
+
+    server.ask(&format!("ALTER ROLE {CAREFUL_USER} PASSWORD 'new'"));
+    let verified = cluster.nodes()[0].verify();
+    assert!(verified.code == Some(1) && verified.stderr.contains(refusal), "{verified:?}");
+    let sessions = format!("FROM pg_stat_activity WHERE usename = '{CAREFUL_USER}'");
+    server.ask(&format!("SELECT pg_terminate_backend(pid) {sessions}"));
+    wait::until("the status shows the failure of both nodes", async || {
+        let status = cluster.shows("status").await;
+        status.split_once("UNAVAILABLE STORE").is_some_and(|(_, after)| {
+            let is_shown = |name: &str| {
+                after.lines().any(|line| line.starts_with(name) && line.contains(refusal))
+            };
+            cluster.nodes().iter().all(|node| is_shown(node.name()))
+        })
+    })
+    .await;
+
+    fs::write(&file, "new\n").unwrap();
+    client.push_image("app", "v2", &Image::small(2)).await;
+    wait::until("the status shows no failure", async || {
+        let status = cluster.shows("status").await;
+        status.contains("NODE") && !status.contains("UNAVAILABLE STORE")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_password_of_redis_fails_verify_too() {
+    let Some(services) = services("a_refused_password_of_redis_fails_verify_too").await else {
+        return;
+    };
+    let redis = Redis::start_with_password().await;
+    for login in [":wrong@", ""] {
+        let url = format!("redis://{login}127.0.0.1:{}", redis.port());
+        let registry = Sandbox::builder()
+            .shared(&services.endpoints())
+            .set("/storage/cacheDriver", json!({"name": "redis", "url": url}));
+        let verified = registry.prepare().run("verify");
+        assert!(
+            verified.code == Some(1) && verified.stderr.contains("log in to Redis"),
+            "{verified:?}"
+        );
+    }
+}

@@ -230,7 +230,9 @@ fn check_cluster_storage(cluster: &ClusterConfig, storage: &StorageConfig, repor
 fn refuse_local_metadata(store: &StoreConfig, path: &KeyPath, report: &ConfigReport) {
     let needed = "all nodes must reach the same metadata";
     if store.cache_driver.is_some() {
-        let message = format!("{needed}: set this to true, so that `cacheDriver` is used");
+        let message = format!(
+            "{needed}: set this to true, so that `cacheDriver` is used. Without `dedupe`, it is false by default"
+        );
         report.problem(&path.key("remoteCache"), message);
     } else {
         let databases = choices(CacheDriver::NAMES);

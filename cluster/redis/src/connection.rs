@@ -3,7 +3,7 @@
 
 use std::{
     collections::HashMap,
-    fmt,
+    fmt, io,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -12,11 +12,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use redis::{Cmd, FromRedisValue, RedisError, aio::ConnectionLike};
-use tokio::{
-    sync::Mutex,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use zot_config::redis::RedisConfig;
 use zot_metrics::MeasuredStore;
 
@@ -47,6 +46,8 @@ struct SharedRedisConnection {
     limits: RedisLimits,
     prefix: String,
     state: Mutex<ConnectionState>,
+    /// Held by the task that connects.
+    connecting: tokio::sync::Mutex<()>,
     /// The number of links so far.
     links: AtomicU64,
 }
@@ -92,6 +93,7 @@ impl RedisConnection {
             limits,
             prefix,
             state: Mutex::default(),
+            connecting: tokio::sync::Mutex::default(),
             links: AtomicU64::new(0),
         })))
     }
@@ -126,7 +128,12 @@ impl RedisConnection {
 
     /// Returns whether a server answers now.
     pub async fn is_reachable(&self) -> bool {
-        self.command("ping the server", &redis::cmd("PING")).await.map(|_: redis::Value| ()).is_ok()
+        self.ping().await.is_ok()
+    }
+
+    /// Fails unless a server accepts the login and responds.
+    pub async fn ping(&self) -> Result<()> {
+        self.command("ping the server", &redis::cmd("PING")).await.map(|_: redis::Value| ())
     }
 
     /// Returns a setting of the server, or of any server of a cluster; `None` if the server does
@@ -211,7 +218,7 @@ impl RedisConnection {
                     Err(_) => (RedisCommandError::TimedOut { act }, true),
                 };
                 if broken {
-                    self.0.forget(generation).await;
+                    self.0.forget(generation);
                 }
                 // A caller that has waited for a whole timeout gets the error.
                 if !broken
@@ -233,17 +240,36 @@ impl RedisConnection {
 impl SharedRedisConnection {
     /// Returns the link, and connects if there is none. While one caller connects, the others wait.
     /// After a failure, all callers get its error until the pause is over.
-    async fn link(&self, act: &'static str) -> Result<(OpenRedisConnection, u64)> {
-        let mut state = self.state.lock().await;
+    ///
+    /// A task connects, so that a caller whose future is not polled holds up no other.
+    async fn link(self: &Arc<Self>, act: &'static str) -> Result<(OpenRedisConnection, u64)> {
+        if let Some(known) = self.known_link(act) {
+            return known;
+        }
+        let connecting = AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).connect(act)));
+        connecting
+            .await
+            .map_err(|error| RedisCommandError::of(act, io::Error::other(error).into()))?
+    }
+
+    /// Returns the link, or the last error during the pause after it.
+    fn known_link(&self, act: &'static str) -> Option<Result<(OpenRedisConnection, u64)>> {
+        let state = self.state.lock();
         if let Some(link) = &state.link {
-            return Ok((link.clone(), state.generation));
+            return Some(Ok((link.clone(), state.generation)));
         }
-        if let Some((until, error)) = &state.resting
-            && Instant::now() < *until
-        {
-            return Err(error.during(act));
+        let (until, error) = state.resting.as_ref()?;
+        (Instant::now() < *until).then(|| Err(error.during(act)))
+    }
+
+    async fn connect(self: Arc<Self>, act: &'static str) -> Result<(OpenRedisConnection, u64)> {
+        let _connecting = self.connecting.lock().await;
+        if let Some(known) = self.known_link(act) {
+            return known;
         }
-        match self.dial(act).await {
+        let dialed = self.dial(act).await;
+        let mut state = self.state.lock();
+        match dialed {
             Ok(link) => {
                 *state = ConnectionState {
                     link: Some(link.clone()),
@@ -273,8 +299,8 @@ impl SharedRedisConnection {
     }
 
     /// Drops a broken link.
-    async fn forget(&self, generation: u64) {
-        let mut state = self.state.lock().await;
+    fn forget(&self, generation: u64) {
+        let mut state = self.state.lock();
         if state.generation == generation && state.link.take().is_some() {
             tracing::debug!(
                 generation,

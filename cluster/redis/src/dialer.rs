@@ -1,7 +1,6 @@
-//! Opens links. It is built from the settings once, so that errors in them show before the first
-//! connection.
+//! Opens links. Errors in the settings show before the first connection.
 
-use std::{fmt, fs, path::Path};
+use std::{fmt, fs, io, path::Path, sync::Arc};
 
 use redis::{
     AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo,
@@ -10,16 +9,20 @@ use redis::{
     sentinel::{SentinelClient, SentinelClientBuilder, SentinelServerType},
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
-use tokio::sync::Mutex;
-use zot_config::redis::{RedisConfig, RedisDeployment, RedisServer, RedisTls, RedisTopology};
+use tokio::{sync::Mutex, task::spawn_blocking};
+use zot_config::{
+    Secret,
+    redis::{RedisConfig, RedisDeployment, RedisServer, RedisTls, RedisTopology},
+};
 
 use crate::{error::RedisOpenError, limits::RedisLimits, link::OpenRedisConnection};
 
 /// Opens links.
 pub(crate) struct RedisDialer {
-    to: RedisClient,
+    to: parking_lot::Mutex<Arc<RedisClient>>,
+    deployment: RedisDeployment,
+    limits: RedisLimits,
     config: AsyncConnectionConfig,
-    client_name: Option<String>,
 }
 
 enum RedisClient {
@@ -35,28 +38,33 @@ impl RedisDialer {
     ) -> Result<Self, RedisOpenError> {
         // This fails if the process has a cryptography provider already, which is fine.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let certificates = certificates(reach.tls.as_ref())?;
-        let to = match &reach.form {
-            RedisTopology::Single => server(reach, certificates).map(RedisClient::Server),
-            RedisTopology::Sentinels { master } => sentinels(reach, master, certificates)
-                .map(|client| RedisClient::Primary(Mutex::new(client))),
-            RedisTopology::Cluster => {
-                cluster(reach, certificates, limits).map(RedisClient::Cluster)
-            }
-        };
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(limits.dial))
             .set_response_timeout(Some(limits.answer));
-        Ok(Self {
-            to: to.map_err(RedisOpenError::Client)?,
-            config,
-            client_name: reach.settings.client_name.clone(),
-        })
+        let to = Arc::new(RedisClient::new(reach, limits)?).into();
+        Ok(Self { to, deployment: reach.clone(), limits: *limits, config })
+    }
+
+    /// Returns a client with the current content of the password file. If that cannot be read, the
+    /// last password may still be valid.
+    async fn client(&self) -> RedisResult<Arc<RedisClient>> {
+        if self.deployment.settings.password_file.is_some() {
+            let (deployment, limits) = (self.deployment.clone(), self.limits);
+            let built = spawn_blocking(move || RedisClient::new(&deployment, &limits));
+            match built.await.map_err(io::Error::other)? {
+                Ok(client) => *self.to.lock() = Arc::new(client),
+                Err(error) => tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot reload the credentials for Redis; connecting with the previous ones"
+                ),
+            }
+        }
+        Ok(self.to.lock().clone())
     }
 
     /// Opens a link. The caller must set a timeout, because connecting to a cluster may hang.
     pub(crate) async fn dial(&self) -> RedisResult<OpenRedisConnection> {
-        let mut link = match &self.to {
+        let mut link = match &*self.client().await? {
             RedisClient::Server(client) => {
                 client.get_multiplexed_async_connection_with_config(&self.config).await?
             }
@@ -67,10 +75,32 @@ impl RedisDialer {
                 return client.get_async_connection().await.map(OpenRedisConnection::Cluster);
             }
         };
-        if let Some(name) = &self.client_name {
+        if let Some(name) = &self.deployment.settings.client_name {
             redis::cmd("CLIENT").arg("SETNAME").arg(name).exec_async(&mut link).await?;
         }
         Ok(OpenRedisConnection::Server(link))
+    }
+}
+
+impl RedisClient {
+    /// Reads the files of the settings.
+    fn new(deployment: &RedisDeployment, limits: &RedisLimits) -> Result<Self, RedisOpenError> {
+        let mut reach = deployment.clone();
+        if let Some(file) = &deployment.settings.password_file {
+            reach.settings.password =
+                Some(Secret::from_file(file).map_err(RedisOpenError::Password)?);
+        }
+        let reach = &reach;
+        let certificates = certificates(reach.tls.as_ref())?;
+        let to = match &reach.form {
+            RedisTopology::Single => server(reach, certificates).map(RedisClient::Server),
+            RedisTopology::Sentinels { master } => sentinels(reach, master, certificates)
+                .map(|client| RedisClient::Primary(Mutex::new(client))),
+            RedisTopology::Cluster => {
+                cluster(reach, certificates, limits).map(RedisClient::Cluster)
+            }
+        };
+        to.map_err(RedisOpenError::Client)
     }
 }
 

@@ -25,6 +25,9 @@ pub enum RedisOpenError {
         /// The file.
         path: PathBuf,
     },
+    /// The password file cannot be used.
+    #[error("read `password_file`")]
+    Password(#[source] zot_config::ConfigError),
     /// The client library refuses the settings.
     #[error("configure the Redis client")]
     Client(#[source] RedisError),
@@ -73,6 +76,18 @@ impl RedisCommandError {
             Self::Unreachable { act, source }
         } else {
             Self::Refused { act, source }
+        }
+    }
+
+    /// Whether the server rejected the user or the password, or wants a password.
+    #[must_use]
+    pub fn is_login_refused(&self) -> bool {
+        match self {
+            Self::Unreachable { source, .. } | Self::Refused { source, .. } => {
+                source.kind() == ErrorKind::AuthenticationFailed
+                    || ["NOAUTH", "WRONGPASS"].iter().any(|code| says(source, code))
+            }
+            Self::TimedOut { .. } => false,
         }
     }
 

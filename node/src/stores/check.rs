@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use tokio::time::timeout;
 use zot_config::{
     Config, ConfigProblem, ConfigWarning, ExternalService, KeyPath, ServerProgram,
-    storage::StoreConfig,
+    storage::{CacheDriver, StoreConfig},
 };
 use zot_contract::BoxError;
 use zot_macros::boxed;
@@ -35,8 +35,11 @@ pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> Con
     for (section, store) in config.storage.stores() {
         let reach = |key: &str| ServiceReach::of(&section.key(key), &services, answering);
         let (bucket, database) = (reach("storageDriver"), reach("cacheDriver"));
-        // Without an address in the file, the check of the bucket finds a database that fails.
-        let checked = if database == ServiceReach::Answers {
+        // The check of the bucket finds a DynamoDB without an address in the file that fails. Other
+        // databases without an address are at a Unix socket.
+        let is_at_socket = database == ServiceReach::IsElsewhere
+            && !matches!(store.database(), Some(CacheDriver::DynamoDb(_)));
+        let checked = if database == ServiceReach::Answers || is_at_socket {
             check_database(section.key("cacheDriver"), store).await
         } else {
             ConfigFindings::default()

@@ -24,10 +24,12 @@ pub const PASSWORD: &str = "p@ss word/+";
 /// The directory of a server with its rows, in its own directory.
 const DATA: &str = "data";
 
-/// The logins. Replication is a database of its own.
+/// The logins. Replication is a database of its own. A role `certified` needs a client certificate.
 const LOGINS: &str = "\
 hostssl all careful 127.0.0.1/32 scram-sha-256
 host all careful 127.0.0.1/32 reject
+hostssl all certified 127.0.0.1/32 cert
+local all all scram-sha-256
 host all all 127.0.0.1/32 trust
 host replication all 127.0.0.1/32 trust
 ";
@@ -137,6 +139,33 @@ impl Postgres {
     /// Returns the PEM file of the authority that signed its certificate.
     pub fn authority(&self) -> PathBuf {
         self.directory.path().join(authority::FILE)
+    }
+
+    /// Returns the directory with its socket, at which every user needs a password. It also has
+    /// `ca.pem`, `server.pem` and `server.key`, which a restart reads again.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Dumps the database `postgres`, and restores a section of the dump at another server:
+    /// `pre-data`, `data` or `post-data`.
+    pub fn copy_section(&self, section: &str, target: &Self) {
+        let file = self.directory.path().join("dump.sql");
+        let mut dump = command("pg_dump");
+        dump.args(["--no-sync", "--section", section, "-f"]).arg(&file).arg(self.url("postgres"));
+        run(dump);
+        let mut restore = command("psql");
+        restore.args(["--no-psqlrc", "-v", "ON_ERROR_STOP=1", "-f"]).arg(&file);
+        restore.arg(target.url("postgres"));
+        run(restore);
+    }
+
+    /// Replaces this server by another one, which restarts at its port.
+    pub async fn replace_by(&mut self, mut other: Self) {
+        other.kill();
+        other.port = self.port;
+        *self = other;
+        self.restart().await;
     }
 
     /// Returns the result of a query in the database `postgres`, without decoration.
@@ -301,7 +330,8 @@ fn spawn(directory: &TempDir, port: u16) -> Process {
     command.args(["-D", &file(DATA), "-p", &port.to_string()]);
     let settings = [
         "listen_addresses=127.0.0.1".to_owned(),
-        "unix_socket_directories=".to_owned(),
+        format!("unix_socket_directories={}", directory.path().display()),
+        format!("ssl_ca_file={}", file(authority::FILE)),
         "max_connections=300".to_owned(),
         "shared_buffers=32MB".to_owned(),
         "wal_retrieve_retry_interval=100ms".to_owned(),

@@ -11,7 +11,7 @@ pub(super) fn files(http: &HttpConfig) -> Vec<NamedFile> {
     let (auth, path) = (&http.auth, KeyPath::of("http.auth"));
     let mut files = vec![(path.key("sessionKeysFile"), auth.session_keys_file.clone())];
     if let Some(SessionDriver::Redis(redis)) = &auth.session_driver {
-        files.push(redis.authorities(&path.key("sessionDriver")));
+        files.extend(redis.files(&path.key("sessionDriver")));
     }
     files.extend(http.login_ways().into_iter().flat_map(|way| of_way(way, &path)));
     files

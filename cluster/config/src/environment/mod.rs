@@ -133,7 +133,7 @@ fn cluster_files(cluster: &ClusterConfig) -> Vec<NamedFile> {
         files.push((path.key("key"), tls.key.clone()));
         files.push((path.key("cacert"), tls.cacert.clone()));
     }
-    files.extend(cluster.redis.as_ref().map(|redis| redis.authorities(&path.key("redis"))));
+    files.extend(cluster.redis.iter().flat_map(|redis| redis.files(&path.key("redis"))));
     files
 }
 

@@ -1,6 +1,7 @@
 //! Sections that describe a PostgreSQL database, on one server or on several of which one is the
 //! primary.
 
+mod options;
 mod url;
 
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use crate::key_path::KeyPath;
 use crate::report::{ConfigProblem, ConfigReport};
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
-use url::PostgresUrl;
+use options::ConnectionOptions;
 
 /// The longest name in PostgreSQL, in bytes.
 const NAME_BYTES_MAX: usize = 63;
@@ -24,13 +25,15 @@ const SCHEMA: &str = "zot";
 section! {
     /// A PostgreSQL database.
     pub struct PostgresConfig {
-        /// `postgresql://USER:PASSWORD@HOST/DATABASE`, with any number of hosts, and options of
-        /// PostgreSQL's own clients in its query.
+        /// `postgresql://USER:PASSWORD@HOST/DATABASE`, with any number of hosts and libpq's options,
+        /// or libpq's `keyword=value` form.
         "url" => url: Option<Secret> = None;
         /// User name for a login, if the URL has none.
         "username" => username: Option<String> = None;
         /// Password to log in with, if the URL has none.
         "password" => password: Option<Secret> = None;
+        /// File with the password, instead of `password`. It is read for each new connection.
+        "password_file" => password_file: Option<PathBuf> = None;
         /// PEM file of the authorities that a server's certificate may chain to, instead of the
         /// system's.
         "cacert" => ca_certificates: Option<PathBuf> = None;
@@ -52,12 +55,18 @@ pub struct PostgresDeployment {
     pub user: String,
     /// The password to log in with.
     pub password: Option<Secret>,
+    /// The file with the password, if there is no `password`.
+    pub password_file: Option<PathBuf>,
     /// The settings of TLS.
     pub tls: PostgresTls,
     /// The name that the servers show for the connections.
     pub application_name: String,
     /// The longest wait for a connection, if it is set.
     pub connect_timeout: Option<Duration>,
+    /// Command-line options for the server's sessions (`options`).
+    pub server_options: Option<String>,
+    /// The TCP keepalive settings.
+    pub keepalive: PostgresKeepalive,
     /// The most connections at a time.
     pub connections_max: usize,
     /// The schema of the tables.
@@ -82,8 +91,37 @@ pub struct PostgresTls {
     pub ca_certificates: Option<PathBuf>,
     /// PEM files with the certificate that the registry shows, and its key.
     pub certificate: Option<(PathBuf, PathBuf)>,
-    /// Whether a login must prove that no other server is in between (`channel_binding=require`).
-    pub needs_channel_binding: bool,
+    /// Whether a login proves that no other server is in between.
+    pub channel_binding: PostgresChannelBinding,
+    /// Whether the TLS handshake starts at once (`sslnegotiation=direct`).
+    pub is_direct: bool,
+}
+
+/// libpq's `channel_binding`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PostgresChannelBinding {
+    /// Never used.
+    Disable,
+    /// Used if the server offers it.
+    #[default]
+    Prefer,
+    /// The login fails without it.
+    Require,
+}
+
+/// The TCP keepalive settings, as far as the URL has them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PostgresKeepalive {
+    /// `keepalives=0`.
+    pub is_disabled: bool,
+    /// `keepalives_idle`.
+    pub idle: Option<Duration>,
+    /// `keepalives_interval`.
+    pub interval: Option<Duration>,
+    /// `keepalives_count`.
+    pub count: Option<u32>,
+    /// `tcp_user_timeout`.
+    pub user_timeout: Option<Duration>,
 }
 
 /// Whether TLS is used, and what is verified: `sslmode` of PostgreSQL's own clients.
@@ -143,7 +181,7 @@ impl PostgresConfig {
             );
             return None;
         };
-        let url = match PostgresUrl::parse(text.reveal()) {
+        let url = match ConnectionOptions::parse(text.reveal()) {
             Ok(url) => url,
             Err(message) => {
                 report.problem(&path.key("url"), message);
@@ -154,26 +192,55 @@ impl PostgresConfig {
             report.problem(&path.key("username"), "must be set, or be in `url`");
             return None;
         };
-        let mut tls = url.tls;
-        tls.ca_certificates = tls.ca_certificates.or_else(|| self.ca_certificates.clone());
-        if tls.mode == PostgresTlsMode::Require && tls.ca_certificates.is_some() {
-            // PostgreSQL's own clients do this too.
-            tls.mode = PostgresTlsMode::VerifyAuthority;
+        for key in url.ignored {
+            report.warning(
+                &path.key("url"),
+                format!("`{key}` has no effect: it is for other clients"),
+            );
         }
-        if tls.ca_certificates.is_some() && !tls.mode.verifies() {
-            report.problem(&path.key("cacert"), "needs `sslmode=verify-full` in `url`");
+        let password = url.password.map(Secret::new).or_else(|| self.password.clone());
+        if password.is_some() && self.password_file.is_some() {
+            let message =
+                "exclusive with `password`, and with a password in `url`: keep one of them";
+            report.problem(&path.key("password_file"), message);
         }
         Some(PostgresDeployment {
             servers: url.servers,
             database: url.database.unwrap_or_else(|| user.clone()),
             user,
-            password: url.password.map(Secret::new).or_else(|| self.password.clone()),
-            tls,
+            password,
+            password_file: self.password_file.clone(),
+            tls: self.with_cacert(url.tls, path, report),
             application_name: url.application_name.unwrap_or_else(|| "zot".to_owned()),
             connect_timeout: url.connect_timeout,
+            server_options: url.server_options,
+            keepalive: url.keepalive,
             connections_max: usize::try_from(connections).unwrap_or(usize::MAX),
             schema: self.schema().to_owned(),
         })
+    }
+
+    /// Adds `cacert` to the TLS settings of the URL.
+    fn with_cacert(
+        &self,
+        mut tls: PostgresTls,
+        path: &KeyPath,
+        report: &ConfigReport,
+    ) -> PostgresTls {
+        tls.ca_certificates = tls.ca_certificates.or_else(|| self.ca_certificates.clone());
+        match (tls.mode, &tls.ca_certificates) {
+            // libpq does this too.
+            (PostgresTlsMode::Require, Some(_)) => tls.mode = PostgresTlsMode::VerifyAuthority,
+            (PostgresTlsMode::Disable | PostgresTlsMode::Prefer, Some(_)) => {
+                report.problem(&path.key("cacert"), "needs `sslmode=verify-full` in `url`");
+            }
+            (PostgresTlsMode::VerifyAuthority, None) => report.warning(
+                &path.key("url"),
+                "`sslmode=verify-ca` without `cacert` accepts any certificate of a public CA: use `verify-full`",
+            ),
+            _ => {}
+        }
+        tls
     }
 }
 

@@ -52,7 +52,8 @@ fn options_of_other_clients_are_known() {
         mode: PostgresTlsMode::VerifyFull,
         ca_certificates: Some("/ca.pem".into()),
         certificate: Some(("/c.pem".into(), "/k.pem".into())),
-        needs_channel_binding: true,
+        channel_binding: PostgresChannelBinding::Require,
+        is_direct: false,
     };
     assert_eq!(found.tls, tls);
     assert_eq!(found.connect_timeout, Some(Duration::from_secs(3)));
@@ -69,7 +70,23 @@ fn invalid_settings_say_what_is_wrong_and_show_no_password() {
         ("postgresql://me:secret@db/zot?sslmode=on", "`sslmode` must be"),
         ("postgresql://me@db/zot?sslcert=/c.pem", "needed together"),
         ("postgresql://me@db/zot?target_session_attrs=standby", "must be `read-write`"),
-        ("postgresql://me@db/zot?options=x", "`options` is not supported"),
+        ("postgresql://me@db/zot?sslcrl=x", "`sslcrl` is not supported"),
+        ("postgresql://me@db/zot?passfile=x", "set `password_file`"),
+        ("postgresql://me@db/zot?gssencmode=require", "`gssencmode` must be"),
+        ("postgresql://me@db/zot?channel_binding=required", "`channel_binding` must be"),
+        ("postgresql://me@db/zot?sslmode:require", "without `=`"),
+        (
+            "postgresql://me@db/zot?sslrootcert=system&sslmode=require",
+            "needs `sslmode=verify-full`",
+        ),
+        (
+            "postgresql://me@db/zot?sslmode=verify-ca&sslrootcert=system",
+            "needs `sslmode=verify-full`",
+        ),
+        ("postgresql://me@db/zot?sslnegotiation=direct", "needs `sslmode=verify-full`"),
+        ("postgresql://me@/zot?host=a,b,c&port=1,2", "one for each host"),
+        ("host=db user=me password=my secret port=1", "in single quotes"),
+        ("host=db user=me password='secret", "closing quote"),
     ] {
         let problem = problem(&from_url(url));
         assert!(problem.contains(expected) && !problem.contains("secr"), "{url}: {problem}");
@@ -80,4 +97,52 @@ fn invalid_settings_say_what_is_wrong_and_show_no_password() {
             PostgresConfig { schema: Some(name.to_owned()), ..from_url("postgresql://me@db") };
         assert!(problem(&config).starts_with("postgresql.schema: must consist of"), "{name}");
     }
+}
+
+#[test]
+fn hosts_and_ports_are_combined_as_in_libpq() {
+    let cloud_sql = "/cloudsql/acme:europe-west1:main";
+    for (rest, expected) in [
+        ("/zot?host=/cloudsql/acme:europe-west1:main", vec![server(cloud_sql, 5432)]),
+        ("%2Fcloudsql%2Facme%3Aeurope-west1%3Amain/zot", vec![server(cloud_sql, 5432)]),
+        ("%2Frun%2Fpostgresql:5433/zot", vec![server("/run/postgresql", 5433)]),
+        ("localhost:5433/zot?host=/my%20sockets", vec![server("/my sockets", 5433)]),
+        (":5433/zot?host=::1", vec![server("::1", 5433)]),
+        ("db:5433/zot?port=6000", vec![server("db", 6000)]),
+        ("/zot?host=a,b&port=1,2", vec![server("a", 1), server("b", 2)]),
+        ("/zot?host=a,b:2&port=1", vec![server("a", 1), server("b", 2)]),
+    ] {
+        let found = from_url(&format!("postgresql://me@{rest}")).deployment();
+        assert_eq!(found.unwrap().servers, expected, "{rest}");
+    }
+}
+
+#[test]
+fn connection_strings_of_providers_are_accepted() {
+    let with =
+        |query: &str| from_url(&format!("postgres://me@db/zot?{query}")).deployment().unwrap();
+    let system = with("sslrootcert=system").tls;
+    assert_eq!((system.mode, system.ca_certificates), (PostgresTlsMode::VerifyFull, None));
+    assert!(with("sslmode=verify-full&sslrootcert=system&sslnegotiation=direct").tls.is_direct);
+    let neon = with("sslmode=require&options=endpoint%3Dep-cool-123");
+    assert_eq!(neon.server_options.as_deref(), Some("endpoint=ep-cool-123"));
+    assert_eq!(with("sslmode=require&supa=base-pooler.x&pgbouncer=true"), with("ssl=true"));
+    assert_eq!(
+        with("channel_binding=disable").tls.channel_binding,
+        PostgresChannelBinding::Disable
+    );
+    let keepalive = with("keepalives=1&keepalives_idle=5&tcp_user_timeout=1500").keepalive;
+    assert_eq!(keepalive.idle, Some(Duration::from_secs(5)));
+    assert_eq!(keepalive.user_timeout, Some(Duration::from_millis(1500)));
+
+    let keywords = r"host=db port = 6432 dbname=zot user=me password='it\'s a=b' sslmode=require";
+    let url = "postgresql://me:it's%20a=b@db:6432/zot?sslmode=require";
+    assert_eq!(from_url(keywords).deployment().unwrap(), from_url(url).deployment().unwrap());
+}
+
+#[test]
+fn a_password_file_is_exclusive_with_a_password() {
+    let with = |url| PostgresConfig { password_file: Some("/password".into()), ..from_url(url) };
+    assert!(with("postgresql://me@db").deployment().unwrap().password_file.is_some());
+    assert!(problem(&with("postgresql://me:x@db")).contains("password_file: exclusive"));
 }

@@ -1,150 +1,168 @@
-//! Parses the URL of a PostgreSQL database. It has the form that PostgreSQL's own clients know. It
-//! may name several servers, which general parsers of URLs refuse.
+//! Splits a libpq connection string into its options: a URL, or `keyword=value` pairs. A URL may
+//! name several servers, which general URL parsers refuse.
+//!
+//! Errors never show the text, which may hold a password.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 
 use percent_encoding::percent_decode_str;
 
-use super::{PostgresServer, PostgresTls, PostgresTlsMode};
+use super::PostgresServer;
 
 /// The default port of servers.
 const PORT: u16 = 5432;
 
-/// The names of the options that a URL may have in its query.
-const OPTIONS: &str = "application_name, channel_binding, connect_timeout, dbname, host, password, port, sslcert, sslkey, sslmode, sslrootcert, \
-                       target_session_attrs, user";
+/// The usual cause of a malformed URL.
+const ENCODE: &str = "In a password, write `%40` for `@`, `%2F` for `/` and `%3F` for `?`";
 
-/// The parts of a URL.
+/// A host, with its port if it has its own.
+type Address = (String, Option<u16>);
+
+/// The parts of a connection string.
 #[derive(Default)]
-pub(super) struct PostgresUrl {
-    pub(super) servers: Vec<PostgresServer>,
-    pub(super) user: Option<String>,
-    pub(super) password: Option<String>,
-    pub(super) database: Option<String>,
-    pub(super) tls: PostgresTls,
-    pub(super) application_name: Option<String>,
-    pub(super) connect_timeout: Option<Duration>,
+pub(super) struct ConnectionString {
+    /// The hosts before the path of a URL.
+    authority: String,
+    /// The options by libpq's keywords. The last value of a keyword counts.
+    options: BTreeMap<String, String>,
 }
 
-/// Options that count only together with others.
-#[derive(Default)]
-struct PartialOptions {
-    hosts: Option<String>,
-    port: Option<u16>,
-    certificate: Option<PathBuf>,
-    key: Option<PathBuf>,
-}
-
-impl PostgresUrl {
-    /// Returns the parts of a URL, or why it cannot be used. The reason never shows the URL, which
-    /// may hold a password.
+impl ConnectionString {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let rest = ["postgresql://", "postgres://"]
-            .into_iter()
-            .find_map(|scheme| text.strip_prefix(scheme))
-            .ok_or("must begin with `postgresql://`")?;
+        let schemes = ["postgresql://", "postgres://"];
+        let is_keyword =
+            |word: &str| word.trim().chars().all(|c| c.is_ascii_lowercase() || c == '_');
+        match schemes.into_iter().find_map(|scheme| text.strip_prefix(scheme)) {
+            Some(rest) => Self::from_url(rest),
+            None if text.split_once('=').is_some_and(|(word, _)| is_keyword(word)) => {
+                Self::from_keywords(text)
+            }
+            None => {
+                Err("must begin with `postgresql://`, or have the form `host=… user=…`".to_owned())
+            }
+        }
+    }
+
+    fn from_url(rest: &str) -> Result<Self, String> {
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, database) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
-        let mut url = Self {
-            user: some(decode(user)?),
-            password: some(decode(password)?),
-            database: some(decode(database)?),
-            ..Self::default()
-        };
-        let mut options = PartialOptions::default();
-        for (key, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
-            url.set(&mut options, key, decode(value)?)?;
+        let mut options = BTreeMap::new();
+        for (key, value) in [("user", user), ("password", password), ("dbname", database)] {
+            options.insert(key.to_owned(), decode(value)?);
         }
-        let PartialOptions { hosts: named, port, certificate, key } = options;
-        let hosts = named.map_or_else(|| decode(hosts), Ok)?;
-        let servers = hosts.split(',').filter(|host| !host.is_empty());
-        url.servers =
-            servers.map(|host| server(host, port.unwrap_or(PORT))).collect::<Result<_, _>>()?;
-        if url.servers.is_empty() {
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (key, value) = match pair.split_once('=') {
+                // libpq accepts this option of JDBC.
+                Some(("ssl", "true")) => ("sslmode", "require"),
+                Some(option) => option,
+                None => return Err(format!("has an option without `=`. {ENCODE}")),
+            };
+            options.insert(decode(key)?, decode(value)?);
+        }
+        Ok(Self { authority: decode(hosts)?, options })
+    }
+
+    fn from_keywords(text: &str) -> Result<Self, String> {
+        let (mut parsed, mut rest) = (Self::default(), text.trim());
+        while !rest.is_empty() {
+            let pair = rest.split_once('=').map(|(key, after)| (key.trim_end(), after));
+            let (key, after) = pair
+                .filter(|(key, _)| !key.contains(char::is_whitespace))
+                .ok_or("has a keyword without `=`: put a value with spaces in single quotes")?;
+            let (value, after) = keyword_value(after.trim_start())?;
+            parsed.options.insert(key.to_owned(), value);
+            rest = after.trim_start();
+        }
+        Ok(parsed)
+    }
+
+    /// Removes an option and returns its value. An empty value counts as absent.
+    pub(super) fn take(&mut self, key: &str) -> Option<String> {
+        self.options.remove(key).filter(|value| !value.is_empty())
+    }
+
+    /// Returns an option that was not taken.
+    pub(super) fn leftover(&self) -> Option<&str> {
+        self.options.keys().next().map(String::as_str)
+    }
+
+    /// Takes the servers. As in libpq, `host` replaces the hosts of a URL and keeps their ports,
+    /// and `port` replaces the ports.
+    pub(super) fn take_servers(&mut self) -> Result<Vec<PostgresServer>, String> {
+        let in_authority = addresses(&self.authority)?;
+        let mut ports: Vec<Option<u16>> = in_authority.iter().map(|(_, port)| *port).collect();
+        let hosts = match self.take("host") {
+            Some(hosts) => addresses(&hosts)?,
+            None => in_authority.into_iter().map(|(host, _)| (host, None)).collect(),
+        };
+        if hosts.is_empty() || hosts.iter().any(|(host, _)| host.is_empty()) {
             return Err("names no host".to_owned());
         }
-        url.tls.certificate = match (certificate, key) {
-            (Some(certificate), Some(key)) => Some((certificate, key)),
-            (None, None) => None,
-            _ => return Err("`sslcert` and `sslkey` are needed together".to_owned()),
+        if let Some(list) = self.take("port") {
+            let parsed = list.split(',').map(|port| port.trim().parse().map(Some));
+            ports = parsed.collect::<Result<_, _>>().map_err(|_| "`port` must be a number")?;
+        }
+        if ports.iter().all(Option::is_none) || ports.len() == 1 {
+            ports = vec![ports.first().copied().flatten(); hosts.len()];
+        } else if ports.len() != hosts.len() {
+            return Err("must have one port, or one for each host".to_owned());
+        }
+        let server = |((host, own), port): (Address, Option<u16>)| PostgresServer {
+            host,
+            port: own.or(port).unwrap_or(PORT),
         };
-        Ok(url)
-    }
-
-    fn set(&mut self, others: &mut PartialOptions, key: &str, value: String) -> Result<(), String> {
-        match key {
-            "user" => self.user = some(value),
-            "password" => self.password = some(value),
-            "dbname" => self.database = some(value),
-            "application_name" => self.application_name = some(value),
-            "host" => others.hosts = some(value),
-            "port" => {
-                others.port =
-                    Some(value.parse().map_err(|_| "`port` must be one number".to_owned())?);
-            }
-            "sslcert" => others.certificate = some(value).map(PathBuf::from),
-            "sslkey" => others.key = some(value).map(PathBuf::from),
-            // This names the authorities of the system, which are the default here.
-            "sslrootcert" if value == "system" => {}
-            "sslrootcert" => self.tls.ca_certificates = some(value).map(PathBuf::from),
-            "sslmode" => self.tls.mode = mode(&value)?,
-            "channel_binding" => self.tls.needs_channel_binding = value == "require",
-            "connect_timeout" => {
-                let seconds: u64 = value
-                    .parse()
-                    .map_err(|_| "`connect_timeout` must be a number of seconds".to_owned())?;
-                self.connect_timeout = (seconds > 0).then(|| Duration::from_secs(seconds));
-            }
-            // The registry always looks for the primary.
-            "target_session_attrs" if matches!(&*value, "any" | "primary" | "read-write") => {}
-            "target_session_attrs" => {
-                return Err(
-                    "`target_session_attrs` must be `read-write`: the registry changes rows"
-                        .to_owned(),
-                );
-            }
-            _ => return Err(format!("`{key}` is not supported, supported are: {OPTIONS}")),
-        }
-        Ok(())
+        Ok(hosts.into_iter().zip(ports).map(server).collect())
     }
 }
 
-fn mode(text: &str) -> Result<PostgresTlsMode, String> {
-    Ok(match text {
-        "disable" => PostgresTlsMode::Disable,
-        "allow" | "prefer" => PostgresTlsMode::Prefer,
-        "require" => PostgresTlsMode::Require,
-        "verify-ca" => PostgresTlsMode::VerifyAuthority,
-        "verify-full" => PostgresTlsMode::VerifyFull,
-        _ => {
-            return Err(
-                "`sslmode` must be `disable`, `prefer`, `require`, `verify-ca` or `verify-full`"
-                    .to_owned(),
-            );
+/// Reads a value that ends at a space or is in single quotes, and returns the text after it too. A
+/// backslash escapes the next character.
+fn keyword_value(text: &str) -> Result<(String, &str), String> {
+    let quoted = text.strip_prefix('\'');
+    let (mut value, mut rest) = (String::new(), quoted.unwrap_or(text).chars());
+    loop {
+        match (rest.next(), quoted) {
+            (Some('\\'), _) => value.extend(rest.next()),
+            (Some('\''), Some(_)) | (None, None) => break,
+            (Some(letter), None) if letter.is_whitespace() => break,
+            (Some(letter), _) => value.push(letter),
+            (None, Some(_)) => return Err("has a value without its closing quote".to_owned()),
         }
-    })
+    }
+    Ok((value, rest.as_str()))
 }
 
-/// Parses `host`, `host:port`, `[address]:port`, or the path of a directory with a socket.
-fn server(text: &str, port: u16) -> Result<PostgresServer, String> {
-    let refused = || {
-        "has an invalid host: expected `host:port`. In a password, write `%40` for `@`, `%2F` for `/` and `%3F` for `?`"
-            .to_owned()
-    };
-    let (host, own_port) = match text.strip_prefix('[') {
-        Some(rest) => rest.split_once(']').ok_or_else(refused)?,
+fn addresses(list: &str) -> Result<Vec<Address>, String> {
+    let parsed = list.split(',').filter(|text| !text.is_empty()).map(address);
+    let invalid = || format!("has an invalid host: expected `host:port`. {ENCODE}");
+    parsed.collect::<Option<_>>().ok_or_else(invalid)
+}
+
+/// Parses `host`, `host:port`, `[address]:port`, an IPv6 address, or the directory of a socket.
+fn address(text: &str) -> Option<Address> {
+    if text.starts_with('/') {
+        // Cloud SQL's directories have colons: `/cloudsql/PROJECT:REGION:INSTANCE`.
+        let with_port =
+            text.rsplit_once(':').and_then(|(path, port)| Some((path, port.parse().ok()?)));
+        return Some(match with_port {
+            Some((path, port)) => (path.to_owned(), Some(port)),
+            None => (text.to_owned(), None),
+        });
+    }
+    let (host, port) = match text.strip_prefix('[') {
+        Some(rest) => rest.split_once(']')?,
+        None if text.parse::<Ipv6Addr>().is_ok() => (text, ""),
         None => text.split_at(text.find(':').unwrap_or(text.len())),
     };
-    let port = match own_port.strip_prefix(':') {
-        Some(port) => port.parse().map_err(|_| refused())?,
-        None if own_port.is_empty() => port,
-        None => return Err(refused()),
+    let port = match port {
+        "" => None,
+        _ => Some(port.strip_prefix(':')?.parse().ok()?),
     };
-    let is_plain = !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || c == '@');
-    if is_plain { Ok(PostgresServer { host: host.to_owned(), port }) } else { Err(refused()) }
+    let is_plain = !host.contains(|c: char| c.is_whitespace() || c == '@');
+    is_plain.then(|| (host.to_owned(), port))
 }
 
 fn decode(text: &str) -> Result<String, String> {
@@ -152,8 +170,4 @@ fn decode(text: &str) -> Result<String, String> {
     decoded
         .map(|text| text.into_owned())
         .map_err(|_| "must be UTF-8 where it is percent-encoded".to_owned())
-}
-
-fn some(text: String) -> Option<String> {
-    Some(text).filter(|text| !text.is_empty())
 }

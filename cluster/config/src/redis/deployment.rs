@@ -151,6 +151,11 @@ fn check(reach: &RedisDeployment, path: &KeyPath, report: &ConfigReport) -> bool
             "needs a `rediss://` URL",
         ),
         (reach.tls.is_none() && settings.skip_verify, "skip_verify", "needs a `rediss://` URL"),
+        (
+            settings.password.is_some() && settings.password_file.is_some(),
+            "password_file",
+            "exclusive with `password`, and with a password in `url`: keep one of them",
+        ),
         (!matches!(settings.protocol, None | Some(0 | 2 | 3)), "protocol", "must be 2 or 3"),
     ];
     for (_, key, message) in problems.iter().filter(|(wrong, ..)| *wrong) {

@@ -38,6 +38,8 @@ section! {
         "username" => username: Option<String> = None;
         /// Password to log in with.
         "password" => password: Option<Secret> = None;
+        /// File with the password, instead of `password`. It is read for each new connection.
+        "password_file" => password_file: Option<PathBuf> = None;
         /// User name at the sentinels.
         "sentinel_username" => sentinel_username: Option<String> = None;
         /// Password at the sentinels.
@@ -127,10 +129,13 @@ impl RedisConfig {
         services.collect()
     }
 
-    /// The file with the authorities for the servers' certificates. The URL may name it too.
-    pub(crate) fn authorities(&self, path: &KeyPath) -> (KeyPath, Option<PathBuf>) {
-        let tls = self.reach().ok().and_then(|reach| reach.tls);
-        (path.key("cacert"), tls.and_then(|tls| tls.ca_certificates))
+    /// The files with the CA certificates and the password. The URL may name them too.
+    pub(crate) fn files(&self, path: &KeyPath) -> Vec<(KeyPath, Option<PathBuf>)> {
+        let Ok(RedisDeployment { tls, settings, .. }) = self.reach() else { return Vec::new() };
+        vec![
+            (path.key("cacert"), tls.and_then(|tls| tls.ca_certificates)),
+            (path.key("password_file"), settings.password_file),
+        ]
     }
 }
 

@@ -1,11 +1,15 @@
 //! Secrets, which no output shows.
 
 use std::fmt;
+use std::path::Path;
 
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::{ConfigValue, Setting};
+use crate::key_path::KeyPath;
+use crate::report::ConfigProblem;
+use crate::source::{ConfigError, read};
 
 /// Replaces a secret in every output.
 const MASK: &str = "******";
@@ -19,6 +23,20 @@ impl Secret {
     #[must_use]
     pub fn new(value: impl Into<String>) -> Self {
         Self(value.into())
+    }
+
+    /// Reads a password file. Line breaks at its end are not part of the password.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is empty.
+    pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
+        let secret = Self::new(read(path)?.trim_end_matches(['\r', '\n']));
+        if secret.is_empty() {
+            let message = "is empty: write the password into it".to_owned();
+            let problems = vec![ConfigProblem { path: KeyPath::root(), message }];
+            return Err(ConfigError::Invalid { path: path.to_owned(), problems });
+        }
+        Ok(secret)
     }
 
     /// The secret itself, for the one place that uses it.

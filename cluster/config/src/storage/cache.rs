@@ -93,7 +93,7 @@ impl DriverSection for RedisConfig {
     }
 
     fn files(&self, path: &KeyPath) -> Vec<(KeyPath, Option<PathBuf>)> {
-        vec![self.authorities(path)]
+        Self::files(self, path)
     }
 }
 

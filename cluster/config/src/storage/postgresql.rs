@@ -35,6 +35,7 @@ impl DriverSection for PostgresConfig {
         let tls = self.deployment().map(|deployment| deployment.tls).unwrap_or_default();
         let (certificate, key) = tls.certificate.unzip();
         vec![
+            (path.key("password_file"), self.password_file.clone()),
             (path.key("cacert"), tls.ca_certificates),
             (path.key("url"), certificate),
             (path.key("url"), key),

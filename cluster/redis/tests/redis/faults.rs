@@ -317,3 +317,33 @@ async fn a_dead_server_of_a_cluster_does_not_keep_the_registry_from_the_others()
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_command_that_is_not_polled_while_it_connects_holds_up_no_other() {
+    if !available("faults::a_command_that_is_not_polled_while_it_connects_holds_up_no_other") {
+        return;
+    }
+    let server = Redis::start().await;
+    let connection = open(&server.url());
+    let mut parked = Box::pin(connection.is_reachable());
+    assert!(futures::poll!(&mut parked).is_pending());
+    assert!(connection.is_reachable().await);
+    assert!(parked.await);
+}
+
+#[tokio::test]
+async fn the_password_file_is_read_for_each_connection() {
+    if !available("faults::the_password_file_is_read_for_each_connection") {
+        return;
+    }
+    let server = Redis::start_with_password().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "expired").unwrap();
+    let url =
+        format!("redis://127.0.0.1:{}?password_file={}", server.port(), file.path().display());
+    let connection = open(&url);
+    let refused = connection.get(&connection.key(UPLOADS, "any")).await.unwrap_err();
+    assert!(refused.is_login_refused(), "{refused:?}");
+    std::fs::write(&file, format!("{}\n", zot_services::redis::PASSWORD)).unwrap();
+    wait::until("the new password is used", async || connection.is_reachable().await).await;
+}

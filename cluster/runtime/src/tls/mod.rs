@@ -1,6 +1,7 @@
 //! TLS for servers, and for peers that are client and server: certificate and key from PEM files,
 //! optional client certificates, and a reload when a file changes.
 
+mod common_name;
 mod itself;
 mod load;
 mod source;

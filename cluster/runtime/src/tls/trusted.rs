@@ -19,10 +19,10 @@ use rustls::{
     RootCertStore, SignatureScheme, client::danger::HandshakeSignatureValid,
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
-use x509_parser::{parse_x509_certificate, time::ASN1Time};
+use x509_parser::{parse_x509_certificate, time::ASN1Time, x509::X509Version};
 
 use super::verifier::{self, AcceptServer, ShownCertificate};
-use super::{TlsError, load};
+use super::{TlsError, common_name, load};
 
 /// Certificates that are trusted: servers and clients are accepted if they show one of these, or
 /// one that was issued by one of these.
@@ -36,6 +36,11 @@ pub struct TrustedCertificates {
 #[derive(Debug, thiserror::Error)]
 #[error("the certificate signs itself; name it as trusted in the configuration to accept it")]
 struct SignsItself;
+
+/// The server's certificate has a format without extensions, which cannot be verified.
+#[derive(Debug, thiserror::Error)]
+#[error("the certificate is of X.509 version 1; issue it again with a subjectAltName extension")]
+struct Version1;
 
 impl TrustedCertificates {
     /// Reads the certificates of a PEM file.
@@ -91,6 +96,17 @@ impl TrustedCertificates {
         verifier::client(AnyName(self))
     }
 
+    /// Like [`Self::client`], but a certificate without an alternative name may name the server in
+    /// its common name, as libpq allows. Only for private CAs: name constraints do not cover it.
+    ///
+    /// # Errors
+    /// The cryptography provider lacks TLS 1.2 and 1.3.
+    pub fn client_with_common_name(
+        self,
+    ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
+        verifier::client(WithCommonName(self))
+    }
+
     /// Makes a server accept clients by these certificates; clients without any, too, if
     /// `is_optional`.
     pub(super) fn client_verifier(
@@ -142,7 +158,7 @@ impl TrustedCertificates {
 
     fn accept_any_name(&self, shown: &ShownCertificate<'_>) -> Result<(), Error> {
         verify_server_cert_signed_by_trust_anchor(
-            &ParsedCertificate::try_from(shown.certificate)?,
+            &parse(shown.certificate)?,
             &self.authorities,
             shown.intermediates,
             shown.now,
@@ -177,6 +193,31 @@ impl AcceptServer for TrustedCertificates {
     fn accept(&self, shown: &ShownCertificate<'_>) -> Result<(), Error> {
         self.accept_any_name(shown)?;
         verify_server_name(&ParsedCertificate::try_from(shown.certificate)?, shown.name)
+    }
+}
+
+fn parse<'a>(certificate: &'a CertificateDer<'a>) -> Result<ParsedCertificate<'a>, Error> {
+    ParsedCertificate::try_from(certificate).map_err(|error| {
+        match parse_x509_certificate(certificate) {
+            Ok((_, parsed)) if parsed.version() == X509Version::V1 => {
+                Error::Other(OtherError(Arc::new(Version1)))
+            }
+            _ => error,
+        }
+    })
+}
+
+/// Accepts servers by these certificates, and by an alternative or the common name.
+#[derive(Debug)]
+struct WithCommonName(TrustedCertificates);
+
+impl AcceptServer for WithCommonName {
+    fn accept(&self, shown: &ShownCertificate<'_>) -> Result<(), Error> {
+        if common_name::matches(shown.certificate, shown.name) {
+            self.0.accept_any_name(shown)
+        } else {
+            self.0.accept(shown)
+        }
     }
 }
 

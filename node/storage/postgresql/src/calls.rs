@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_postgres::Row;
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use zot_config::postgresql::PostgresDeployment;
 use zot_metrics::MeasuredStore;
@@ -15,7 +16,7 @@ use zot_storage::{Error, Result, metadata::OutageDetector};
 use crate::{
     dialer::PostgresDialer,
     failure::{PostgresFailure, PostgresFailureKind},
-    link::PostgresParameters,
+    link::PostgresParameter,
     options::PostgresOptions,
     pool::PostgresPool,
 };
@@ -29,23 +30,23 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// A call of the database. It may happen twice.
 #[derive(Debug)]
-pub(crate) struct PostgresCall<'a> {
+pub(crate) struct PostgresCall {
     /// The name in metrics and errors; of a function, its own.
     pub(crate) name: &'static str,
-    pub(crate) sql: PostgresSql<'a>,
+    pub(crate) sql: PostgresSql,
     /// Whether it changes rows.
     pub(crate) is_change: bool,
 }
 
 /// The text of a call.
 #[derive(Debug)]
-pub(crate) enum PostgresSql<'a> {
+pub(crate) enum PostgresSql {
     /// One of the functions in `schema.sql`, with its parameters after the timeline.
-    Function { schema: &'a str, parameters: PostgresParameters<'a> },
+    Function { schema: String, parameters: Vec<PostgresParameter> },
     /// Any query.
-    Query(&'a str),
+    Query(String),
     /// Several statements, as one transaction.
-    Script(&'a str),
+    Script(String),
 }
 
 /// The database, however many connections and servers it has.
@@ -65,21 +66,23 @@ impl PostgresDatabase {
     }
 
     /// Makes a call, and returns the rows of the answer.
-    pub(crate) async fn call(&self, call: PostgresCall<'_>) -> Result<Vec<Row>> {
-        self.attempts(&call).await.map_err(|failure| self.error(call.name, failure))
+    pub(crate) async fn call(&self, call: PostgresCall) -> Result<Vec<Row>> {
+        let name = call.name;
+        self.attempts(call).await.map_err(|failure| self.error(name, failure))
     }
 
     /// Makes a call until it is answered. Returns the last failure if that takes too long.
     pub(crate) async fn attempts(
         &self,
-        call: &PostgresCall<'_>,
+        call: PostgresCall,
     ) -> std::result::Result<Vec<Row>, PostgresFailure> {
+        let call = Arc::new(call);
         let give_up = Instant::now() + self.options.call_timeout;
         let mut pause = PAUSE_FIRST;
         loop {
             let begun = Instant::now();
             let measured = MeasuredStore::PostgreSql.call(call.name);
-            let failure = match self.attempt(call, give_up).await {
+            let failure = match self.attempt(call.clone(), give_up).await {
                 Ok(rows) => {
                     measured.ended(false);
                     self.outage.end();
@@ -106,21 +109,28 @@ impl PostgresDatabase {
         }
     }
 
+    /// Makes one attempt, as a task. A caller may stop polling its future, as a buffered stream does
+    /// while its consumer makes a call of its own. It must hold no connection meanwhile, nor a place
+    /// in the queue for one.
     async fn attempt(
         &self,
-        call: &PostgresCall<'_>,
+        call: Arc<PostgresCall>,
         give_up: Instant,
     ) -> std::result::Result<Vec<Row>, PostgresFailure> {
-        let leased = timeout_at(give_up, self.pool.lease(call.is_change)).await;
-        let mut lease = leased.unwrap_or(Err(PostgresFailure::Crowded))?;
         let longest = match call.sql {
             // Other processes may be creating the same tables.
             PostgresSql::Script(_) => self.options.call_timeout,
             _ => self.options.attempt_timeout,
         };
-        timeout(longest, lease.make(call))
-            .await
-            .unwrap_or(Err(PostgresFailure::Unanswered(longest)))
+        let pool = self.pool.clone();
+        let attempt = tokio::spawn(async move {
+            let leased = timeout_at(give_up, pool.lease(call.is_change)).await;
+            let mut lease = leased.unwrap_or(Err(PostgresFailure::Crowded))?;
+            timeout(longest, lease.make(&call))
+                .await
+                .unwrap_or(Err(PostgresFailure::Unanswered(longest)))
+        });
+        AbortOnDropHandle::new(attempt).await.map_err(PostgresFailure::Interrupted)?
     }
 
     /// Converts the last failure of a call. If no server answers, it may be only this process that

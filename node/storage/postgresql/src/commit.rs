@@ -21,7 +21,7 @@ use zot_storage::{
 use crate::{
     PostgresMetadata,
     calls::{PostgresCall, PostgresSql},
-    link::PostgresParameters,
+    link::parameter,
     rows::unreadable,
 };
 
@@ -53,19 +53,19 @@ impl PostgresMetadata {
         // These 62 bits are random, so a version never returns, even if a standby that takes over
         // lacks the last changes.
         let version = (id.as_u64_pair().1 & (u64::MAX >> 2)).cast_signed();
-        let keys: Vec<&[u8]> = changes.keys().map(Vec::as_slice).collect();
         let expected: Vec<Option<i64>> =
             changes.values().map(|change| expected(change.expect)).collect();
-        let contents: Vec<Option<&[u8]>> =
+        let contents: Vec<Option<Vec<u8>>> =
             changes.values().map(|change| content(&change.write)).collect();
-        let parameters: PostgresParameters<'_> = &[
-            (&id, Type::UUID),
-            (&keys, Type::BYTEA_ARRAY),
-            (&expected, Type::INT8_ARRAY),
-            (&contents, Type::BYTEA_ARRAY),
-            (&version, Type::INT8),
+        let keys: Vec<Vec<u8>> = changes.into_keys().collect();
+        let parameters = vec![
+            parameter(id, Type::UUID),
+            parameter(keys, Type::BYTEA_ARRAY),
+            parameter(expected, Type::INT8_ARRAY),
+            parameter(contents, Type::BYTEA_ARRAY),
+            parameter(version, Type::INT8),
         ];
-        let sql = PostgresSql::Function { schema: &self.schema, parameters };
+        let sql = PostgresSql::Function { schema: self.schema.clone(), parameters };
         let call = PostgresCall { name: "change_rows", sql, is_change: true };
         let rows = self.database.call(call).await?;
         let is_committed = rows.first().map_or(Ok(false), |row| row.try_get(0));
@@ -90,7 +90,7 @@ impl PostgresMetadata {
             "DELETE FROM {}.outcomes WHERE at < now() - interval '{OUTCOMES_KEPT}'",
             self.schema
         );
-        let sql = PostgresSql::Query(&sql);
+        let sql = PostgresSql::Query(sql);
         let call = PostgresCall { name: "forget_outcomes", sql, is_change: true };
         if let Err(error) = self.database.call(call).await {
             tracing::debug!(%error, "could not remove outcomes of old changes, trying again later");
@@ -122,9 +122,9 @@ fn expected(condition: RowCondition) -> Option<i64> {
     }
 }
 
-fn content(write: &RowWrite) -> Option<&[u8]> {
+fn content(write: &RowWrite) -> Option<Vec<u8>> {
     match write {
-        RowWrite::Put(value) => Some(value),
+        RowWrite::Put(value) => Some(value.to_vec()),
         RowWrite::Delete => None,
     }
 }

@@ -6,16 +6,19 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::time::timeout;
 use tokio_postgres::{
     Config,
-    config::{ChannelBinding, SslMode},
+    config::{ChannelBinding, SslMode, SslNegotiation},
 };
-use zot_config::postgresql::{PostgresDeployment, PostgresServer, PostgresTlsMode};
-use zot_storage::{Error, Result};
+use zot_config::postgresql::{
+    PostgresChannelBinding, PostgresDeployment, PostgresServer, PostgresTlsMode,
+};
+use zot_storage::Result;
 
 use crate::{
-    failure::{PostgresFailure, PostgresFailureKind},
+    credentials::{PostgresCredentialSource, PostgresCredentials},
+    failure::PostgresFailure,
+    history::PostgresHistory,
     link::PostgresLink,
     options::PostgresOptions,
-    tls::PostgresTlsConnector,
 };
 
 /// The time after which the system checks an idle connection, so that firewalls do not forget it.
@@ -27,19 +30,19 @@ const SILENT_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct PostgresDialer {
     /// Each server's address, as errors name it, with the settings for it.
     servers: Vec<(String, Config)>,
-    tls: PostgresTlsConnector,
+    credentials: PostgresCredentialSource,
+    schema: String,
     timeout: Duration,
 }
 
 impl PostgresDialer {
     pub(crate) fn new(deployment: &PostgresDeployment, options: &PostgresOptions) -> Result<Self> {
-        let tls = PostgresTlsConnector::new(&deployment.tls)
-            .map_err(|error| Error::remote("configure TLS for PostgreSQL", error))?;
+        let credentials = PostgresCredentialSource::new(deployment)?;
         let servers = deployment.servers.iter();
         let servers =
             servers.map(|server| (address(server), settings(deployment, server))).collect();
         let timeout = deployment.connect_timeout.unwrap_or(options.connect_timeout);
-        Ok(Self { servers, tls, timeout })
+        Ok(Self { servers, credentials, schema: deployment.schema.clone(), timeout })
     }
 
     /// Returns the number of configured servers.
@@ -48,51 +51,55 @@ impl PostgresDialer {
     }
 
     /// Connects to all servers at once, so that a dead one costs no time. Returns the first
-    /// connection to a primary whose timeline is not older than `timeline`.
+    /// connection to a primary of the system in use that was not demoted.
     ///
-    /// If no timeline is known yet, waits for all servers: one that was demoted may not know it.
+    /// Otherwise it waits for all servers, and takes the newest timeline: one that was demoted may
+    /// not know it.
     pub(crate) async fn dial(
         &self,
-        timeline: i32,
+        history: &PostgresHistory,
     ) -> std::result::Result<PostgresLink, PostgresFailure> {
+        let credentials = self.credentials.current().await;
         let connecting = self.servers.iter().map(async |(address, settings)| {
-            let connected = timeout(self.timeout, self.connect(settings, timeline)).await;
+            let connecting = self.connect(settings.clone(), credentials.clone(), history);
+            let connected = timeout(self.timeout, connecting).await;
             let connected = connected.unwrap_or(Err(PostgresFailure::Unanswered(self.timeout)));
-            connected.map_err(|failure| (address, failure))
+            connected.map_err(|failure| (address.clone(), failure))
         });
         let mut connecting: FuturesUnordered<_> = connecting.collect();
-        let (mut newest, mut failures): (Option<PostgresLink>, _) = (None, Vec::new());
+        let knows_timeline = history.current().is_some_and(|current| current.number > 0);
+        let (mut links, mut failures) = (Vec::new(), Vec::new());
         while let Some(connected) = connecting.next().await {
             match connected {
-                Ok(link) if timeline > 0 => return Ok(link),
-                Ok(link) => {
-                    if newest.as_ref().is_none_or(|newest| newest.timeline < link.timeline) {
-                        newest = Some(link);
-                    }
+                Ok(link) if knows_timeline && !history.is_foreign(link.timeline) => {
+                    return Ok(link);
                 }
+                Ok(link) => links.push(link),
                 Err(failure) => failures.push(failure),
             }
         }
-        if let Some(link) = newest {
-            return Ok(link);
-        }
-        let is_refused =
-            failures.iter().all(|(_, failure)| failure.kind() == PostgresFailureKind::Refused);
-        let reasons: Vec<String> =
-            failures.iter().map(|(address, failure)| format!("{address}: {failure}")).collect();
-        Err(PostgresFailure::NoPrimary { reasons: reasons.join("; "), is_refused })
+        let rank = |link: &PostgresLink| (!history.is_foreign(link.timeline), link.timeline.number);
+        links.into_iter().rev().max_by_key(rank).ok_or(PostgresFailure::NoPrimary(failures))
     }
 
     async fn connect(
         &self,
-        settings: &Config,
-        timeline: i32,
+        mut settings: Config,
+        credentials: PostgresCredentials,
+        history: &PostgresHistory,
     ) -> std::result::Result<PostgresLink, PostgresFailure> {
-        let (client, connection) = settings.connect(self.tls.clone()).await?;
+        if let Some(password) = &credentials.password {
+            settings.password(password.reveal());
+        }
+        let (client, connection) = settings.connect(credentials.tls).await?;
         let mut link = PostgresLink::begin(client, connection);
         link.learn_timeline().await?;
-        if link.timeline > 0 && link.timeline < timeline {
+        if history.is_demoted(link.timeline) {
             return Err(PostgresFailure::Demoted);
+        }
+        // Rows that have not arrived yet must not look absent.
+        if history.is_foreign(link.timeline) && !link.has_tables(&self.schema).await? {
+            return Err(PostgresFailure::NotRestored);
         }
         Ok(link)
     }
@@ -103,8 +110,8 @@ fn settings(deployment: &PostgresDeployment, server: &PostgresServer) -> Config 
     settings.host(&server.host).port(server.port);
     settings.user(&deployment.user).dbname(&deployment.database);
     settings.application_name(&deployment.application_name);
-    if let Some(password) = &deployment.password {
-        settings.password(password.reveal());
+    if let Some(options) = &deployment.server_options {
+        settings.options(options);
     }
     let is_socket = server.host.starts_with('/');
     settings.ssl_mode(match deployment.tls.mode {
@@ -115,15 +122,29 @@ fn settings(deployment: &PostgresDeployment, server: &PostgresServer) -> Config 
         | PostgresTlsMode::VerifyAuthority
         | PostgresTlsMode::VerifyFull => SslMode::Require,
     });
-    if deployment.tls.needs_channel_binding {
-        settings.channel_binding(ChannelBinding::Require);
+    if deployment.tls.is_direct {
+        settings.ssl_negotiation(SslNegotiation::Direct);
     }
-    settings.keepalives_idle(KEEPALIVE).tcp_user_timeout(SILENT_MAX);
+    settings.channel_binding(match deployment.tls.channel_binding {
+        PostgresChannelBinding::Disable => ChannelBinding::Disable,
+        PostgresChannelBinding::Prefer => ChannelBinding::Prefer,
+        PostgresChannelBinding::Require => ChannelBinding::Require,
+    });
+    let keepalive = deployment.keepalive;
+    settings.keepalives(!keepalive.is_disabled);
+    settings.keepalives_idle(keepalive.idle.unwrap_or(KEEPALIVE));
+    settings.tcp_user_timeout(keepalive.user_timeout.unwrap_or(SILENT_MAX));
+    if let Some(interval) = keepalive.interval {
+        settings.keepalives_interval(interval);
+    }
+    if let Some(count) = keepalive.count {
+        settings.keepalives_retries(count);
+    }
     settings
 }
 
 fn address(server: &PostgresServer) -> String {
-    if server.host.contains(':') {
+    if server.host.contains(':') && !server.host.starts_with('/') {
         format!("[{}]:{}", server.host, server.port)
     } else {
         format!("{}:{}", server.host, server.port)

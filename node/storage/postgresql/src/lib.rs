@@ -8,9 +8,11 @@
 
 mod calls;
 mod commit;
+mod credentials;
 mod dialer;
 mod driver;
 mod failure;
+mod history;
 mod link;
 mod options;
 mod pool;
@@ -37,7 +39,7 @@ use zot_storage::{
 use calls::{PostgresCall, PostgresDatabase, PostgresSql};
 use commit::CHANGES_MAX;
 pub use driver::PostgresDriver;
-use link::PostgresParameters;
+use link::PostgresParameter;
 pub use options::PostgresOptions;
 use rows::{PAGE_ROWS, range};
 pub use sessions::PostgresSessions;
@@ -91,8 +93,9 @@ impl PostgresMetadata {
         options: PostgresOptions,
     ) -> Result<Option<&'static str>> {
         let metadata = Self::new(config, options)?;
+        let risk = settings::check(&metadata.database).await?;
         metadata.tables_version().await?;
-        settings::check(&metadata.database).await
+        Ok(risk)
     }
 
     /// Deletes all rows, except the records of users, which exist only here. No other process may
@@ -131,9 +134,9 @@ impl PostgresMetadata {
     async fn read(
         &self,
         function: &'static str,
-        parameters: PostgresParameters<'_>,
+        parameters: Vec<PostgresParameter>,
     ) -> Result<Vec<tokio_postgres::Row>> {
-        let sql = PostgresSql::Function { schema: &self.schema, parameters };
+        let sql = PostgresSql::Function { schema: self.schema.clone(), parameters };
         self.database.call(PostgresCall { name: function, sql, is_change: false }).await
     }
 }
@@ -175,7 +178,7 @@ impl MetadataStore for PostgresMetadata {
 
     /// A standby that is promoted may lack the last changes, unless it is a synchronous one.
     fn losses(&self) -> u64 {
-        self.database.pool.promotions()
+        self.database.pool.takeovers()
     }
 
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {

@@ -15,16 +15,23 @@ use tokio::{
 use tokio_postgres::{
     AsyncMessage, Client, Connection, Row,
     error::SqlState,
-    types::{ToSql, Type},
+    types::{FromSqlOwned, ToSql, Type},
 };
 
-use crate::failure::PostgresFailure;
+use crate::{failure::PostgresFailure, history::PostgresTimeline};
 
 /// The function of the server that waits for standbys, and warns if it does not wait any more.
 const WAIT_FOR_STANDBYS: &str = "SyncRepWaitForLSN";
 
-/// The parameters of a query, each with its type.
-pub(crate) type PostgresParameters<'a> = &'a [(&'a (dyn ToSql + Sync), Type)];
+/// A parameter of a query, with its type.
+pub(crate) type PostgresParameter = (Box<dyn ToSql + Send + Sync>, Type);
+
+pub(crate) fn parameter(
+    value: impl ToSql + Send + Sync + 'static,
+    kind: Type,
+) -> PostgresParameter {
+    (Box::new(value), kind)
+}
 
 /// An open connection to a primary.
 #[derive(Debug)]
@@ -32,9 +39,9 @@ pub(crate) struct PostgresLink {
     client: Client,
     /// Whether the server stopped to wait for its standbys since the last query began.
     has_not_waited: Arc<AtomicBool>,
-    /// The timeline on which the server writes. It grows with each promotion. Zero if the server
-    /// does not tell it.
-    pub(crate) timeline: i32,
+    pub(crate) timeline: PostgresTimeline,
+    /// A share in the count of its pool's open connections.
+    pub(crate) counted: Arc<()>,
     /// The last use.
     pub(crate) used: Instant,
 }
@@ -67,19 +74,40 @@ impl PostgresLink {
                 }
             }
         });
-        Self { client, has_not_waited, timeline: 0, used: Instant::now() }
+        let (timeline, counted) = Default::default();
+        Self { client, has_not_waited, timeline, counted, used: Instant::now() }
     }
 
     /// Learns the timeline of the server. Fails if it is a standby.
     pub(crate) async fn learn_timeline(&mut self) -> Result<(), PostgresFailure> {
         const TIMELINE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN -1 \
              ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::integer END";
-        self.timeline = match self.query(TIMELINE, &[]).await {
-            Ok(rows) => rows.first().map_or(Ok(0), |row| row.try_get(0))?,
-            Err(PostgresFailure::Client(error)) if hides_timeline(error.code()) => 0,
-            Err(failure) => return Err(failure),
-        };
-        if self.timeline < 0 { Err(PostgresFailure::Standby) } else { Ok(()) }
+        // In this order, a pooler that changes servers in between cannot attribute the high
+        // timeline of an old system to the new one.
+        let system = self.value("SELECT system_identifier FROM pg_control_system()").await?;
+        self.timeline = PostgresTimeline { system, number: self.value(TIMELINE).await? };
+        if self.timeline.number < 0 { Err(PostgresFailure::Standby) } else { Ok(()) }
+    }
+
+    /// Whether the server has the tables with all their rows. A restore of a dump creates primary
+    /// keys after the rows.
+    pub(crate) async fn has_tables(&self, schema: &str) -> Result<bool, PostgresFailure> {
+        let tables = ["metadata", "outcomes", "tables_version", "uploads"];
+        let tables = tables.map(|table| format!("to_regclass('{schema}.{table}')"));
+        let (list, count) = (tables.join(", "), tables.len());
+        self.value(&format!(
+            "SELECT count(*) = {count} FROM pg_constraint WHERE contype = 'p' AND conrelid IN ({list})"
+        ))
+        .await
+    }
+
+    /// Returns the value of a query, or the default if the server hides it.
+    async fn value<T: FromSqlOwned + Default>(&self, sql: &str) -> Result<T, PostgresFailure> {
+        match self.query(sql, &[]).await {
+            Ok(rows) => Ok(rows.first().map(|row| row.try_get(0)).transpose()?.unwrap_or_default()),
+            Err(PostgresFailure::Client(error)) if is_hidden(error.code()) => Ok(T::default()),
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Runs a query, and returns its rows. One round trip: the server parses the query each time,
@@ -87,10 +115,12 @@ impl PostgresLink {
     pub(crate) async fn query(
         &self,
         sql: &str,
-        parameters: PostgresParameters<'_>,
+        parameters: &[PostgresParameter],
     ) -> Result<Vec<Row>, PostgresFailure> {
         self.has_not_waited.store(false, Ordering::Release);
-        let rows = self.client.query_typed(sql, parameters).await?;
+        let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
+            parameters.iter().map(|(value, kind)| (&**value as _, kind.clone())).collect();
+        let rows = self.client.query_typed(sql, &parameters).await?;
         // A commit that no longer waits for its standbys succeeds with a warning.
         if self.has_not_waited.load(Ordering::Acquire) {
             return Err(PostgresFailure::NotReplicated);
@@ -113,8 +143,8 @@ impl PostgresLink {
     }
 }
 
-/// Whether a server refuses to tell its timeline, as some managed services do.
-fn hides_timeline(state: Option<&SqlState>) -> bool {
+/// Whether a server refuses a function that describes it, as some managed services do.
+fn is_hidden(state: Option<&SqlState>) -> bool {
     [
         SqlState::FEATURE_NOT_SUPPORTED,
         SqlState::INSUFFICIENT_PRIVILEGE,

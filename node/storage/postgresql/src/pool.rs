@@ -3,19 +3,13 @@
 //! Changes use at most three quarters of them. A change may wait for a standby that is down, and
 //! must not keep reads waiting.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch},
-    time::Instant,
+    time::{Instant, sleep},
 };
 use tokio_postgres::Row;
 
@@ -23,11 +17,16 @@ use crate::{
     calls::{PostgresCall, PostgresSql},
     dialer::PostgresDialer,
     failure::PostgresFailure,
+    history::PostgresHistory,
     link::PostgresLink,
 };
 
 /// The time after which an idle connection is closed.
 const IDLE_MAX: Duration = Duration::from_secs(5 * 60);
+/// How long the pool stays smaller by one connection after the server has rejected it.
+const SHRUNK_FOR: Duration = Duration::from_secs(5);
+/// How often the log repeats that the server rejects connections.
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The connections to the primary.
 #[derive(Debug)]
@@ -36,9 +35,10 @@ pub(crate) struct PostgresPool {
     all: Arc<Semaphore>,
     changes: Arc<Semaphore>,
     idle: Mutex<Vec<PostgresLink>>,
-    /// The newest timeline of a primary, or zero.
-    timeline: watch::Sender<i32>,
-    promotions: AtomicU64,
+    /// Each open connection has a clone.
+    open: Arc<()>,
+    history: watch::Sender<PostgresHistory>,
+    warned: Mutex<Option<Instant>>,
 }
 
 /// A connection that one call uses. It returns to the pool when it is dropped, unless the server
@@ -61,22 +61,19 @@ impl PostgresPool {
             all: Arc::new(Semaphore::new(connections_max)),
             changes: Arc::new(Semaphore::new(changes)),
             idle: Mutex::default(),
-            timeline: watch::Sender::new(0),
-            promotions: AtomicU64::new(0),
+            open: Arc::default(),
+            history: watch::Sender::default(),
+            warned: Mutex::default(),
         }
     }
 
-    /// Returns the newest timeline of a primary, or zero.
-    pub(crate) fn timeline(&self) -> i32 {
-        *self.timeline.borrow()
+    /// Returns how often another server has become the primary since the first connection.
+    pub(crate) fn takeovers(&self) -> u64 {
+        self.history.borrow().takeovers
     }
 
-    /// Returns how often another server was promoted since the first connection.
-    pub(crate) fn promotions(&self) -> u64 {
-        self.promotions.load(Ordering::Acquire)
-    }
-
-    /// Waits for a free connection, and connects if none is open.
+    /// Waits for a free connection, and connects if none is open. If the server rejects one more,
+    /// waits for one of those that are open.
     pub(crate) async fn lease(
         self: &Arc<Self>,
         is_change: bool,
@@ -86,22 +83,25 @@ impl PostgresPool {
         if is_change {
             permits.push(self.changes.clone().acquire_owned().await.map_err(closed)?);
         }
-        permits.push(self.all.clone().acquire_owned().await.map_err(closed)?);
-        let link = match self.take_idle() {
-            Some(link) => link,
-            None => {
-                let link = self.dialer.dial(self.timeline()).await?;
-                self.note_timeline(link.timeline);
-                link
+        loop {
+            let permit = self.all.clone().acquire_owned().await.map_err(closed)?;
+            let linked = match self.take_idle() {
+                Some(link) => Ok(link),
+                // Boxed, because each call would have to allocate the large future.
+                None => Box::pin(self.dial()).await,
+            };
+            match linked {
+                Ok(link) => {
+                    permits.push(permit);
+                    let (pool, link) = (self.clone(), Some(link));
+                    return Ok(PostgresLease { pool, link, is_busy: false, is_change, permits });
+                }
+                Err(failure) if failure.is_rejected_connection() && self.open() > 0 => {
+                    self.shrink(permit, &failure);
+                }
+                Err(failure) => return Err(failure),
             }
-        };
-        Ok(PostgresLease {
-            pool: self.clone(),
-            link: Some(link),
-            is_busy: false,
-            is_change,
-            permits,
-        })
+        }
     }
 
     /// Closes the idle connections, after a failure of a server.
@@ -109,37 +109,52 @@ impl PostgresPool {
         self.idle.lock().clear();
     }
 
-    fn take_idle(&self) -> Option<PostgresLink> {
-        let timeline = self.timeline();
-        let mut idle = self.idle.lock();
-        idle.retain(|link| {
-            !link.is_closed() && link.timeline >= timeline && link.used.elapsed() < IDLE_MAX
+    fn open(&self) -> usize {
+        Arc::strong_count(&self.open) - 1
+    }
+
+    /// Opens a connection. Its timeline is noted before it is used, so that a takeover counts
+    /// before any response of the new primary.
+    async fn dial(&self) -> Result<PostgresLink, PostgresFailure> {
+        let history = self.history.borrow().clone();
+        let mut link = self.dialer.dial(&history).await?;
+        self.history.send_if_modified(|history| history.note(link.timeline));
+        link.counted = self.open.clone();
+        Ok(link)
+    }
+
+    /// Withholds the permit of a rejected connection for a while.
+    fn shrink(&self, permit: OwnedSemaphorePermit, failure: &PostgresFailure) {
+        let mut warned = self.warned.lock();
+        if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+            *warned = Some(Instant::now());
+            tracing::warn!(
+                error = %failure,
+                open = self.open(),
+                "PostgreSQL rejects a new connection; calls wait for the open ones"
+            );
+        }
+        tokio::spawn(async move {
+            sleep(SHRUNK_FOR).await;
+            drop(permit);
         });
+    }
+
+    fn is_usable(&self, link: &PostgresLink) -> bool {
+        !link.is_closed() && self.history.borrow().is_current(link.timeline)
+    }
+
+    fn take_idle(&self) -> Option<PostgresLink> {
+        let mut idle = self.idle.lock();
+        idle.retain(|link| self.is_usable(link) && link.used.elapsed() < IDLE_MAX);
         idle.pop()
     }
 
     fn keep(&self, mut link: PostgresLink) {
-        if !link.is_closed() && link.timeline >= self.timeline() {
+        if self.is_usable(&link) {
             link.used = Instant::now();
             self.idle.lock().push(link);
         }
-    }
-
-    /// Notes the timeline of a connection before it is used, so that a promotion counts before any
-    /// answer of the promoted server.
-    fn note_timeline(&self, timeline: i32) {
-        self.timeline.send_if_modified(|known| {
-            let is_newer = timeline > *known;
-            if is_newer && *known > 0 {
-                self.promotions.fetch_add(1, Ordering::AcqRel);
-                tracing::info!(
-                    timeline,
-                    "another PostgreSQL server was promoted: looking for changes that it may lack"
-                );
-            }
-            *known = timeline.max(*known);
-            is_newer
-        });
     }
 
     /// Waits until the server has answered an abandoned change, which may still be in progress
@@ -147,11 +162,11 @@ impl PostgresPool {
     /// another one of the server's processes. Nor is the change cancelled: if it waits for
     /// standbys, the server would show it to everybody although they do not have it.
     async fn settle(self: Arc<Self>, link: PostgresLink, permits: Vec<OwnedSemaphorePermit>) {
-        let mut timeline = self.timeline.subscribe();
+        let mut history = self.history.subscribe();
         let is_answered = tokio::select! {
             is_answered = link.is_answered() => is_answered,
             // The server is not the primary any more.
-            _ = timeline.wait_for(|newest| *newest > link.timeline) => false,
+            _ = history.wait_for(|history| !history.is_current(link.timeline)) => false,
         };
         if is_answered {
             self.keep(link);
@@ -163,10 +178,7 @@ impl PostgresPool {
 impl PostgresLease {
     /// Makes a call. If the future is dropped before it ends, the connection is not used again
     /// until the server has answered.
-    pub(crate) async fn make(
-        &mut self,
-        call: &PostgresCall<'_>,
-    ) -> Result<Vec<Row>, PostgresFailure> {
+    pub(crate) async fn make(&mut self, call: &PostgresCall) -> Result<Vec<Row>, PostgresFailure> {
         let Some(link) = &self.link else { return Err(PostgresFailure::Crowded) };
         self.is_busy = true;
         let answer = match &call.sql {
@@ -174,7 +186,7 @@ impl PostgresLease {
             PostgresSql::Script(sql) => link.script(sql).await.map(|()| Vec::new()),
             PostgresSql::Function { schema, parameters } => {
                 let places: String = (1..=parameters.len()).map(|at| format!(", ${at}")).collect();
-                let timeline = self.pool.timeline();
+                let timeline = self.pool.history.borrow().current().unwrap_or_default().number;
                 let sql = format!("SELECT * FROM {schema}.{}({timeline}{places})", call.name);
                 link.query(&sql, parameters).await
             }

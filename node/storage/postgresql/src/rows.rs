@@ -9,7 +9,7 @@ use zot_storage::{
     metadata::{Row, RowKey},
 };
 
-use crate::{PostgresMetadata, link::PostgresParameters};
+use crate::{PostgresMetadata, link::parameter};
 
 /// The most rows in one answer. Each has at most a few megabytes, and mostly much less.
 pub(crate) const PAGE_ROWS: usize = 1000;
@@ -25,7 +25,7 @@ impl PostgresMetadata {
         let mut found = HashMap::with_capacity(keys.len());
         for some in keys.chunks(PAGE_ROWS) {
             let keys: Vec<Vec<u8>> = some.iter().map(RowKey::encode).collect();
-            let rows = self.read("read_rows", &[(&keys, Type::BYTEA_ARRAY)]).await?;
+            let rows = self.read("read_rows", vec![parameter(keys, Type::BYTEA_ARRAY)]).await?;
             found.extend(rows.iter().map(decode).collect::<Result<Vec<_>>>()?);
         }
         Ok(found)
@@ -55,8 +55,11 @@ impl PostgresMetadata {
         while all.len() < limit {
             let wanted = page.min(limit - all.len());
             let most = i64::try_from(wanted).unwrap_or(i64::MAX);
-            let parameters: PostgresParameters<'_> =
-                &[(&first, Type::BYTEA), (&before, Type::BYTEA), (&most, Type::INT8)];
+            let parameters = vec![
+                parameter(first, Type::BYTEA),
+                parameter(before.clone(), Type::BYTEA),
+                parameter(most, Type::INT8),
+            ];
             let rows = self.read(function, parameters).await?;
             for row in &rows {
                 all.push(decode(row)?);

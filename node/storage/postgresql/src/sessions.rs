@@ -20,7 +20,7 @@ use crate::{
     PostgresOptions,
     calls::{PostgresCall, PostgresDatabase, PostgresSql},
     deployment,
-    link::PostgresParameters,
+    link::{PostgresParameter, parameter},
     rows::unreadable,
 };
 
@@ -53,10 +53,10 @@ impl PostgresSessions {
     async fn call(
         &self,
         function: &'static str,
-        parameters: PostgresParameters<'_>,
+        parameters: Vec<PostgresParameter>,
         is_change: bool,
     ) -> Result<Vec<Row>> {
-        let sql = PostgresSql::Function { schema: &self.schema, parameters };
+        let sql = PostgresSql::Function { schema: self.schema.clone(), parameters };
         self.database.call(PostgresCall { name: function, sql, is_change }).await
     }
 }
@@ -73,12 +73,12 @@ impl UploadSessionStore for PostgresSessions {
         // Revisions are below 2^48.
         let (previous, revision) = (previous.map(u64::cast_signed), session.revision.cast_signed());
         let session = session.encode_to_vec();
-        let parameters: PostgresParameters<'_> = &[
-            (&attempt, Type::UUID),
-            (&upload, Type::UUID),
-            (&previous, Type::INT8),
-            (&revision, Type::INT8),
-            (&session, Type::BYTEA),
+        let parameters = vec![
+            parameter(attempt, Type::UUID),
+            parameter(upload, Type::UUID),
+            parameter(previous, Type::INT8),
+            parameter(revision, Type::INT8),
+            parameter(session, Type::BYTEA),
         ];
         let rows = self.call("save_upload", parameters, true).await?;
         let is_saved = rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)?;
@@ -87,7 +87,7 @@ impl UploadSessionStore for PostgresSessions {
 
     async fn load(&self, upload: UploadId) -> Result<Option<SessionRecord>> {
         let id = Uuid::from(upload);
-        let rows = self.call("load_upload", &[(&id, Type::UUID)], false).await?;
+        let rows = self.call("load_upload", vec![parameter(id, Type::UUID)], false).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         let session: &[u8] = row.try_get(0).map_err(unreadable)?;
         let session = SessionRecord::decode(session);
@@ -98,11 +98,11 @@ impl UploadSessionStore for PostgresSessions {
 
     async fn remove(&self, upload: UploadId) -> Result<()> {
         let id = Uuid::from(upload);
-        self.call("remove_upload", &[(&id, Type::UUID)], true).await.map(drop)
+        self.call("remove_upload", vec![parameter(id, Type::UUID)], true).await.map(drop)
     }
 
     async fn list(&self) -> Result<Vec<(UploadId, SystemTime)>> {
-        let rows = self.call("list_uploads", &[], false).await?;
+        let rows = self.call("list_uploads", Vec::new(), false).await?;
         let now = SystemTime::now();
         let saved = |row: &Row| {
             let (id, age): (Uuid, i64) =

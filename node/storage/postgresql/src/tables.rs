@@ -22,12 +22,12 @@ impl PostgresMetadata {
             return self.expect_rights().await;
         }
         let sql = STATEMENTS.replace("@schema@", &self.schema);
-        let sql = PostgresSql::Script(&sql);
+        let sql = PostgresSql::Script(sql);
         let call = PostgresCall { name: "create_tables", sql, is_change: true };
-        match self.database.attempts(&call).await {
+        match self.database.attempts(call).await {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_forbidden() => Err(self.forbidden(failure)),
-            Err(failure) => Err(self.database.error(call.name, failure)),
+            Err(failure) => Err(self.database.error("create_tables", failure)),
         }
     }
 
@@ -37,16 +37,16 @@ impl PostgresMetadata {
     /// Fails if only newer releases can use them.
     pub(crate) async fn tables_version(&self) -> Result<Option<i32>> {
         let name = format!("{}.tables_version", self.schema);
-        let query = async |sql: &str| {
+        let query = async |sql: String| {
             let sql = PostgresSql::Query(sql);
             let call = PostgresCall { name: "find_tables", sql, is_change: false };
             self.database.call(call).await
         };
-        let found = query(&format!("SELECT to_regclass('{name}') IS NOT NULL")).await?;
+        let found = query(format!("SELECT to_regclass('{name}') IS NOT NULL")).await?;
         if !found.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)? {
             return Ok(None);
         }
-        let rows = query(&format!("SELECT version, oldest_reader FROM {name}")).await?;
+        let rows = query(format!("SELECT version, oldest_reader FROM {name}")).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         let (version, oldest_reader): (i32, i32) =
             (row.try_get(0).map_err(unreadable)?, row.try_get(1).map_err(unreadable)?);
@@ -66,7 +66,7 @@ impl PostgresMetadata {
         let table = format!("{}.uploads", self.schema);
         let rights = "unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) needed";
         let sql = format!("SELECT bool_and(has_table_privilege('{table}', needed)) FROM {rights}");
-        let sql = PostgresSql::Query(&sql);
+        let sql = PostgresSql::Query(sql);
         let call = PostgresCall { name: "find_rights", sql, is_change: false };
         let rows = self.database.call(call).await?;
         if rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)? {

@@ -41,18 +41,22 @@ impl PostgresTlsConnector {
                 Some(path) => TrustedCertificates::read(path)?,
                 None => TrustedCertificates::of_system(),
             };
-            if settings.mode == PostgresTlsMode::VerifyFull {
-                trusted.client()?
-            } else {
-                trusted.client_of_any_name()?
+            match (settings.mode, &settings.ca_certificates) {
+                (PostgresTlsMode::VerifyFull, Some(_)) => trusted.client_with_common_name()?,
+                (PostgresTlsMode::VerifyFull, None) => trusted.client()?,
+                _ => trusted.client_of_any_name()?,
             }
         } else {
             client_of_any_server()?
         };
-        let config: ClientConfig = match &settings.certificate {
+        let mut config: ClientConfig = match &settings.certificate {
             Some((certificate, key)) => with_certificate(client, certificate, key)?,
             None => client.with_no_client_auth(),
         };
+        if settings.is_direct {
+            // Servers accept a direct handshake only with this protocol.
+            config.alpn_protocols = vec![b"postgresql".to_vec()];
+        }
         Ok(Self(Arc::new(config).into()))
     }
 }

@@ -14,6 +14,11 @@ const RISK: &str = "Redis may lose acknowledged changes of metadata when it rest
 /// # Errors
 /// Fails if the server removes metadata when its memory is full, or cannot be reached.
 pub(crate) async fn check(connection: &RedisConnection) -> Result<Option<&'static str>> {
+    if let Err(error) = connection.ping().await
+        && error.is_login_refused()
+    {
+        return Err(Error::remote("log in to Redis", error));
+    }
     let policy = connection.setting("maxmemory-policy").await.map_err(failed)?.unwrap_or_default();
     if policy.starts_with("allkeys") {
         let reason = format!(

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use rustls::ServerConfig;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls_pki_types::pem::PemObject as _;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
@@ -111,4 +112,13 @@ fn one_usable_certificate_of_a_bundle_is_enough() {
     };
     assert!(bundle(&signs_itself("localhost", tomorrow()).cert_pem).is_ok());
     assert!(matches!(bundle(""), Err(TlsError::Trusted { .. })));
+}
+
+#[tokio::test]
+async fn a_certificate_of_version_1_is_named_as_the_problem() {
+    let cert_pem = include_str!("version_1.pem").to_owned();
+    let cert = CertificateDer::from_pem_slice(cert_pem.as_bytes()).unwrap();
+    let old = Identity { cert_pem, cert, key: KeyPair::generate().unwrap() };
+    let refused = ask(&[&old], &old, &old).await.unwrap_err();
+    assert!(refused.contains("X.509 version 1"), "{refused}");
 }

@@ -110,3 +110,41 @@ async fn a_change_is_acknowledged_only_when_the_standby_has_it() {
     let second = put(&store, tag("v2"), RowCondition::Absent, "3").await.unwrap();
     assert_eq!((second, store.losses()), (CommitOutcome::Conflict, 0), "it is the same server");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_instance_is_used_once_its_dump_is_restored() {
+    let test = "faults::a_new_instance_is_used_once_its_dump_is_restored";
+    let Some(()) = available(test) else { return };
+    let (mut primary, fresh) = tokio::join!(Postgres::start(), Postgres::start());
+    let promoted = primary.standby().await;
+    primary.kill();
+    promoted.promote();
+    // Without a superuser's rights, as at a managed service.
+    promoted.ask("CREATE ROLE plain LOGIN; GRANT CREATE ON DATABASE postgres TO plain");
+    fresh.ask("CREATE ROLE plain LOGIN");
+    let ports = [promoted.port(), fresh.port()];
+    let url = format!("postgresql://plain@127.0.0.1:{},127.0.0.1:{}/postgres", ports[0], ports[1]);
+    let store = open(&config(&url)).await;
+    put(&store, tag("v1"), RowCondition::Absent, "1").await.unwrap();
+
+    promoted.copy_section("pre-data", &fresh);
+    promoted.ask("ALTER ROLE plain NOLOGIN");
+    promoted.ask("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'plain'");
+    let mut refused = String::new();
+    wait::until("the old server is gone", async || {
+        match store.get(&tag("v1")).await {
+            Ok(row) => assert!(row.is_some(), "a row that is not restored yet looks absent"),
+            Err(error) => refused = told(&error),
+        }
+        !refused.is_empty()
+    })
+    .await;
+    assert!(refused.contains("still being restored"), "{refused}");
+
+    for section in ["data", "post-data"] {
+        promoted.copy_section(section, &fresh);
+    }
+    assert_eq!(store.get(&tag("v1")).await.unwrap().unwrap().value, "1");
+    let written = put(&store, tag("v2"), RowCondition::Absent, "2").await.unwrap();
+    assert_eq!((written, store.losses()), (CommitOutcome::Committed, 1));
+}

@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod connections;
 mod contract;
 mod faults;
 mod sessions;
