@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     io::{BufReader, Read as _, Write as _},
     net::{SocketAddr, TcpListener, TcpStream},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
     thread,
     time::SystemTime,
@@ -53,6 +53,7 @@ struct StoredObjects {
     uploads: BTreeMap<String, OpenUpload>,
     started: usize,
     refusals: usize,
+    is_read_only: bool,
 }
 
 /// An upload in parts.
@@ -79,23 +80,9 @@ pub(crate) type Reply = (u16, String, Vec<u8>);
 impl GoogleStorage {
     /// Starts a service with this bucket.
     pub fn start(bucket: &str) -> Self {
-        let key = KeyPair::generate(KeySize::Rsa2048).expect("a key");
-        let der: Pkcs8V1Der = key.as_der().expect("a key");
-        let pem = format!(
-            "-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n",
-            STANDARD.encode(der.as_ref())
-        );
         let directory = TempDir::new().expect("a directory");
-        let file = json!({
-            "type": "service_account", "project_id": "images", "private_key_id": "1", "private_key": pem, "client_email": EMAIL,
-        });
-        std::fs::write(directory.path().join("key.json"), file.to_string()).expect("the key");
-        let state = StoredObjects {
-            bucket: bucket.to_owned(),
-            public_key: key.public_key().as_ref().to_vec(),
-            accounts: Some(GoogleAccounts::new(key, EMAIL)),
-            ..StoredObjects::default()
-        };
+        let mut state = StoredObjects { bucket: bucket.to_owned(), ..StoredObjects::default() };
+        state.issue_key(&directory.path().join("key.json"));
         let state = Arc::new(Mutex::new(state));
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -129,6 +116,16 @@ impl GoogleStorage {
     /// Answers the next requests with 429, as it does if one object is written too often.
     pub fn refuse(&self, times: usize) {
         self.state.lock().expect("the state").refusals = times;
+    }
+
+    /// Replaces the key in [`Self::key_file`], and deletes the old one.
+    pub fn rotate_key(&self) {
+        self.state.lock().expect("the state").issue_key(&self.key_file());
+    }
+
+    /// Denies all writes, as for a VM with the default access scopes.
+    pub fn deny_writes(&self) {
+        self.state.lock().expect("the state").is_read_only = true;
     }
 
     /// Returns the number of uploads in parts that are neither completed nor aborted.
@@ -208,7 +205,27 @@ fn tag(bytes: &[u8]) -> String {
 }
 
 impl StoredObjects {
+    fn issue_key(&mut self, path: &Path) {
+        let key = KeyPair::generate(KeySize::Rsa2048).expect("a key");
+        let der: Pkcs8V1Der = key.as_der().expect("a key");
+        let pem = format!(
+            "-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n",
+            STANDARD.encode(der.as_ref())
+        );
+        let file = json!({
+            "type": "service_account", "project_id": "images", "private_key_id": "1", "private_key": pem, "client_email": EMAIL,
+        });
+        std::fs::write(path, file.to_string()).expect("the key");
+        self.public_key = key.public_key().as_ref().to_vec();
+        self.accounts = Some(GoogleAccounts::new(key, EMAIL));
+    }
+
     fn answer(&mut self, asked: &Asked) -> Reply {
+        let is_write = matches!(asked.method.as_str(), "POST" | "PUT");
+        // Google's front end does this for all its services.
+        if is_write && !asked.headers.contains_key("content-length") {
+            return (411, "content-type: text/html\r\n".to_owned(), b"Length Required".to_vec());
+        }
         if self.refusals > 0 {
             self.refusals -= 1;
             let (status, headers, body) = error(429, "SlowDown");
@@ -218,6 +235,14 @@ impl StoredObjects {
             return answer;
         }
         if !self.is_allowed(asked) {
+            let has_token = asked.headers.contains_key("authorization");
+            return if has_token {
+                error(401, "AuthenticationRequired")
+            } else {
+                error(403, "AccessDenied")
+            };
+        }
+        if self.is_read_only && (is_write || asked.method == "DELETE") {
             return error(403, "AccessDenied");
         }
         // With an access token, the service does not know Amazon's headers.
@@ -229,7 +254,8 @@ impl StoredObjects {
             return error(404, "NoSuchBucket");
         }
         match parts.next().filter(|key| !key.is_empty()) {
-            None if asked.method == "HEAD" => (200, String::new(), Vec::new()),
+            // The role `Storage Object User` lacks `storage.buckets.get`.
+            None if asked.method == "HEAD" => error(403, "AccessDenied"),
             None if asked.query.contains_key("uploads") => self.list_uploads(asked),
             None => self.list(asked),
             Some(key) if asked.query.contains_key("uploads") => self.begin(key),
@@ -289,7 +315,11 @@ impl StoredObjects {
 
     fn list(&self, asked: &Asked) -> Reply {
         let value = |name: &str| asked.query.get(name).map_or("", String::as_str);
-        let after = value("continuation-token").max(value("start-after"));
+        let token =
+            asked.query.get("continuation-token").map(|token| URL_SAFE_NO_PAD.decode(token));
+        let Ok(token) = token.transpose() else { return error(400, "InvalidArgument") };
+        let token = String::from_utf8_lossy(token.as_deref().unwrap_or_default()).into_owned();
+        let after = token.as_str().max(value("start-after"));
         let limit = value("max-keys").parse().unwrap_or(PAGE).min(PAGE);
         let mut found = self
             .objects
@@ -306,7 +336,7 @@ impl StoredObjects {
         let entries: String = page.iter().map(entry).collect();
         let next = page.last().filter(|_| found.next().is_some()).map_or_else(
             || "<IsTruncated>false</IsTruncated>".to_owned(),
-            |(key, _)| format!("<IsTruncated>true</IsTruncated><NextContinuationToken>{key}</NextContinuationToken>"),
+            |(key, _)| format!("<IsTruncated>true</IsTruncated><NextContinuationToken>{}</NextContinuationToken>", URL_SAFE_NO_PAD.encode(key)),
         );
         xml(format!(
             "<ListBucketResult xmlns='http://doc.s3.amazonaws.com/2006-03-01'>{entries}{next}</ListBucketResult>"

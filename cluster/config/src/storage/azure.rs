@@ -51,6 +51,11 @@ section! {
 /// The domain of the public service.
 const REALM: &str = "core.windows.net";
 
+/// The published account of Azurite, for which `UseDevelopmentStorage=true` stands.
+const DEVELOPMENT_STORAGE: &str = "AccountName=devstoreaccount1;\
+    AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==;\
+    BlobEndpoint=http://127.0.0.1:10000/devstoreaccount1";
+
 /// The ways to log in.
 const CREDENTIALS: [&str; 3] = ["shared_key", "client_secret", "default_credentials"];
 
@@ -74,10 +79,43 @@ impl AzureConfig {
 
     /// The value of a name in the connection string.
     fn connection(&self, name: &str) -> Option<String> {
-        let pairs = self.connection_string.as_ref()?.reveal().split(';');
-        let found = pairs.filter_map(|pair| pair.split_once('='));
-        let mut found = found.filter(|(found, _)| found.trim().eq_ignore_ascii_case(name));
-        found.next().map(|(_, value)| value.trim().to_owned()).filter(|value| !value.is_empty())
+        let text = self.connection_string.as_ref()?.reveal();
+        let is_development = connection_value(text, "UseDevelopmentStorage")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let implied = || connection_value(DEVELOPMENT_STORAGE, name).filter(|_| is_development);
+        connection_value(text, name).or_else(implied).map(str::to_owned)
+    }
+
+    /// The account that `BlobEndpoint` names. Azure prints connection strings with a shared access
+    /// signature without `AccountName`.
+    fn account_of_endpoint(&self) -> Option<String> {
+        let endpoint = self.connection("BlobEndpoint")?;
+        let (_, rest) = endpoint.split_once("://")?;
+        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let in_host = host.split_once('.').filter(|_| host.contains(".blob."));
+        // Emulators have the account in the path.
+        let in_path = path.split('/').next().filter(|account| !account.is_empty());
+        // A custom domain does not tell the account. Only a key needs its real name, to sign.
+        let domain = self.account_key.is_none().then_some(host);
+        in_host.map(|(account, _)| account).or(in_path).or(domain).map(str::to_owned)
+    }
+
+    /// Warns of parts of the connection string that Azure's SDK would refuse. Shows none of them:
+    /// they may be secret.
+    fn check_connection_string(&self, path: &KeyPath, report: &ConfigReport) {
+        let Some(text) = &self.connection_string else { return };
+        let path = path.key("connectionstring");
+        if text.reveal().split(';').any(|part| !part.trim().is_empty() && !part.contains('=')) {
+            report.warning(&path, "has a part that is not `Name=value`, which has no effect");
+        }
+        if self.connection("DefaultEndpointsProtocol").is_some_and(|protocol| {
+            !["http", "https"].contains(&protocol.to_ascii_lowercase().as_str())
+        }) {
+            report.warning(
+                &path,
+                "`DefaultEndpointsProtocol` is neither `https` nor `http`; using `https`",
+            );
+        }
     }
 
     fn check_credentials(&self, path: &KeyPath, report: &ConfigReport) {
@@ -102,15 +140,28 @@ impl AzureConfig {
     }
 }
 
+/// The value of a name in a connection string. The last one counts, as in Azure's SDK.
+fn connection_value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = text.rsplit(';').filter_map(|pair| pair.split_once('='));
+    let (_, value) = pairs.find(|(found, _)| found.trim().eq_ignore_ascii_case(name))?;
+    Some(value.trim()).filter(|value| !value.is_empty())
+}
+
 impl DriverSection for AzureConfig {
     fn settle(&mut self, _: &KeyPath, _: &ConfigReport) {
-        if self.account_name.is_empty() {
-            self.account_name = self.connection("AccountName").unwrap_or_default();
-        }
         self.account_key =
             self.account_key.take().or(self.connection("AccountKey").map(Secret::new));
+        if self.account_name.is_empty() {
+            let named = self.connection("AccountName").or_else(|| self.account_of_endpoint());
+            self.account_name = named.unwrap_or_default();
+        }
         self.service_url = self.service_url.take().or(self.connection("BlobEndpoint"));
         self.realm = self.realm.take().or(self.connection("EndpointSuffix"));
+        let protocol = self.connection("DefaultEndpointsProtocol");
+        if self.service_url.is_none() && protocol.is_some_and(|it| it.eq_ignore_ascii_case("http"))
+        {
+            self.service_url = Some(self.endpoint().replacen("https", "http", 1));
+        }
         // An object's key cannot be empty, so the service needs a prefix.
         if matches!(self.root_directory.as_str(), "" | "/") {
             "/zot".clone_into(&mut self.root_directory);
@@ -121,6 +172,7 @@ impl DriverSection for AzureConfig {
         let keys = [("accountname", &*self.account_name), ("container", &*self.container)];
         require("azure", &keys, path, report);
         self.check_credentials(path, report);
+        self.check_connection_string(path, report);
     }
 
     fn identity(&self) -> Vec<(&'static str, String)> {

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use aws_smithy_xml::decode::{Document, ScopedDecoder, XmlDecodeError, try_data};
-use zot_bucket::{BoxError, BucketListEntry};
+use zot_bucket::{BoxError, BucketListEntry, IncompleteListing};
 
 /// A page of blobs.
 #[derive(Debug, Default)]
@@ -11,6 +11,8 @@ pub(crate) struct BlobsPage {
     pub(crate) blobs: Vec<BucketListEntry<String>>,
     /// The beginning of the next page, if there is one.
     pub(crate) marker: Option<String>,
+    /// Whether an entry is a directory. Only accounts with a hierarchical namespace have those.
+    pub(crate) has_directories: bool,
 }
 
 /// A key that Azure lends to sign links.
@@ -27,28 +29,41 @@ fn document(text: &[u8]) -> Result<&str, BoxError> {
 
 /// Reads a list of blobs.
 pub(crate) fn blobs_page(text: &[u8]) -> Result<BlobsPage, BoxError> {
-    let mut page = BlobsPage::default();
+    let (mut page, mut is_whole) = (BlobsPage::default(), false);
     let mut document = Document::new(document(text)?);
     let mut root = document.root_element()?;
     while let Some(mut element) = root.next_tag() {
         match element.start_el().local() {
             "Blobs" => {
                 while let Some(mut blob) = element.next_tag() {
-                    page.blobs.push(blob_entry(&mut blob)?);
+                    let (entry, is_directory) = blob_entry(&mut blob)?;
+                    if entry.what.is_empty() {
+                        return Err(IncompleteListing::UnnamedEntry.into());
+                    }
+                    page.has_directories |= is_directory;
+                    page.blobs.push(entry);
                 }
             }
             "NextMarker" => {
                 page.marker =
                     Some(try_data(&mut element)?.into_owned()).filter(|marker| !marker.is_empty());
+                is_whole = true;
             }
             _ => {}
         }
     }
-    Ok(page)
+    // The decoder stops silently at broken XML. Every list ends with this element, if an empty one.
+    is_whole
+        .then_some(page)
+        .ok_or_else(|| "the response is not a whole list: it has no `NextMarker`".into())
 }
 
-fn blob_entry(blob: &mut ScopedDecoder<'_, '_>) -> Result<BucketListEntry<String>, XmlDecodeError> {
+/// Reads an entry of a list, and whether it is a directory.
+fn blob_entry(
+    blob: &mut ScopedDecoder<'_, '_>,
+) -> Result<(BucketListEntry<String>, bool), XmlDecodeError> {
     let mut entry = BucketListEntry { what: String::new(), since: None, size: 0 };
+    let mut is_directory = false;
     while let Some(mut field) = blob.next_tag() {
         match field.start_el().local() {
             "Name" => entry.what = try_data(&mut field)?.into_owned(),
@@ -58,6 +73,7 @@ fn blob_entry(blob: &mut ScopedDecoder<'_, '_>) -> Result<BucketListEntry<String
                         "Last-Modified" => {
                             entry.since = httpdate::parse_http_date(&try_data(&mut property)?).ok();
                         }
+                        "ResourceType" => is_directory = try_data(&mut property)? == "directory",
                         "Content-Length" => {
                             entry.size = try_data(&mut property)?.parse().unwrap_or_default();
                         }
@@ -68,7 +84,7 @@ fn blob_entry(blob: &mut ScopedDecoder<'_, '_>) -> Result<BucketListEntry<String
             _ => {}
         }
     }
-    Ok(entry)
+    Ok((entry, is_directory))
 }
 
 /// Reads the text of an error.
@@ -127,6 +143,10 @@ mod tests {
         let page = blobs_page(last.as_bytes()).unwrap();
         assert!(page.blobs.is_empty() && page.marker.is_none());
         assert!(blobs_page(b"\xff").is_err());
+        let (cut, _) = text.split_once("</Blobs>").unwrap();
+        for incomplete in [cut, "<html><body>Sign in to the proxy</body></html>"] {
+            assert!(blobs_page(incomplete.as_bytes()).is_err(), "{incomplete}");
+        }
     }
 
     #[test]

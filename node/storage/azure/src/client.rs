@@ -11,7 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use zot_aws::SigningClock;
 use zot_bucket::{
     BoxError, BoxedBody, BucketLimits, RequestCounters, RequestKind, ResendableBody,
-    ServiceRefusal,
+    SLOW_REQUEST_FACTOR, ServiceRefusal,
     http::{ReceivedBody, ServiceHttpClient, read_to_end},
     unanswered,
 };
@@ -141,12 +141,19 @@ impl AzureClient {
         &self,
         request: &AzureRequest,
     ) -> Result<Response<ReceivedBody>, AzureFailure> {
-        let (mut attempt, mut pause) = (1, PAUSE);
+        let (mut attempt, mut pause, mut has_new_token) = (1, PAUSE, false);
         loop {
             let signed = self.clock.ahead_seconds();
             let failure = match self.exchange(request).await {
-                Ok(answer) if answer.status().is_success() => return Ok(answer),
-                Ok(answer) => {
+                Ok((answer, _)) if answer.status().is_success() => return Ok(answer),
+                Ok((answer, token)) => {
+                    if answer.status() == StatusCode::UNAUTHORIZED
+                        && !has_new_token
+                        && self.login.reject(token).await
+                    {
+                        has_new_token = true;
+                        continue;
+                    }
                     let text =
                         |name| answer.headers().get(name).and_then(|text| text.to_str().ok());
                     if answer.status() == StatusCode::FORBIDDEN
@@ -179,20 +186,24 @@ impl AzureClient {
         read.map_err(|source| AzureFailure::Unanswered { source, is_temporary: true })
     }
 
+    /// Sends a request once. Returns the response, and the access token that was sent.
     async fn exchange(
         &self,
         request: &AzureRequest,
-    ) -> Result<Response<ReceivedBody>, AzureFailure> {
+    ) -> Result<(Response<ReceivedBody>, Option<HeaderValue>), AzureFailure> {
         let wrong = |source: BoxError| AzureFailure::Unanswered { source, is_temporary: false };
         let token = self.login.header(&self.http).await.map_err(|error| {
             let is_temporary = error.is_temporary;
             AzureFailure::Unanswered { source: error.into(), is_temporary }
         })?;
-        let sent = self.signed(request, token).map_err(|error| wrong(error.into()))?;
+        let sent = self.signed(request, token.clone()).map_err(|error| wrong(error.into()))?;
         let call = MeasuredStore::Azure.call(self.counters.count(request.kind));
-        let answered = self.http.send(sent, self.limits.stall).await;
+        let is_slow = matches!(request.kind, RequestKind::List | RequestKind::CompleteMultipart);
+        let stall = self.limits.stall * if is_slow { SLOW_REQUEST_FACTOR } else { 1 };
+        let answered = self.http.send(sent, stall).await;
         call.ended(!matches!(&answered, Ok(answer) if !answer.status().is_server_error()));
         answered
+            .map(|answer| (answer, token))
             .map_err(|error| AzureFailure::Unanswered { source: error.into(), is_temporary: true })
     }
 

@@ -4,7 +4,10 @@
 //! Each block has a random identifier, so no process can replace a block of another one. Azure lets
 //! a second list of blocks replace the first one; the condition `If-None-Match` prevents that.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    ops::ControlFlow,
+    time::{Duration, SystemTime},
+};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use http::{
@@ -14,8 +17,8 @@ use http::{
 use percent_encoding::utf8_percent_encode;
 use uuid::Uuid;
 use zot_bucket::{
-    BucketListEntry, MultipartCompletion, MultipartUpload, MultipartsPage, ObjectResponse,
-    ObjectStore, RequestCounts, RequestKind, ResendableBody,
+    BucketListEntry, ListingProgress, MultipartCompletion, MultipartUpload, MultipartsPage,
+    ObjectResponse, ObjectStore, RequestCounts, RequestKind, ResendableBody,
 };
 use zot_oci::ByteRange;
 use zot_storage::{Error, Result};
@@ -36,6 +39,12 @@ const LIST_VERSION: &str = "2026-02-06";
 
 /// The condition that a blob does not exist yet. Blocks alone are no blob.
 const IF_NONE_MATCH: &str = "if-none-match";
+
+/// How long before its request a delegation key becomes valid: the clocks of Azure's servers differ.
+const CLOCK_SKEW: Duration = Duration::from_secs(15 * 60);
+
+/// The error text for an account that has a hierarchical namespace.
+pub(crate) const HIERARCHICAL: &str = "has a hierarchical namespace (Data Lake Storage), which lists blobs in another order: use an account without one";
 
 /// A container.
 #[derive(Debug)]
@@ -78,16 +87,47 @@ impl AzureContainer {
             .query("comp", "list")
             .query("prefix", prefix)
             .query("maxresults", limit.clamp(1, PAGE_BLOBS_MAX).to_string());
-        match (marker, from) {
-            (Some(marker), _) => request = request.query("marker", marker),
-            (None, Some(from)) => {
-                request = request.query("startFrom", from).header("x-ms-version", LIST_VERSION);
-            }
-            (None, None) => {}
+        if let Some(from) = from {
+            request = request.query("startFrom", from).header("x-ms-version", LIST_VERSION);
+        }
+        if let Some(marker) = marker {
+            request = request.query("marker", marker);
         }
         let answer = self.client.read(&request).await?;
         blobs_page(&answer)
             .map_err(|source| AzureFailure::Unanswered { source, is_temporary: false })
+    }
+
+    /// Passes the blobs to `take`, page by page, until that breaks or the listing ends. Callers
+    /// continue after a name, so a listing in another order than that of bytes fails.
+    async fn list_all(
+        &self,
+        prefix: &str,
+        from: Option<&str>,
+        page_blobs: usize,
+        mut take: impl FnMut(Vec<BucketListEntry<String>>) -> ControlFlow<()> + Send,
+    ) -> Result<()> {
+        let act = || format!("list blobs {prefix}");
+        let (mut marker, mut last) = (None, String::new());
+        let mut progress = ListingProgress::default();
+        loop {
+            let page = self.list(prefix, from, marker.as_deref(), page_blobs).await;
+            let page = page.map_err(failed("list blobs", prefix))?;
+            // The registry's own names are ASCII.
+            let names = page.blobs.iter().map(|blob| blob.what.as_str()).filter(|it| it.is_ascii());
+            if page.has_directories || !std::iter::once(&*last).chain(names.clone()).is_sorted() {
+                let account = &self.client.account;
+                return Err(Error::remote(act(), format!("account `{account}` {HIERARCHICAL}")));
+            }
+            if let Some(name) = names.max() {
+                last = name.to_owned();
+            }
+            let entries = page.blobs.len();
+            let is_enough = take(page.blobs).is_break();
+            let Some(next) = page.marker.filter(|_| !is_enough) else { return Ok(()) };
+            progress.advance(entries, &next).map_err(|error| Error::remote(act(), error))?;
+            marker = Some(next);
+        }
     }
 
     /// Returns whether the account has a hierarchical namespace, or `None` if the login may not know
@@ -109,7 +149,7 @@ impl AzureContainer {
     async fn lend_key(&self, now: SystemTime) -> Answered<DelegationKey> {
         let times = format!(
             "<KeyInfo><Start>{}</Start><Expiry>{}</Expiry></KeyInfo>",
-            iso(now),
+            iso(now - CLOCK_SKEW),
             iso(now + LENT_FOR)
         );
         let request = AzureRequest::new(RequestKind::Other, Method::POST, "/".to_owned());
@@ -150,7 +190,9 @@ impl ObjectStore for AzureContainer {
     async fn size(&self, key: &str) -> Result<Option<u64>> {
         let request = self.request(RequestKind::Head, Method::HEAD, key);
         match self.client.send(&request).await {
-            Ok(answer) => Ok(number(answer.headers(), CONTENT_LENGTH)),
+            Ok(answer) => number(answer.headers(), CONTENT_LENGTH).map(Some).ok_or_else(|| {
+                Error::remote(format!("head blob {key}"), "the response has no size")
+            }),
             Err(failure) if failure.is("BlobNotFound") => Ok(None),
             Err(failure) => Err(failed("head blob", key)(failure)),
         }
@@ -193,8 +235,12 @@ impl ObjectStore for AzureContainer {
             AzureLogin::Key(own) => link::query(&blob, own, None, now, valid_for),
             AzureLogin::Signature(_) => return Ok(None),
             AzureLogin::Token(..) => {
-                let lent = self.lent_key.current(now, self.lend_key(now)).await;
-                let lent = lent.map_err(failed("sign a URL of blob", key))?;
+                let fetch = async {
+                    self.lend_key(now).await.map_err(failed("get a delegation key of", account))
+                };
+                let Some(lent) = self.lent_key.current(now, valid_for, fetch).await else {
+                    return Ok(None);
+                };
                 let Some(signing) = AccountKey::read(&lent.key) else { return Ok(None) };
                 link::query(&blob, &signing, Some(&lent), now, valid_for)
             }
@@ -207,18 +253,13 @@ impl ObjectStore for AzureContainer {
     async fn visit(
         &self,
         prefix: &str,
-        mut visit: &mut (dyn FnMut(BucketListEntry<String>) + Send),
+        visit: &mut (dyn FnMut(BucketListEntry<String>) + Send),
     ) -> Result<()> {
-        let mut marker = None;
-        loop {
-            let page = self.list(prefix, None, marker.as_deref(), PAGE_BLOBS_MAX).await;
-            let page = page.map_err(failed("list blobs", prefix))?;
-            page.blobs.into_iter().for_each(&mut visit);
-            marker = page.marker;
-            if marker.is_none() {
-                return Ok(());
-            }
-        }
+        let take = |page: Vec<_>| {
+            page.into_iter().for_each(&mut *visit);
+            ControlFlow::Continue(())
+        };
+        self.list_all(prefix, None, PAGE_BLOBS_MAX, take).await
     }
 
     async fn page(
@@ -227,21 +268,18 @@ impl ObjectStore for AzureContainer {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<BucketListEntry<String>>> {
-        let (mut found, mut marker) = (Vec::new(), None);
-        loop {
-            // The list begins with the blob `after` itself. A server that does not know this
-            // parameter begins with the first blob.
-            let page = self.list(prefix, after, marker.as_deref(), limit + 1).await;
-            let page = page.map_err(failed("list blobs", prefix))?;
-            let is_next =
-                |blob: &BucketListEntry<String>| after.is_none_or(|after| *blob.what > *after);
-            found.extend(page.blobs.into_iter().filter(is_next));
-            found.truncate(limit);
-            marker = page.marker;
-            if found.len() == limit || marker.is_none() {
-                return Ok(found);
-            }
-        }
+        let mut found = Vec::new();
+        // The list begins with the blob `after` itself. A server that does not know this parameter
+        // begins with the first blob.
+        let is_next =
+            |blob: &BucketListEntry<String>| after.is_none_or(|after| *blob.what > *after);
+        let take = |page: Vec<_>| {
+            found.extend(page.into_iter().filter(is_next));
+            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        self.list_all(prefix, after, limit.saturating_add(1), take).await?;
+        found.truncate(limit);
+        Ok(found)
     }
 
     /// Sends nothing: the first block begins the upload.

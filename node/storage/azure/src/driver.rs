@@ -19,7 +19,7 @@ use zot_storage::{
 
 use crate::{
     client::{AzureClient, AzureFailure},
-    container::AzureContainer,
+    container::{AzureContainer, HIERARCHICAL},
     link::LentKey,
     login::AzureLogin,
 };
@@ -27,6 +27,9 @@ use crate::{
 /// The size of the first blocks of an upload, in bytes. It doubles every 900 blocks, and reaches
 /// 4,000 MiB, the largest that Azure takes, after 8,100.
 const BLOCK_BYTES: u64 = (4000 << 20) >> 9;
+
+/// The number of blobs among which the start looks for a directory.
+const SAMPLED_BLOBS: usize = 16;
 
 /// The driver for containers of Azure.
 #[derive(Debug)]
@@ -48,9 +51,19 @@ impl AzureDriver {
         &self,
         limits: BucketLimits,
     ) -> std::result::Result<BucketBlobs, OpenBucketError> {
-        let config = &self.0;
-        let login = AzureLogin::of(config)
+        let login = AzureLogin::of(&self.0)
             .map_err(|(key, error)| OpenBucketError::wrong_key(key, error))?;
+        let container = self.open_container(login, limits).await?;
+        let prefix = prefix_of(&self.0.root_directory);
+        Ok(BucketBlobs::new(Arc::new(container), prefix, BLOCK_BYTES, limits))
+    }
+
+    pub(crate) async fn open_container(
+        &self,
+        login: AzureLogin,
+        limits: BucketLimits,
+    ) -> std::result::Result<AzureContainer, OpenBucketError> {
+        let config = &self.0;
         let trust =
             if config.skip_verify { CertificateTrust::Anybody } else { CertificateTrust::System };
         let http =
@@ -67,17 +80,23 @@ impl AzureDriver {
         let (name, lent_key) = (config.container.clone(), LentKey::default());
         let container = AzureContainer { client, name, lent_key };
         let prefix = prefix_of(&config.root_directory);
-        let listed = container.list(&prefix, None, None, 1).await;
-        listed.map_err(|failure| self.explained(failure))?;
+        let listed = container.list(&prefix, None, None, SAMPLED_BLOBS).await;
+        let listed = listed.map_err(|failure| self.explained(failure))?;
         let is_hierarchical = container.is_hierarchical().await;
-        if is_hierarchical.map_err(|failure| self.explained(failure))? == Some(true) {
-            let message = format!(
-                "account `{}` has a hierarchical namespace (Data Lake Storage), which lists blobs in another order: use an account without one",
-                config.account_name
-            );
+        let is_hierarchical = is_hierarchical.map_err(|failure| self.explained(failure))?;
+        let account = &config.account_name;
+        // No data role may read the account's properties, but directories show in lists.
+        if is_hierarchical == Some(true) || listed.has_directories {
+            let message = format!("account `{account}` {HIERARCHICAL}");
             return Err(OpenBucketError::wrong_key("accountname", message));
         }
-        Ok(BucketBlobs::new(Arc::new(container), prefix, BLOCK_BYTES, limits))
+        if is_hierarchical.is_none() && listed.blobs.is_empty() {
+            tracing::warn!(
+                account,
+                "cannot check yet that the storage account has no hierarchical namespace (Data Lake Storage); if it has one, listings and the next start will fail"
+            );
+        }
+        Ok(container)
     }
 
     fn explained(&self, failure: AzureFailure) -> OpenBucketError {

@@ -18,5 +18,7 @@ mod driver;
 mod link;
 mod login;
 mod signature;
+#[cfg(test)]
+mod tests;
 
 pub use driver::AzureDriver;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use percent_encoding::utf8_percent_encode;
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     answers::{DelegationKey, iso},
@@ -18,26 +18,45 @@ const VERSION: &str = "2021-12-02";
 pub(crate) const LENT_FOR: Duration = Duration::from_secs(24 * 3600);
 const RENEW_BEFORE: Duration = Duration::from_secs(2 * 3600);
 
-/// The last key that Azure lent, with its end.
+/// How long no key is requested after that failed.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// The last key that Azure lent.
 #[derive(Debug, Default)]
-pub(crate) struct LentKey(Mutex<Option<(DelegationKey, SystemTime)>>);
+pub(crate) struct LentKey(Mutex<LentKeyState>);
+
+#[derive(Debug, Default)]
+struct LentKeyState {
+    /// The key, with its end.
+    key: Option<(DelegationKey, SystemTime)>,
+    failed_at: Option<Instant>,
+}
 
 impl LentKey {
-    /// Returns the key. Asks for another one with `fetch` if its end is near.
-    pub(crate) async fn current<E>(
+    /// Returns a key that outlasts a link. Asks for another one with `fetch` if its end is near.
+    /// Without a key, clients get blobs from the registry.
+    pub(crate) async fn current(
         &self,
         now: SystemTime,
-        fetch: impl Future<Output = Result<DelegationKey, E>> + Send,
-    ) -> Result<DelegationKey, E> {
-        let mut current = self.0.lock().await;
-        if let Some((key, ends_at)) = &*current
-            && now + RENEW_BEFORE < *ends_at
-        {
-            return Ok(key.clone());
+        valid_for: Duration,
+        fetch: impl Future<Output = zot_storage::Result<DelegationKey>> + Send,
+    ) -> Option<DelegationKey> {
+        let mut state = self.0.lock().await;
+        let is_due = state.key.as_ref().is_none_or(|(_, end)| now + RENEW_BEFORE >= *end);
+        if is_due && state.failed_at.is_none_or(|at| at.elapsed() >= PAUSE) {
+            match fetch.await {
+                Ok(key) => state.key = Some((key, now + LENT_FOR)),
+                Err(error) => {
+                    tracing::warn!(
+                        error = &error as &dyn std::error::Error,
+                        "cannot get a key for presigned URLs: without one, clients get blobs from the registry; retrying in a minute. \
+                         The identity needs the role `Storage Blob Delegator` on the account, not on the container"
+                    );
+                    state.failed_at = Some(Instant::now());
+                }
+            }
         }
-        let key = fetch.await?;
-        *current = Some((key.clone(), now + LENT_FOR));
-        Ok(key)
+        state.key.as_ref().filter(|(_, end)| now + valid_for <= *end).map(|(key, _)| key.clone())
     }
 }
 

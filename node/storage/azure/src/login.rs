@@ -4,7 +4,7 @@
 use std::{env, fs, path::PathBuf};
 
 use bytes::Bytes;
-use http::{HeaderValue, Request};
+use http::{HeaderValue, Request, StatusCode};
 use percent_encoding::utf8_percent_encode;
 use zot_bucket::{
     BoxError, ResendableBody,
@@ -88,6 +88,14 @@ impl AzureLogin {
             Self::Key(_) | Self::Signature(_) => Ok(None),
         }
     }
+
+    /// Drops a token that Azure rejected with 401. Returns whether the next request gets another one.
+    pub(crate) async fn reject(&self, token: Option<HeaderValue>) -> bool {
+        match (self, token) {
+            (Self::Token(_, tokens), Some(token)) => tokens.reject(&token).await,
+            _ => false,
+        }
+    }
 }
 
 fn token_url(authority: Option<String>, tenant: &str) -> String {
@@ -165,8 +173,14 @@ impl EntraIdentity {
                 request.body(ResendableBody::from(Bytes::new()))
             }
         };
-        request_token(client, request.map_err(|error| failed("Azure".to_owned())(error.into()))?)
-            .await
+        let request = request.map_err(|error| failed("Azure".to_owned())(error.into()))?;
+        request_token(client, request).await.map_err(|mut error| {
+            // A machine's identity endpoint responds so while it is being updated.
+            let is_updating =
+                matches!(error.status(), Some(StatusCode::NOT_FOUND | StatusCode::GONE));
+            error.is_temporary |= is_updating && matches!(self, Self::Machine { .. });
+            error
+        })
     }
 }
 

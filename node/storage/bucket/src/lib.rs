@@ -26,6 +26,7 @@ mod image_bucket;
 mod keys;
 mod layouts;
 mod limits;
+mod listing;
 pub mod login;
 mod memory;
 mod object_store;
@@ -43,7 +44,8 @@ pub use buffer::{ResendableBody, ResendableBodyFrames};
 pub use failure::{ServiceRefusal, unanswered};
 pub use keys::prefix_of;
 pub use layouts::BucketLayouts;
-pub use limits::BucketLimits;
+pub use limits::{BucketLimits, SLOW_REQUEST_FACTOR};
+pub use listing::{IncompleteListing, ListingProgress};
 pub use object_store::{
     BoxError, BoxedBody, BucketListEntry, MultipartCompletion, MultipartUpload, MultipartsPage,
     ObjectResponse, ObjectStore,

@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+/// How much longer than [`BucketLimits::stall`] a service may be silent while it completes a
+/// multipart upload or lists a bucket. Some servers read all parts, or many directories, before they
+/// respond; Azure allows itself 30 s for a list and 60 s for a block list.
+pub const SLOW_REQUEST_FACTOR: u32 = 12;
+
 /// Limits of the memory for uploads and of the time for requests to a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BucketLimits {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Uri};
+use http::{HeaderValue, Request, StatusCode, Uri};
 use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -22,6 +22,13 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// time.
 const RENEW_BEFORE: Duration = Duration::from_secs(5 * 60);
 
+/// The least time for which a token counts as valid by its `expires_on`. If this machine's clock is
+/// ahead, each request would otherwise fetch a token.
+const VALID_SECONDS_MIN: u64 = 60;
+
+/// How often a token is dropped at most because the service rejected it.
+const REJECTION_PAUSE: Duration = Duration::from_secs(10);
+
 /// A login failed.
 #[derive(Debug, thiserror::Error)]
 #[error("log in at {place}")]
@@ -33,6 +40,22 @@ pub struct LoginError {
     /// Why.
     #[source]
     pub source: BoxError,
+}
+
+/// A token service responded with an error.
+#[derive(Debug, thiserror::Error)]
+#[error("status {status}: {text}")]
+struct LoginRefusal {
+    status: StatusCode,
+    text: String,
+}
+
+impl LoginError {
+    /// Returns the status with which the token service refused, if it did.
+    #[must_use]
+    pub fn status(&self) -> Option<StatusCode> {
+        self.source.downcast_ref::<LoginRefusal>().map(|refusal| refusal.status)
+    }
 }
 
 /// A token, as the value of the header `Authorization`.
@@ -61,22 +84,30 @@ impl AccessToken {
     }
 
     /// Reads the answer of a token service. Some write numbers as text, and some give the end of
-    /// the token as a Unix time.
+    /// the token as a Unix time. The earlier end counts: Azure's identity endpoint caches tokens,
+    /// and its `expires_in` counts from the time of issue.
     fn of_answer(answer: &Value) -> Option<Self> {
         let seconds = |key: &str| {
             let value = answer.get(key)?;
             value.as_u64().or_else(|| value.as_str()?.parse().ok())
         };
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).ok()?;
-        let left = seconds("expires_in")
-            .or_else(|| Some(seconds("expires_on")?.saturating_sub(now.as_secs())))?;
+        let until_end = seconds("expires_on")
+            .map(|end| end.saturating_sub(now.as_secs()).max(VALID_SECONDS_MIN));
+        let left = seconds("expires_in").into_iter().chain(until_end).min()?;
         Self::new(answer.get("access_token")?.as_str()?, Duration::from_secs(left))
     }
 }
 
 /// The current token of a login. It is replaced before it ends.
 #[derive(Debug, Default)]
-pub struct AccessTokenCache(Mutex<Option<AccessToken>>);
+pub struct AccessTokenCache(Mutex<CachedToken>);
+
+#[derive(Debug, Default)]
+struct CachedToken {
+    token: Option<AccessToken>,
+    rejected_at: Option<Instant>,
+}
 
 impl AccessTokenCache {
     /// Returns the value of the header `Authorization`. Requests a token with `fetch` only if the
@@ -88,7 +119,8 @@ impl AccessTokenCache {
         &self,
         fetch: impl Future<Output = Result<AccessToken, LoginError>> + Send,
     ) -> Result<HeaderValue, LoginError> {
-        let mut current = self.0.lock().await;
+        let mut cached = self.0.lock().await;
+        let current = &mut cached.token;
         if current.as_ref().is_none_or(|token| token.renewed_at <= Instant::now()) {
             match (fetch.await, &*current) {
                 (Ok(token), _) => *current = Some(token),
@@ -105,6 +137,20 @@ impl AccessTokenCache {
             .as_ref()
             .map(|token| token.header.clone())
             .unwrap_or(HeaderValue::from_static("")))
+    }
+
+    /// Drops a token that the service rejected with 401. Returns whether the next request gets
+    /// another one.
+    pub async fn reject(&self, header: &HeaderValue) -> bool {
+        let mut cached = self.0.lock().await;
+        if cached.token.as_ref().is_none_or(|token| token.header != *header) {
+            return true;
+        }
+        if cached.rejected_at.is_some_and(|at| at.elapsed() < REJECTION_PAUSE) {
+            return false;
+        }
+        *cached = CachedToken { token: None, rejected_at: Some(Instant::now()) };
+        true
     }
 }
 
@@ -172,7 +218,7 @@ pub async fn request_answer(
     if !status.is_success() {
         let is_temporary = status.is_server_error() || status.as_u16() == 429;
         let text: String = String::from_utf8_lossy(&body).chars().take(500).collect();
-        return Err(failed(format!("status {status}: {text}").into(), is_temporary));
+        return Err(failed(LoginRefusal { status, text }.into(), is_temporary));
     }
     Ok(body)
 }
@@ -191,6 +237,8 @@ mod tests {
             json!({"access_token": "t", "expires_in": 3600}),
             json!({"access_token": "t", "expires_in": "3600"}),
             json!({"access_token": "t", "expires_on": unix}),
+            // A cached token, issued 23 hours ago.
+            json!({"access_token": "t", "expires_in": "86400", "expires_on": unix}),
         ] {
             let token = AccessToken::of_answer(&answer).unwrap();
             let left = token.ends_at - Instant::now();

@@ -29,6 +29,7 @@ const PAGE_KEYS: usize = 1000;
 /// - An object has all bytes of one [`put`](Self::put) or of one completed multipart upload, or it
 ///   does not exist.
 /// - After an answer, every later request and list shows the change.
+/// - A listing is complete, or it fails. A short or empty page of the service does not end it.
 /// - A request that fails for a temporary reason is sent again a few times. After that it fails
 ///   with [`zot_storage::Error::Unavailable`].
 /// - A part of a multipart upload has an identifier that tells its bytes. A completed object has
@@ -64,7 +65,7 @@ pub trait ObjectStore: Debug + Send + Sync {
     ) -> Result<()>;
 
     /// Returns up to `limit` objects whose keys begin with `prefix`, in order, starting after the
-    /// key `after`. If the page is full, there may be more.
+    /// key `after`. If the page is full, there may be more; otherwise there are none.
     async fn page(
         &self,
         prefix: &str,

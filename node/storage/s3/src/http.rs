@@ -27,17 +27,12 @@ use http::{
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
 use zot_aws::SigningClock;
 use zot_bucket::{
-    BoxedBody, RequestCounters, RequestKind,
+    BoxedBody, RequestCounters, RequestKind, SLOW_REQUEST_FACTOR,
     http::{CertificateTrust, HttpFailure, ServiceHttpClient},
 };
 use zot_metrics::{MeasuredStore, StoreCall};
 
 use crate::google::GoogleLogin;
-
-/// How much longer S3 may be silent while it completes a multipart upload or lists a bucket. Some
-/// servers read all parts, or many directories, before they answer, or between the first and the
-/// last bytes of the answer.
-const SLOW_FACTOR: u32 = 12;
 
 /// The timeouts of the client.
 #[derive(Debug, Clone, Copy)]
@@ -90,7 +85,7 @@ impl S3HttpClient {
     /// Replaces the signature by an access token. Google refuses headers of Amazon beside it.
     async fn log_in(&self, request: &mut http::Request<BoxedBody>) -> Result<(), ConnectorError> {
         let Some(google) = &self.google else { return Ok(()) };
-        let token = google.header(&self.client).await.map_err(|error| {
+        let token = google.credentials().header(&self.client).await.map_err(|error| {
             let is_temporary = error.is_temporary;
             if is_temporary {
                 ConnectorError::io(error.into())
@@ -131,9 +126,11 @@ impl S3HttpClient {
 
     async fn exchange(self, request: HttpRequest) -> Result<HttpResponse, ConnectorError> {
         let signed = self.clock.ahead_seconds();
-        let stall = if is_slow(&request) { self.stall * SLOW_FACTOR } else { self.stall };
+        let stall = if is_slow(&request) { self.stall * SLOW_REQUEST_FACTOR } else { self.stall };
         let (mut request, call) = self.prepare(request)?;
         self.log_in(&mut request).await?;
+        let token =
+            self.google.as_ref().and_then(|_| request.headers().get(AUTHORIZATION).cloned());
         let capture = capture_connection(&mut request);
         if let Some(connection) = request.extensions().get::<CaptureSmithyConnection>() {
             // With this, the SDK does not reuse a connection after an error.
@@ -151,6 +148,14 @@ impl S3HttpClient {
         {
             return Err(ConnectorError::io(
                 "the clock of this machine differs from that of S3: the request is signed again with the time of S3".into(),
+            ));
+        }
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some((google, token)) = self.google.as_ref().zip(token)
+            && google.reject(&token).await
+        {
+            return Err(ConnectorError::io(
+                "Google rejected the access token: the request is sent again with a new one".into(),
             ));
         }
         HttpResponse::try_from(response.map(SdkBody::from_body_1_x))

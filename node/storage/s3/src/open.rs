@@ -194,6 +194,7 @@ async fn bucket(
         google,
         counters,
         clock,
+        is_head_denied: Arc::default(),
     };
     Ok((bucket, endpoint))
 }

@@ -8,7 +8,11 @@ mod tls;
 
 use std::{io, time::Duration};
 
-use http::{Request, Response, header::PROXY_AUTHORIZATION};
+use http::{
+    HeaderValue, Method, Request, Response,
+    header::{CONTENT_LENGTH, PROXY_AUTHORIZATION},
+};
+use http_body::Body as _;
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::legacy::{Client, Error, connect::HttpConnector},
@@ -90,6 +94,11 @@ impl ServiceHttpClient {
         let progress = RequestProgress::new(stall);
         if let Some(login) = self.proxies.login(request.uri()) {
             request.headers_mut().insert(PROXY_AUTHORIZATION, login);
+        }
+        // hyper sends no length for an empty body, and Google responds to that with 411.
+        if matches!(*request.method(), Method::POST | Method::PUT) && request.body().is_end_stream()
+        {
+            request.headers_mut().entry(CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
         }
         let request = request.map(|body| SentBody::new(body, progress.clone()));
         let answer = progress.watch(self.client.request(request)).await??;

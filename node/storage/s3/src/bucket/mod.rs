@@ -6,12 +6,16 @@ mod list;
 mod multipart;
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 
 use aws_sdk_s3::{
     Client,
+    error::ProvideErrorMetadata,
     operation::{get_object::GetObjectOutput, head_bucket::HeadBucketError},
     presigning::PresigningConfig,
     primitives::ByteStream,
@@ -34,7 +38,10 @@ use zot_bucket::{
 use zot_oci::ByteRange;
 use zot_storage::{Error, Result};
 
-use crate::{credentials::S3CredentialsProvider, google::GoogleLinks};
+use crate::{
+    credentials::S3CredentialsProvider,
+    google::{ACCESS_ADVICE, GoogleLinks},
+};
 pub(crate) use checksum::ChecksumRequirement;
 use failure::failed;
 pub(crate) use failure::{is, passes};
@@ -72,6 +79,8 @@ pub(crate) struct S3Bucket {
     pub(crate) counters: Arc<RequestCounters>,
     /// The clock that signs requests and URLs.
     pub(crate) clock: SigningClock,
+    /// Whether the credentials may list the prefix, but not `HEAD` the bucket.
+    pub(crate) is_head_denied: Arc<AtomicBool>,
 }
 
 impl S3Bucket {
@@ -80,34 +89,40 @@ impl S3Bucket {
         &self,
     ) -> std::result::Result<(), SdkError<HeadBucketError, HttpResponse>> {
         match self.client.head_bucket().bucket(&self.name).send().await {
-            // A policy may allow listing below a prefix only. It denies this request, which names
-            // no prefix.
-            Err(error) if is(&error, 403, DENIED) && self.first(&self.prefix).await.is_some() => {
-                Ok(())
-            }
-            answer => answer.map(drop),
+            // A policy may allow listing below a prefix only, and Google's roles for objects do not
+            // include `storage.buckets.get`.
+            Err(error) if is(&error, 403, DENIED) => {}
+            response => return response.map(drop),
         }
-    }
-
-    /// Returns the first key that begins with `prefix`, if there is one. The outer `None` means
-    /// that the prefix cannot be listed.
-    async fn first(&self, prefix: &str) -> Option<Option<String>> {
-        let listed = self
-            .client
-            .list_objects_v2()
-            .bucket(&self.name)
-            .prefix(prefix)
-            .max_keys(1)
-            .send()
-            .await
-            .ok()?;
-        Some(listed.contents.unwrap_or_default().into_iter().next().and_then(|object| object.key))
+        let request = self.client.list_objects_v2().bucket(&self.name).prefix(&self.prefix);
+        request.max_keys(1).send().await.map_err(|error| {
+            error.map_service_error(|error| HeadBucketError::generic(error.meta().clone()))
+        })?;
+        self.is_head_denied.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns whether the object that S3 denies access to is absent. If a policy allows listing
     /// below a prefix only, S3 answers "denied" for absent objects.
-    async fn is_denied_for_absence(&self, key: &str) -> bool {
-        self.first(key).await.is_some_and(|found| found.as_deref() != Some(key))
+    async fn is_denied_for_absence(&self, key: &str) -> Result<bool> {
+        match self.objects_page(key, None, 1).await {
+            Ok(first) => Ok(first.first().is_none_or(|first| first.what != key)),
+            Err(Error::Remote { .. }) => Ok(false),
+            Err(temporary) => Err(temporary),
+        }
+    }
+
+    /// Wraps the failure of a write. The check at the start only reads, so this is where a missing
+    /// permission shows.
+    fn write_failed<E>(&self, act: String, error: SdkError<E, HttpResponse>) -> Error
+    where
+        E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
+    {
+        let is_denied = error.raw_response().is_some_and(|it| it.status().as_u16() == 403);
+        if is_denied && self.google.is_some() {
+            return failed(format!("{act} ({ACCESS_ADVICE})"), error);
+        }
+        failed(act, error)
     }
 
     async fn put_object(&self, key: &str, body: ResendableBody) -> Result<()> {
@@ -136,14 +151,18 @@ impl S3Bucket {
             .send(&body, send)
             .await
             .map(drop)
-            .map_err(|error| failed(format!("put object {key}"), error))
+            .map_err(|error| self.write_failed(format!("put object {key}"), error))
     }
 
     async fn object_size(&self, key: &str) -> Result<Option<u64>> {
         match self.client.head_object().bucket(&self.name).key(key).send().await {
-            Ok(head) => Ok(head.content_length().and_then(|length| length.try_into().ok())),
+            Ok(head) => {
+                let size = head.content_length().and_then(|length| length.try_into().ok());
+                let act = || format!("head object {key}");
+                size.map(Some).ok_or_else(|| Error::remote(act(), "the response has no size"))
+            }
             Err(error) if is(&error, 404, "NotFound") => self.absent(key).await,
-            Err(error) if is(&error, 403, DENIED) && self.is_denied_for_absence(key).await => {
+            Err(error) if is(&error, 403, DENIED) && self.is_denied_for_absence(key).await? => {
                 Ok(None)
             }
             Err(error) => Err(failed(format!("head object {key}"), error)),
@@ -153,6 +172,11 @@ impl S3Bucket {
     /// Interprets a 404 to `HEAD`. It has no body, so it could also mean that the bucket is
     /// missing. That would be an error.
     async fn absent(&self, key: &str) -> Result<Option<u64>> {
+        if self.is_head_denied.load(Ordering::Relaxed) {
+            // The error of a `GET` says what is missing, and costs less than a listing.
+            let found = self.get_object(key, ByteRange::whole(1)).await?;
+            return Ok(found.map(|object| object.size));
+        }
         self.check()
             .await
             .map(|()| None)
@@ -172,7 +196,7 @@ impl S3Bucket {
             Err(error) if is(&error, 404, "NoSuchKey") || is(&error, 416, "InvalidRange") => {
                 Ok(None)
             }
-            Err(error) if is(&error, 403, DENIED) && self.is_denied_for_absence(key).await => {
+            Err(error) if is(&error, 403, DENIED) && self.is_denied_for_absence(key).await? => {
                 Ok(None)
             }
             Err(error) => Err(failed(format!("get object {key}"), error)),

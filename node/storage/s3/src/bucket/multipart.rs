@@ -23,7 +23,7 @@ impl S3Bucket {
             .set_storage_class(class)
             .set_acl(acl);
         let act = || format!("begin multipart upload of {key}");
-        let created = request.send().await.map_err(|error| failed(act(), error))?;
+        let created = request.send().await.map_err(|error| self.write_failed(act(), error))?;
         let id =
             created.upload_id.ok_or_else(|| Error::remote(act(), "the answer has no upload id"))?;
         Ok(MultipartUpload { key, id })

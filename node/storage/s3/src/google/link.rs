@@ -72,7 +72,7 @@ impl GoogleLinks {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "could not sign a link to a blob: clients get blobs from the registry, and the next attempt is in a minute. \
-                     A service account without a key file needs the role `Service Account Token Creator` for itself"
+                     A service account without a key file needs the role `Service Account Token Creator` for itself, and a VM the access scope `cloud-platform`"
                 );
                 *self.failed.lock() = Some(Instant::now());
                 None
@@ -86,7 +86,8 @@ impl GoogleLinks {
         now: SystemTime,
         valid_for: Duration,
     ) -> Result<Option<String>, LoginError> {
-        let Some(account) = self.login.service_account(&self.client).await? else {
+        let credentials = self.login.credentials();
+        let Some(account) = credentials.service_account(&self.client).await? else {
             return Ok(None);
         };
         let now: String = humantime::format_rfc3339_seconds(now)
@@ -106,7 +107,7 @@ impl GoogleLinks {
         let request = format!("GET\n{path}\n{query}\nhost:{host}\n\nhost\nUNSIGNED-PAYLOAD");
         let hashed = hex(digest(&SHA256, request.as_bytes()).as_ref());
         let text = format!("GOOG4-RSA-SHA256\n{now}\n{scope}\n{hashed}");
-        let signature = hex(&self.login.sign(&self.client, account, text.as_bytes()).await?);
+        let signature = hex(&credentials.sign(&self.client, account, text.as_bytes()).await?);
         Ok(Some(format!("{}{path}?{query}&X-Goog-Signature={signature}", self.endpoint)))
     }
 }

@@ -11,6 +11,7 @@
 //! - One object may be written once a second. More writes get 429, and are sent again later. Only
 //!   `_zot/holder.json` is written so soon after another, when a process starts and stops at once.
 
+mod credentials;
 mod external_account;
 mod link;
 mod login;
@@ -40,6 +41,10 @@ pub(crate) use retry::RetryAfterClassifier;
 
 /// The address of Google Cloud Storage.
 const ENDPOINT: &str = "https://storage.googleapis.com";
+
+/// The advice if Google denies access.
+pub(crate) const ACCESS_ADVICE: &str = "give the service account the role `Storage Object User` (roles/storage.objectUser) in this bucket; \
+    a VM or GKE node without Workload Identity also needs the access scope `cloud-platform` or `devstorage.read_write`";
 
 /// The driver for buckets of Google Cloud Storage.
 #[derive(Debug)]
@@ -93,7 +98,7 @@ impl GcsDriver {
         let bucket = &self.0.bucket;
         match error {
             S3OpenError::Denied { .. } => OpenBucketError::lasting(format!(
-                "access to bucket `{bucket}` is denied: give the service account the role `Storage Object User` (roles/storage.objectUser) in this bucket"
+                "access to bucket `{bucket}` is denied: {ACCESS_ADVICE}"
             )),
             error => error.into(),
         }

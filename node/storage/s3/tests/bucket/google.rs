@@ -108,3 +108,31 @@ async fn a_bucket_of_google_that_cannot_be_used_is_named() {
     let denied = GcsConfig { credentials_file: Some(stranger.key_file()), ..good };
     assert!(refused(denied).await.to_string().contains("Storage Object User"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotated_key_is_used_without_a_restart() {
+    let server = GoogleStorage::start(BUCKET);
+    let store = open(&config(&server, "r")).await;
+    server.rotate_key();
+    let bytes = content(10);
+    store.put(&key(&bytes), bytes.clone()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_denied_write_names_the_access_scope() {
+    let server = GoogleStorage::start(BUCKET);
+    server.deny_writes();
+    let store = open(&config(&server, "r")).await;
+    let denied = store.put(&key(b"any"), content(10)).await.unwrap_err();
+    assert!(denied.to_string().contains("access scope `cloud-platform`"), "{denied}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_absent_object_costs_no_denied_request() {
+    let server = GoogleStorage::start(BUCKET);
+    let store = open(&config(&server, "r")).await;
+    let before = store.calls();
+    assert_eq!(store.size(&key(b"absent").into()).await.unwrap(), None);
+    let made = store.calls().since(&before);
+    assert_eq!(made, RequestCounts { head: 1, get: 1, ..RequestCounts::default() });
+}

@@ -8,6 +8,7 @@ mod damage;
 mod faults;
 mod google;
 mod limits;
+mod listing;
 mod mock;
 mod opening;
 mod orphans;

@@ -99,7 +99,13 @@ async fn serve(
         .find_map(|line| line.strip_prefix("content-length:"))
         .map_or(0, |length| length.trim().parse().unwrap());
     while read.len() < end + length && client.read_buf(&mut read).await? > 0 {}
-    let Reply { status, body, pause } = rule(&request).unwrap_or_else(|| Reply::to(&request));
+    let lacks_length = (request.is("POST", "") || request.is("PUT", ""))
+        && !request.headers.contains("content-length:");
+    let Reply { status, body, pause } = if lacks_length {
+        Reply::error(411, "MissingContentLength")
+    } else {
+        rule(&request).unwrap_or_else(|| Reply::to(&request))
+    };
     let length = body.len();
     let head = format!(
         "HTTP/1.1 {status} Answer\r\nETag: \"e\"\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n"
