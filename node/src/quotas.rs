@@ -1,5 +1,5 @@
-//! How much space groups of repositories may use (`storage.quotas`), and copies of other
-//! registries' images.
+//! How much space groups of repositories may use (`storage.quotas`), each repository
+//! (`storage.maxRepoBytes`), and copies of other registries' images.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -40,7 +40,8 @@ pub(crate) fn quotas(
     let of = move |repository: &RepositoryName| {
         patterns.iter().position(|patterns| patterns.matches(repository.as_str()))
     };
-    Ok(QuotaCounters::new(quotas.collect(), of))
+    let quotas = QuotaCounters::new(quotas.collect(), of);
+    Ok(QuotaCounters::with_repository_bytes(quotas, store.max_repo_bytes.bytes()))
 }
 
 /// Returns the most bytes that copies may use in a store, if there is a limit.
@@ -66,6 +67,12 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
         let (content, stop) = (content.clone(), tasks.stop());
         tasks.spawn("save-quota-usage", async move {
             stop.run_until_cancelled(content.keep_saving_usage()).await;
+        });
+    }
+    for store in node.stores().iter().filter(|store| store.engine.content.counts_open_uploads()) {
+        let (engine, stop) = (store.engine.clone(), tasks.stop());
+        tasks.spawn("count-open-uploads", async move {
+            stop.run_until_cancelled(engine.keep_counting_open_uploads()).await;
         });
     }
     if contents().any(ContentStore::has_quotas) {

@@ -100,3 +100,62 @@ in_both_shapes!(
         .await;
     }
 );
+
+in_both_shapes!(
+    open_uploads_count_against_the_limit_of_a_repository,
+    |settings| settings.set("/storage/maxRepoBytes", 100_000).shared(),
+    |registry| async move {
+        let client = registry.client();
+        push(&client, "app", 0).await.expect(201);
+        let patch = async |rest: &str| {
+            let (upload, mut wire) =
+                (client.start_upload("app").await, Wire::open(&registry).await);
+            wire.send(&format!(
+                "PATCH {upload} HTTP/1.1\r\nHost: r\r\nConnection: close\r\n{rest}"
+            ))
+            .await;
+            (status(&wire.read_to_end().await), upload)
+        };
+        let bytes = "x".repeat(60_000);
+        let chunk = format!("{:x}\r\n{bytes}\r\n", bytes.len());
+        let (refused, upload) =
+            patch(&format!("Transfer-Encoding: chunked\r\n\r\n{chunk}{chunk}0\r\n\r\n")).await;
+        assert_eq!(refused, 403);
+        client.get(&upload).await.expect(404);
+        let (accepted, upload) = patch(&format!("Content-Length: 60000\r\n\r\n{bytes}")).await;
+        assert_eq!(accepted, 202);
+        let refused = push(&client, "app", 1).await.expect_error(403, "DENIED");
+        assert_eq!(refused.json()["errors"][0]["detail"]["usedBytes"], "90000");
+        push(&client, "other", 1).await.expect(201);
+        client.delete(&upload).await.expect(204);
+        push(&client, "app", 1).await.expect(201);
+    }
+);
+
+in_both_shapes!(
+    open_uploads_count_against_a_quota_on_every_node,
+    |settings| settings
+        .set("/storage/quotas", json!([{"repositories": ["**"], "size": "100kB"}]))
+        .shared(),
+    |registry| async move {
+        let client = registry.client();
+        let patch = async |repository: &str, bytes: usize| {
+            let upload = client.start_upload(repository).await;
+            let mut wire = Wire::open(&registry).await;
+            let head = "HTTP/1.1\r\nHost: r\r\nConnection: close\r\nContent-Length";
+            wire.send(&format!("PATCH {upload} {head}: {bytes}\r\n\r\n{}", "x".repeat(bytes)))
+                .await;
+            (status(&wire.read_to_end().await), upload)
+        };
+        assert_eq!(patch("holder", 60_000).await.0, 202);
+        // Enough repositories for each node to own one.
+        for number in 0..8 {
+            wait::until("the open upload counts", async || {
+                let (status, upload) = patch(&format!("app-{number}"), 50_000).await;
+                client.delete(&upload).await;
+                status == 403
+            })
+            .await;
+        }
+    }
+);

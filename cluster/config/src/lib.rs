@@ -39,7 +39,7 @@ pub use report::{ConfigProblem, ConfigWarning};
 pub use repository_pattern::{
     InvalidRepositoryPattern, PatternUse, RepositoryPattern, RepositoryPatternList,
 };
-pub use setting::duration::{PeerTimeout, duration};
+pub use setting::duration::{CheckInterval, PeerTimeout, duration};
 pub use setting::secret::Secret;
 pub use setting::size::{ByteSize, SpaceShare};
 pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json};

@@ -30,6 +30,13 @@ const NOTHING_IS_COPIED: &str = "objects are never copied";
 /// Keys without an effect: their sections, the values for which users are warned, and the reason.
 const NO_EFFECT: &[(&[&str], &str, EnablingValues, &str)] = &[
     (&["storage"], "fastRestart", EnablingValues::If(true), "a start is always fast"),
+    (
+        STORES,
+        "hydrateBlobOnRead",
+        EnablingValues::If(true),
+        "a repository serves only the blobs that were pushed to it or mounted into it",
+    ),
+    (STORES, "gcMaxSchedulerDelay", EnablingValues::IfNotEmpty, "garbage collection paces itself"),
     (DRIVERS, "v4auth", EnablingValues::If(false), "requests are always signed with version 4"),
     (DRIVERS, "multipartcopychunksize", EnablingValues::IfNotEmpty, NOTHING_IS_COPIED),
     (DRIVERS, "multipartcopymaxconcurrency", EnablingValues::IfNotEmpty, NOTHING_IS_COPIED),

@@ -103,6 +103,14 @@ impl UpstreamImages {
             present: times().map(|believed| believed.present).min().unwrap_or_default(),
             absent: times().map(|believed| believed.absent).min().unwrap_or_default(),
         };
+        // A negative `manifestCheckInterval`. It also holds for tags that were stored before this
+        // process started, unless they may come from another upstream.
+        if believed.present == Duration::MAX
+            && !is_shared
+            && let Some(here) = here
+        {
+            return Ok(here);
+        }
         match (self.tags.believed(&looked_up, believed), &here) {
             (Some(None), _) => return here.filter(|_| !is_shared).ok_or(UpstreamFailure::Absent),
             (Some(Some(digest)), _) => {

@@ -48,6 +48,8 @@ section! {
         /// Longest wait for a client to take the next bytes of an answer; it is not a limit on the
         /// whole answer.
         "writeTimeout" => write_timeout: PeerTimeout = TAKEN_WITHIN;
+        /// zot's name for `limits.drainTimeout`. Zero and negative values mean no limit.
+        "shutdownTimeout" => shutdown_timeout: Option<PeerTimeout> = None;
         /// Certificate and key; plain HTTP if absent.
         "tls" => tls: Option<HttpTls> = None;
         /// Proxies whose `X-Forwarded-For` header is used.
@@ -73,6 +75,9 @@ const PROGRESS: PeerTimeout = PeerTimeout::after(Duration::from_secs(60));
 /// nginx buffers 1 GiB of an answer by default, and takes no more until its client has all of that.
 /// At 3.6 MB/s, the client needs this time.
 const TAKEN_WITHIN: PeerTimeout = PeerTimeout::after(Duration::from_secs(5 * 60));
+
+/// The drain timeout for a `shutdownTimeout` without a limit.
+const DRAIN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 impl HttpConfig {
     /// The ways to log in. Passwords are checked in this order.
@@ -124,9 +129,22 @@ impl HttpConfig {
 
     pub(crate) fn settle(&mut self) {
         self.external_url.truncate(self.external_url.trim_end_matches('/').len());
+        if let Some(timeout) = self.shutdown_limit()
+            && self.limits.drain_timeout == HttpLimits::default().drain_timeout
+        {
+            self.limits.drain_timeout = timeout;
+        }
+    }
+
+    fn shutdown_limit(&self) -> Option<Duration> {
+        self.shutdown_timeout.map(|timeout| timeout.limit().unwrap_or(DRAIN_MAX))
     }
 
     pub(crate) fn check(&self, path: &KeyPath, report: &ConfigReport) {
+        if self.shutdown_limit().is_some_and(|timeout| timeout != self.limits.drain_timeout) {
+            let message = "has no effect because `limits.drainTimeout` is set";
+            report.warning(&path.key("shutdownTimeout"), message);
+        }
         if self.address.contains(|c: char| c == '/' || c.is_whitespace()) {
             report.problem(
                 &path.key("address"),

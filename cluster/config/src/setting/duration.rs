@@ -177,6 +177,42 @@ impl Setting for PeerTimeout {
     }
 }
 
+/// How long a result is used before it is checked again. Negative values in the file mean forever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CheckInterval(Duration);
+
+impl CheckInterval {
+    /// Never checks again.
+    pub const NEVER: Self = Self(Duration::MAX);
+
+    /// Checks again after `duration`.
+    #[must_use]
+    pub const fn after(duration: Duration) -> Self {
+        Self(duration)
+    }
+
+    /// The interval; [`Duration::MAX`] for [`Self::NEVER`].
+    #[must_use]
+    pub const fn duration(self) -> Duration {
+        self.0
+    }
+}
+
+impl Setting for CheckInterval {
+    fn read(found: &ConfigValue<'_>) -> Option<Self> {
+        let nanoseconds = u64::try_from(nanoseconds(found)?);
+        Some(nanoseconds.map(Duration::from_nanos).map_or(Self::NEVER, Self))
+    }
+
+    fn show(&self) -> Value {
+        Value::String(if *self == Self::NEVER { "-1s".to_owned() } else { write(self.0) })
+    }
+
+    fn schema() -> Value {
+        text_or_number()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -11,6 +11,7 @@ use crate::cluster::ClusterConfig;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::setting::section::{read, schema, section, show};
+use crate::setting::size::ByteSize;
 use crate::setting::{ConfigValue, Setting};
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -44,11 +45,18 @@ section! {
         "gcInterval" => gc_interval: Duration = HOUR;
         /// Time of day at which a sweep may start.
         "gcTimeWindow" => gc_time_window: Option<TimeWindow> = None;
+        /// Longest random delay between zot's garbage collection tasks. It has no effect.
+        "gcMaxSchedulerDelay" => gc_max_scheduler_delay: Duration = Duration::ZERO;
         /// Rules for the tags and untagged manifests to keep.
         "retention" => retention: RetentionConfig = RetentionConfig::default();
         /// The space that groups of repositories may use; the first one that matches a repository
         /// decides.
         "quotas" => quotas: Vec<QuotaConfig> = Vec::new();
+        /// The space that each repository may use; 0 for no limit. `subPaths` do not inherit it.
+        "maxRepoBytes" => max_repo_bytes: ByteSize = ByteSize::of_bytes(0);
+        /// Whether reading a blob mounts it from another repository. It has no effect: clients
+        /// mount blobs themselves.
+        "hydrateBlobOnRead" => hydrate_blob_on_read: bool = false;
         /// The remote store; local if absent.
         "storageDriver" => storage_driver: Option<StorageDriver> = None;
         /// Database with the metadata of a remote store.

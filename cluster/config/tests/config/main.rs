@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod azure;
 mod cluster;
 mod environment;
 mod examples;
@@ -15,6 +16,7 @@ mod sessions;
 mod stores;
 mod users;
 mod without_effect;
+mod zot_keys;
 
 use std::path::Path;
 

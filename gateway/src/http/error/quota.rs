@@ -8,7 +8,7 @@ const UNITS: [(&str, u64); 4] =
 pub(super) fn reason(quota: &str, limit: u64, used: u64) -> String {
     let (used, limit) = (size(used), size(limit));
     format!(
-        "no room in the quota of {quota}: {used} of {limit} are used; delete images, or ask for a larger quota"
+        "no room in the quota of {quota}: {used} of {limit} are used by images and open uploads; delete images, or ask for a larger quota"
     )
 }
 

@@ -1,6 +1,5 @@
 //! The cost of a link to a blob for the quota of its repository.
 
-use zot_contract::RegistryError;
 use zot_oci::{Digest, RepositoryName};
 
 use super::usage::SpaceChange;
@@ -21,33 +20,6 @@ const PAGE: usize = 1000;
 const PAGES_MAX: usize = 16;
 
 impl ContentStore {
-    /// Fails if a blob of `bytes` does not fit into the quota of a repository. Without a digest,
-    /// the blob counts as new.
-    ///
-    /// Requests at the same time may all find room, so a quota can be exceeded by what they add.
-    pub(crate) async fn admit_blob(
-        &self,
-        repository: &RepositoryName,
-        digest: Option<&Digest>,
-        bytes: u64,
-    ) -> zot_contract::Result<()> {
-        let Some(quotas) = &self.quotas else { return Ok(()) };
-        let Some((number, counter)) = quotas.of(repository) else { return Ok(()) };
-        let Some(used) = quotas.used(counter, self.metadata.as_ref()).await else { return Ok(()) };
-        let (quota, limit) = (&counter.quota.name, counter.quota.limit);
-        if bytes == 0 || used.saturating_add(bytes) <= limit {
-            return Ok(());
-        }
-        if let Some(digest) = digest
-            && (self.has_link(repository, digest).await?
-                || (self.dedupe && self.is_in_quota(number, digest, None).await?))
-        {
-            return Ok(());
-        }
-        tracing::info!(%repository, quota, limit, used, bytes, "content does not fit into its quota, rejecting it");
-        Err(RegistryError::QuotaExceeded { quota: quota.clone(), limit, used })
-    }
-
     /// The condition under which a link may be written, so that it is known whether the link is
     /// new. Only quotas need to know.
     pub(crate) async fn expected_link(
@@ -55,7 +27,7 @@ impl ContentStore {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<RowCondition> {
-        if self.quotas.as_ref().is_none_or(|quotas| quotas.of(repository).is_none()) {
+        if self.quota_scopes(repository).is_empty() {
             return Ok(RowCondition::Anything);
         }
         Ok(if self.has_link(repository, digest).await? {
@@ -98,6 +70,9 @@ impl ContentStore {
         change: SpaceChange,
     ) {
         let Some(quotas) = &self.quotas else { return };
+        if let Some(sizes) = &quotas.repository_sizes {
+            sizes.change(repository, change);
+        }
         let Some((number, counter)) = quotas.of(repository) else { return };
         let is_shared = link.location() != BytesLocation::Own;
         match if is_shared {
@@ -118,7 +93,7 @@ impl ContentStore {
     }
 
     /// Whether a repository of a quota has a shared blob, not counting the repository `besides`.
-    async fn is_in_quota(
+    pub(super) async fn is_in_quota(
         &self,
         number: usize,
         digest: &Digest,

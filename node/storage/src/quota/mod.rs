@@ -4,7 +4,10 @@
 //! |---|---|
 //! | `repositories.rs` | limits the number of repositories (`storage.maxRepos`) |
 //! | `usage.rs` | knows how much space each quota has left (`storage.quotas`) |
-//! | `links.rs` | decides whether content fits, and counts each link that is added or removed |
+//! | `repository_sizes.rs` | knows how much space each repository uses (`storage.maxRepoBytes`) |
+//! | `open_uploads.rs` | knows how much space open uploads hold |
+//! | `admission.rs` | decides whether a blob or an upload fits |
+//! | `links.rs` | counts each link that is added or removed |
 //! | `recount.rs` | counts everything, now and then |
 //!
 //! # How space is counted
@@ -18,11 +21,16 @@
 //! second, and of two repositories that get a blob at the same time, each may find that the other
 //! has it already. A recount corrects that.
 
+mod admission;
 mod links;
+mod open_uploads;
 mod recount;
 mod repositories;
+mod repository_sizes;
 mod usage;
 
+pub(crate) use admission::UploadAdmission;
+pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, QuotaScope};
 pub use recount::QuotaUsage;
 pub use repositories::RepositoryLimit;
 pub use usage::{QuotaCounters, SpaceQuota};

@@ -12,6 +12,7 @@ use tokio::{
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
+use super::{open_uploads::OpenUploadLedger, repository_sizes::RepositorySizes};
 use crate::{
     ContentStore, Result,
     error::chain,
@@ -37,6 +38,8 @@ type QuotaOf = Box<dyn Fn(&RepositoryName) -> Option<usize> + Send + Sync>;
 pub struct QuotaCounters {
     pub(super) counters: Vec<QuotaCounter>,
     of: QuotaOf,
+    pub(super) repository_sizes: Option<RepositorySizes>,
+    pub(super) open_uploads: Mutex<OpenUploadLedger>,
     /// Whether there is something to store.
     changed: Notify,
     /// Held while changes are stored, so that none is stored twice.
@@ -85,12 +88,27 @@ impl QuotaCounters {
             }
         };
         let counters: Vec<QuotaCounter> = quotas.into_iter().map(counter).collect();
-        (!counters.is_empty()).then(|| Self {
+        (!counters.is_empty()).then(|| Self::of_counters(counters, Box::new(of)))
+    }
+
+    /// Adds a limit on the bytes of each repository to quotas. Zero adds none.
+    pub fn with_repository_bytes(quotas: Option<Self>, limit: u64) -> Option<Self> {
+        if limit == 0 {
+            return quotas;
+        }
+        let quotas = quotas.unwrap_or_else(|| Self::of_counters(Vec::new(), Box::new(|_| None)));
+        Some(Self { repository_sizes: Some(RepositorySizes::new(limit)), ..quotas })
+    }
+
+    fn of_counters(counters: Vec<QuotaCounter>, of: QuotaOf) -> Self {
+        Self {
             counters,
-            of: Box::new(of),
+            of,
+            repository_sizes: None,
+            open_uploads: Mutex::default(),
             changed: Notify::new(),
             saving: AsyncMutex::default(),
-        })
+        }
     }
 
     /// Creates the counter of all copies of other registries' images.
@@ -102,12 +120,7 @@ impl QuotaCounters {
             quota,
             known: Mutex::default(),
         };
-        Self {
-            counters: vec![counter],
-            of: Box::new(|_| None),
-            changed: Notify::new(),
-            saving: AsyncMutex::default(),
-        }
+        Self::of_counters(vec![counter], Box::new(|_| None))
     }
 
     /// The first counter, and its limit.
@@ -245,8 +258,13 @@ impl UsageRow {
 }
 
 impl ContentStore {
-    /// Whether any repository may have a quota.
+    /// Whether any group of repositories has a quota, whose usage is stored.
     pub fn has_quotas(&self) -> bool {
+        self.quotas.as_ref().is_some_and(|quotas| !quotas.counters.is_empty())
+    }
+
+    /// Whether open uploads count against any limit: a quota, or that of each repository.
+    pub fn counts_open_uploads(&self) -> bool {
         self.quotas.is_some()
     }
 

@@ -20,6 +20,7 @@ mod places;
 mod plan;
 mod pull_statistics;
 mod quotas;
+mod quotas_of_uploads;
 mod repositories;
 mod retention;
 mod round_robin;

@@ -31,7 +31,7 @@ const LIMIT: u64 = 1_000_000;
 const REPOSITORIES: [&str; 5] = ["a/x", "a/y", "a/z", "b/x", "c"];
 
 /// Stores in which everything was counted once.
-async fn counted(dedupe: bool) -> Stores {
+pub(crate) async fn counted(dedupe: bool) -> Stores {
     let stores = Stores { dedupe, ..Stores::new() };
     let mut schema = Transaction::new();
     // Version 2, with all its rows.
@@ -42,7 +42,7 @@ async fn counted(dedupe: bool) -> Stores {
 }
 
 /// A new process with quotas for `a/` and `b/`.
-fn engine(stores: &Stores) -> Engine {
+pub(crate) fn engine(stores: &Stores) -> Engine {
     let quota = |name: &str| SpaceQuota { name: name.to_owned(), limit: LIMIT };
     let of = |name: &RepositoryName| {
         ["a/", "b/"].iter().position(|group| name.as_str().starts_with(group))
@@ -50,7 +50,7 @@ fn engine(stores: &Stores) -> Engine {
     stores.engine().with_quotas(QuotaCounters::new(vec![quota("a/*"), quota("b/*")], of))
 }
 
-fn client(engine: &Engine, repository: &str) -> SuiteClient {
+pub(crate) fn client(engine: &Engine, repository: &str) -> SuiteClient {
     let registry: Arc<dyn Registry> = Arc::new(engine.clone());
     SuiteClient::new(&registry, repository)
 }
@@ -73,7 +73,7 @@ async fn nothing_is_refused_before_the_first_count() {
     assert_eq!(usage(&engine).await, [None; 2]);
 }
 
-fn is_over(refused: zot_contract::Result<impl Sized>, used_now: u64) -> bool {
+pub(crate) fn is_over(refused: zot_contract::Result<impl Sized>, used_now: u64) -> bool {
     match refused {
         Ok(_) => false,
         Err(RegistryError::QuotaExceeded { quota, limit, used }) => {

@@ -191,7 +191,8 @@ async fn a_pull_does_not_move_a_tag_back_that_a_copy_has_moved() {
     let old = there.image("app", Some("v1"), b"old");
     let registry = there.start().await;
     let here = schedule(&registry, vec![content("app")], |registry| {
-        (registry.on_demand, registry.manifest_check_interval) = (true, Duration::from_secs(3600));
+        (registry.on_demand, registry.manifest_check_interval) =
+            (true, zot_config::CheckInterval::after(Duration::from_secs(3600)));
     });
     let pull = async || {
         here.through
@@ -209,6 +210,23 @@ async fn a_pull_does_not_move_a_tag_back_that_a_copy_has_moved() {
     assert_eq!(here.copy().await.0.images, 1);
     assert_eq!(pull().await, new);
     assert_eq!(here.tagged("app", "v1").await.unwrap().info.digest, new);
+}
+
+#[tokio::test]
+async fn a_negative_check_interval_never_revalidates_a_stored_tag() {
+    let there = There::default();
+    let old = there.image("app", Some("v1"), b"old");
+    let registry = there.start().await;
+    let here = schedule(&registry, vec![content("app")], |registry| {
+        (registry.on_demand, registry.manifest_check_interval) =
+            (true, zot_config::CheckInterval::NEVER);
+    });
+    // The tag is stored, and no pull has looked it up: as after a restart.
+    assert_eq!(here.copy().await.0.images, 1);
+    there.image("app", Some("v1"), b"new");
+    let (before, tag) = (registry.requests().len(), ManifestReference::Tag("v1".parse().unwrap()));
+    let pulled = here.through.get_manifest(&cx(), &app(), &tag).await.unwrap();
+    assert_eq!((pulled.info.digest, registry.requests().len()), (old, before));
 }
 
 /// Garbage collection would remove the first one, because no index lists it yet.

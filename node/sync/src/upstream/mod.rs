@@ -195,7 +195,7 @@ impl UpstreamRegistry {
             cooldowns: CooldownRules::new(&config.content)?,
             is_docker: urls.first().is_some_and(is_docker),
             believed: TagCacheTtl {
-                present: config.manifest_check_interval,
+                present: config.manifest_check_interval.duration(),
                 absent: config.missing_check_interval,
             },
             resumptions_max: config.max_retries.unwrap_or(RESUMPTIONS_MAX),

@@ -8,6 +8,7 @@ use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;
 use crate::repository_pattern::PatternUse;
+use crate::setting::duration::CheckInterval;
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
 use crate::setting::word::words;
@@ -34,8 +35,8 @@ section! {
         /// Hosts of token services on other domains that may see the registry's credentials: `host`
         /// or `host:port`.
         "trustedTokenHosts" => trusted_token_hosts: Vec<String> = Vec::new();
-        /// How long a tag stays valid here before it is looked up again.
-        "manifestCheckInterval" => manifest_check_interval: Duration = Duration::ZERO;
+        /// How long a tag stays valid here before it is looked up again; forever if negative.
+        "manifestCheckInterval" => manifest_check_interval: CheckInterval = CheckInterval::after(Duration::ZERO);
         /// How long a tag that the registry does not have is not looked up again.
         "missingCheckInterval" => missing_check_interval: Duration = Duration::from_secs(5);
         /// How often an interrupted blob is resumed.
@@ -142,7 +143,7 @@ impl SyncRegistry {
         if self.urls.is_empty() {
             report.problem(&path.key("urls"), "must name at least one URL");
         }
-        if !self.manifest_check_interval.is_zero() && !self.on_demand {
+        if !self.manifest_check_interval.duration().is_zero() && !self.on_demand {
             report.problem(&path.key("manifestCheckInterval"), "needs `onDemand`");
         }
         for (index, host) in

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes};
-use futures::{Stream, stream::BoxStream};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use tokio::sync::oneshot;
 use zot_contract::{BoxError, OperationAttempt, UploadChunk};
 
@@ -56,8 +56,14 @@ impl UploadBody {
     }
 
     /// Skips the first bytes, which are stored already.
-    pub(super) fn after(self, bytes: u64) -> Self {
-        Self { unneeded: bytes, ..self }
+    pub(super) fn skip_stored(&mut self, bytes: u64) {
+        self.unneeded = bytes;
+    }
+
+    /// Reads the rest without storing it. Clients such as docker only read a response after they
+    /// have sent the whole body.
+    pub(super) async fn drain(mut self) {
+        while let Some(Ok(_)) = self.next().await {}
     }
 }
 

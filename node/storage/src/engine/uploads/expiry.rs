@@ -72,7 +72,7 @@ impl Engine {
 
     /// Saves the sessions of uploads that requests are writing to once more, unchanged, so that no
     /// process takes them for abandoned.
-    async fn renew_busy(&self) -> Result<()> {
+    pub(super) async fn renew_busy(&self) -> Result<()> {
         for upload in self.uploads.all().into_iter().filter(|upload| upload.content().is_none()) {
             let saved = self.sessions.load(upload.id).await?;
             if let Some(saved) =

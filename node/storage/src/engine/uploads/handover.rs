@@ -227,11 +227,13 @@ impl Engine {
         left: Option<UploadContent>,
     ) -> crate::Result<CommitOutcome> {
         self.uploads.remove(upload);
-        if self.sessions.shared() {
+        let ended = if self.sessions.shared() {
             self.end_shared(upload, left).await
         } else {
             self.end_own(upload, left).await
-        }
+        };
+        self.release_quota(upload.id);
+        ended
     }
 
     async fn end_own(
@@ -287,6 +289,7 @@ impl Engine {
         if self.sessions.save(id, &ended, Some(saved.revision)).await? == CommitOutcome::Conflict {
             return Ok(false);
         }
+        self.release_quota(id);
         let discard = async {
             // A process may have turned these bytes into a blob without ending the session, and may
             // still be about to commit rows for it. Condemned places prevent that.

@@ -10,6 +10,7 @@
 //! | `body.rs` | reads the body of a request |
 //! | `content.rs`, `hashing.rs` | store and hash the bytes |
 //! | `publish.rs` | turns the bytes into a blob |
+//! | `quota.rs` | counts the bytes against quotas while the upload is open |
 
 mod body;
 mod content;
@@ -19,9 +20,11 @@ mod hashing;
 mod left;
 mod open;
 mod publish;
+mod quota;
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
+use futures::{StreamExt as _, stream};
 use zot_contract::{
     CallContext, LastUploadWrite, OperationAttempt, RegistryError, Result, UploadChunk, UploadId,
     UploadStatus, Uploads,
@@ -38,6 +41,7 @@ use handover::UploadState;
 pub(super) use handover::save_all;
 pub(super) use open::OpenUploads;
 use open::{AddedUpload, OpenUpload, UPLOADS_OPEN_MAX};
+use quota::{QuotaReservation, is_over_quota};
 
 /// When a client should retry if too many uploads are open.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
@@ -237,17 +241,23 @@ impl Engine {
         detached(async move { engine.resume(id, operation).await }).await
     }
 
-    async fn append(&self, upload: &OpenUpload, body: UploadBody) -> Result<UploadStatus> {
+    async fn append(&self, upload: &OpenUpload, mut body: UploadBody) -> Result<UploadStatus> {
         let mut guard = upload.content().ok_or(RegistryError::UploadBusy { upload: upload.id })?;
+        let mut room = QuotaReservation::new(self, upload, None);
         let size = size_after(guard.as_ref(), &body, false);
-        self.admit_upload(upload, &mut guard, None, size).await?;
+        self.admit_upload(upload, &mut guard, &mut room, size).await?;
         let content = guard.as_mut().ok_or(RegistryError::UploadUnknown { upload: upload.id })?;
         let checkpoint = content.checkpoint();
-        let taken = self.take_in(upload, content, body, false).await;
+        let taken = self.take_in(upload, content, &mut body, &mut room, false).await;
         let offset = content.offset();
-        let kept = self.keep(upload, &mut guard, checkpoint).await;
-        self.drop_damaged(upload, &mut guard).await;
-        kept?;
+        if is_over_quota(&taken) {
+            self.end_over_quota(upload, &mut guard).await;
+            body.drain().await;
+        } else {
+            let kept = self.keep(upload, &mut guard, checkpoint).await;
+            self.drop_damaged(upload, &mut guard).await;
+            kept?;
+        }
         taken.map(|()| UploadStatus { offset })
     }
 
@@ -256,15 +266,19 @@ impl Engine {
         &self,
         upload: &OpenUpload,
         content: &mut Option<UploadContent>,
-        digest: Option<&Digest>,
+        room: &mut QuotaReservation<'_>,
         size: u64,
     ) -> Result<()> {
-        let admitted = self.content.admit_blob(&upload.repository, digest, size).await;
-        if matches!(admitted, Err(RegistryError::QuotaExceeded { .. })) {
-            // If this fails, the upload expires.
-            self.end(upload, content.take()).await.ok();
+        let admitted = room.grow_to(size).await;
+        if is_over_quota(&admitted) {
+            self.end_over_quota(upload, content).await;
         }
         admitted
+    }
+
+    async fn end_over_quota(&self, upload: &OpenUpload, content: &mut Option<UploadContent>) {
+        // If this fails, the upload expires.
+        self.end(upload, content.take()).await.ok();
     }
 
     /// Saves and acknowledges the bytes that arrived, even if the client disconnected. If they
@@ -335,26 +349,40 @@ impl Engine {
         &self,
         upload: &OpenUpload,
         content: &mut UploadContent,
-        body: UploadBody,
+        body: &mut UploadBody,
+        room: &mut QuotaReservation<'_>,
         last: bool,
     ) -> Result<()> {
         let expected = content.offset();
-        let from = begin(content, &body, last);
+        let from = begin(content, body, last);
         if let Some(found) = body.at.filter(|at| *at != from) {
             return Err(RegistryError::UploadOffset { upload: upload.id, expected, found });
         }
         content.written =
             body.operation.map(|operation| LastUploadWrite { operation: operation.id, from });
         let whole = if last && from == 0 { body.appended() } else { 0 };
-        let body = body.after(expected - from);
-        let taken = content.take_in(upload.id, self.content.blobs.as_ref(), body, last).await;
+        body.skip_stored(expected - from);
+        let mut refused = None;
+        let taken = {
+            let state = (body, &mut *room, &mut refused, expected);
+            let admitted = stream::unfold(state, |(body, room, refused, size)| async move {
+                let mut piece = body.next().await?;
+                let size = size + piece.as_ref().map_or(0, |piece| piece.len() as u64);
+                if let Err(error) = room.grow_to(size).await {
+                    (*refused, piece) = (Some(error), Err("the upload may not grow".into()));
+                }
+                Some((piece, (body, room, refused, size)))
+            });
+            content.take_in(upload.id, self.content.blobs.as_ref(), pin!(admitted), last).await
+        };
+        room.is_interrupted = taken.is_err() && content.offset() > expected;
         // A chunk without bytes only asks whether there is room.
         if last || content.offset() > expected {
             content.whole = whole;
         }
         taken.map_err(|error| match error {
-            TakeError::Body(error) => RegistryError::BodyBroken(error),
-            TakeError::Store(error) => error.into(),
+            TakeError::Body(error) => refused.unwrap_or(RegistryError::BodyBroken(error)),
+            TakeError::Store(error) => refused.unwrap_or_else(|| error.into()),
         })
     }
 
@@ -362,16 +390,26 @@ impl Engine {
         &self,
         cx: &CallContext,
         upload: &OpenUpload,
-        body: UploadBody,
+        mut body: UploadBody,
         digest: &Digest,
     ) -> Result<()> {
         let mut guard = upload.content().ok_or(RegistryError::UploadBusy { upload: upload.id })?;
+        let mut room = QuotaReservation::new(self, upload, Some(digest));
         let size = size_after(guard.as_ref(), &body, true);
-        self.admit_upload(upload, &mut guard, Some(digest), size).await?;
+        self.admit_upload(upload, &mut guard, &mut room, size).await?;
         let content = guard.as_mut().ok_or(RegistryError::UploadUnknown { upload: upload.id })?;
         content.use_algorithm(digest.algorithm()).await?;
         let checkpoint = content.checkpoint();
-        if let Err(error) = self.take_in(upload, content, body, true).await {
+        let taken = self.take_in(upload, content, &mut body, &mut room, true).await;
+        // A blob that the quota has already costs nothing, but a part of it would.
+        if is_over_quota(&taken) || (room.is_duplicate && room.is_interrupted) {
+            self.end_over_quota(upload, &mut guard).await;
+            if is_over_quota(&taken) {
+                body.drain().await;
+            }
+            return taken;
+        }
+        if let Err(error) = taken {
             let kept = self.keep(upload, &mut guard, checkpoint).await;
             self.drop_damaged(upload, &mut guard).await;
             return Err(kept.err().unwrap_or(error));
@@ -386,7 +424,8 @@ impl Engine {
         }
         let found = content.digest();
         let published = if found == *digest {
-            // The client may not have announced the size.
+            room.hand_over();
+            // Mounts, and pushes through other processes, may have taken the room meanwhile.
             match self.content.admit_blob(&upload.repository, Some(digest), content.offset()).await
             {
                 Ok(()) => {

@@ -1,0 +1,196 @@
+//! Decides whether a blob or an upload fits into the quotas of its repository.
+
+use parking_lot::MutexGuard;
+use zot_contract::{RegistryError, UploadId};
+use zot_oci::{Digest, RepositoryName};
+
+use super::open_uploads::{HeldBytes, OpenUploadLedger, QuotaScope};
+use crate::{
+    ContentStore, Result,
+    metadata::{
+        RowKey,
+        rows::{BlobRow, LinkRow},
+    },
+};
+
+/// The most idle uploads that one request looks at to make room.
+const RECLAIMED_MAX: usize = 256;
+
+/// One limit that applies to a repository, and the content that counts against it.
+struct QuotaBudget<'a> {
+    scope: QuotaScope,
+    name: &'a str,
+    limit: u64,
+    used: u64,
+}
+
+/// The result of asking for room for an upload.
+#[derive(Debug)]
+pub(crate) enum UploadAdmission {
+    /// The upload holds the bytes.
+    Held,
+    /// There is no room, but the quota has this blob already. It costs nothing up to its size.
+    Duplicate {
+        size: u64,
+    },
+    Refused(QuotaShortage),
+}
+
+/// A quota without room.
+#[derive(Debug)]
+pub(crate) struct QuotaShortage {
+    quota: String,
+    limit: u64,
+    used: u64,
+    /// The idle uploads whose end would help.
+    pub(crate) idle: Vec<UploadId>,
+}
+
+impl QuotaBudget<'_> {
+    fn fits(&self, bytes: u64) -> bool {
+        self.used.saturating_add(bytes) <= self.limit
+    }
+
+    fn shortage(&self, open: u64, idle: Vec<UploadId>) -> QuotaShortage {
+        let used = self.used.saturating_add(open);
+        QuotaShortage { quota: self.name.to_owned(), limit: self.limit, used, idle }
+    }
+}
+
+impl QuotaShortage {
+    /// Logs the refusal of `bytes`, and returns the error for the client.
+    pub(crate) fn refuse(self, repository: &RepositoryName, bytes: u64) -> RegistryError {
+        let Self { quota, limit, used, .. } = self;
+        tracing::info!(%repository, quota, limit, used, bytes, "content does not fit into its quota, rejecting it");
+        RegistryError::QuotaExceeded { quota, limit, used }
+    }
+}
+
+impl ContentStore {
+    /// Fails if a blob of `bytes` does not fit beside the stored content of a repository's quotas.
+    ///
+    /// Requests at the same time may all find room, so a quota can be exceeded by what they add.
+    pub(crate) async fn admit_blob(
+        &self,
+        repository: &RepositoryName,
+        digest: Option<&Digest>,
+        bytes: u64,
+    ) -> zot_contract::Result<()> {
+        for budget in self.budgets(repository, bytes).await? {
+            if bytes > 0
+                && !budget.fits(bytes)
+                && self.stored_size(repository, &budget.scope, digest).await?.is_none()
+            {
+                return Err(budget.shortage(0, Vec::new()).refuse(repository, bytes));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets an upload hold `bytes` in all, if they fit beside the stored content and the other open
+    /// uploads. Without a digest, the upload counts as a new blob.
+    pub(crate) async fn admit_upload(
+        &self,
+        upload: UploadId,
+        repository: &RepositoryName,
+        digest: Option<&Digest>,
+        bytes: u64,
+    ) -> Result<UploadAdmission> {
+        let mut budgets = self.budgets(repository, bytes).await?;
+        let mut duplicate = None;
+        loop {
+            let (short, shortage) = {
+                let Some(mut ledger) = self.open_upload_ledger() else {
+                    return Ok(UploadAdmission::Held);
+                };
+                // Bytes that the upload holds already need not compete with other uploads again.
+                let grows = bytes > ledger.held_by(upload);
+                let open = |budget: &QuotaBudget<'_>| {
+                    if grows { ledger.held_besides(&budget.scope, upload) } else { 0 }
+                };
+                let is_short = |budget: &QuotaBudget<'_>| {
+                    bytes > 0 && !budget.fits(bytes.saturating_add(open(budget)))
+                };
+                let Some(short) = budgets.iter().position(is_short) else {
+                    if let Some(size) = duplicate {
+                        return Ok(UploadAdmission::Duplicate { size });
+                    }
+                    let scopes = self.quota_scopes(repository);
+                    ledger.hold(upload, HeldBytes { scopes, bytes, abandoned_at: None });
+                    return Ok(UploadAdmission::Held);
+                };
+                let short = budgets.swap_remove(short);
+                let reclaimed = if short.fits(bytes) { RECLAIMED_MAX } else { 0 };
+                let shortage = short.shortage(open(&short), ledger.idle(&short.scope, reclaimed));
+                (short, shortage)
+            };
+            duplicate = self.stored_size(repository, &short.scope, digest).await?;
+            if duplicate.is_none_or(|size| size < bytes) {
+                return Ok(UploadAdmission::Refused(shortage));
+            }
+        }
+    }
+
+    /// Locks the record of what open uploads hold, if any repository may have a quota.
+    pub(crate) fn open_upload_ledger(&self) -> Option<MutexGuard<'_, OpenUploadLedger>> {
+        self.quotas.as_ref().map(|quotas| quotas.open_uploads.lock())
+    }
+
+    /// The scopes in which the content of a repository counts.
+    pub(crate) fn quota_scopes(&self, repository: &RepositoryName) -> Vec<QuotaScope> {
+        let Some(quotas) = &self.quotas else { return Vec::new() };
+        let group = quotas.of(repository).map(|(number, _)| QuotaScope::Group(number));
+        let own =
+            quotas.repository_sizes.as_ref().map(|_| QuotaScope::Repository(repository.clone()));
+        group.into_iter().chain(own).collect()
+    }
+
+    /// The limits for a repository that is to get `wanted` more bytes. A quota that was never
+    /// counted limits nothing.
+    async fn budgets<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        wanted: u64,
+    ) -> Result<Vec<QuotaBudget<'a>>> {
+        let Some(quotas) = &self.quotas else { return Ok(Vec::new()) };
+        let mut budgets = Vec::new();
+        if let Some((number, counter)) = quotas.of(repository)
+            && let Some(used) = quotas.used(counter, self.metadata.as_ref()).await
+        {
+            let (name, limit) = (counter.quota.name.as_str(), counter.quota.limit);
+            budgets.push(QuotaBudget { scope: QuotaScope::Group(number), name, limit, used });
+        }
+        if let Some(sizes) = &quotas.repository_sizes {
+            let used = sizes.used(self.metadata.as_ref(), repository, wanted).await?;
+            let scope = QuotaScope::Repository(repository.clone());
+            budgets.push(QuotaBudget {
+                scope,
+                name: repository.as_str(),
+                limit: sizes.limit,
+                used,
+            });
+        }
+        Ok(budgets)
+    }
+
+    /// The size of a blob, if a link to it in this repository would cost nothing in a scope.
+    async fn stored_size(
+        &self,
+        repository: &RepositoryName,
+        scope: &QuotaScope,
+        digest: Option<&Digest>,
+    ) -> Result<Option<u64>> {
+        let Some(digest) = digest else { return Ok(None) };
+        let key = RowKey::Link(repository.clone(), *digest);
+        if let Some(row) = self.metadata.get(&key).await? {
+            return Ok(Some(row.read::<LinkRow>(&key)?.size));
+        }
+        let QuotaScope::Group(number) = scope else { return Ok(None) };
+        if !self.dedupe || !self.is_in_quota(*number, digest, None).await? {
+            return Ok(None);
+        }
+        let key = RowKey::Blob(*digest);
+        let row = self.metadata.get(&key).await?;
+        row.map(|row| Ok(row.read::<BlobRow>(&key)?.size)).transpose()
+    }
+}
