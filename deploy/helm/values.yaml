@@ -134,6 +134,9 @@ podAnnotations: {}
 podLabels: {}
 deploymentAnnotations: {}
 priorityClassName: ""
+# OpenShift assigns user and group IDs itself, so the chart leaves out its ID 10001 there. null detects OpenShift; set it for `helm template`.
+# Not among the values of zot's chart.
+openshift: null
 # The image runs as user 10001, or as any other. The group may write to the volume.
 podSecurityContext:
   fsGroup: 10001
@@ -203,9 +206,18 @@ cluster:
   # A Secret with `tls.crt`, `tls.key` and `ca.crt`, good for `*.NAME-node.NAMESPACE.svc`, where NAME-node is the StatefulSet. Gateways and nodes
   # then only talk to each other with it.
   tlsSecret: ""
+  # Overrides keys in the security context of gateways and nodes, such as `runAsUser`, `runAsGroup` and `fsGroup` (10001).
+  podSecurityContext: {}
 
   gateway:
     replicas: 2
+    # Gateways need AWS credentials only for `http.auth.bearer.awsSecretsManager`: a service account with a role, or a Secret with AWS_ACCESS_KEY_ID and
+    # other variables. They do not get those of the nodes, which can read the bucket.
+    serviceAccount:
+      create: false
+      name: ""
+      annotations: {}
+    credentialsSecret: ""
     autoscaling:
       enabled: false
       maxReplicas: 10

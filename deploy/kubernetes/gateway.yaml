@@ -31,10 +31,11 @@ spec:
       # More than preStop and `http.limits.drainTimeout` together, so that requests under way can finish.
       terminationGracePeriodSeconds: 75
       securityContext:
+        runAsGroup: 10001
         runAsNonRoot: true
         runAsUser: 10001
-        runAsGroup: 10001
-        seccompProfile: {type: RuntimeDefault}
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - labelSelector:
             matchLabels:

@@ -55,12 +55,13 @@ spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 75
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        seccompProfile: {type: RuntimeDefault}
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 10001
+        runAsNonRoot: true
+        runAsUser: 10001
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - labelSelector:
             matchLabels:
@@ -96,6 +97,8 @@ spec:
             failureThreshold: 43200
           readinessProbe:
             exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.zot-node:9090 --ready"]}
+            # Before Kubernetes 1.34, updates ignore minReadySeconds with `Parallel`. This delay makes the same pause.
+            initialDelaySeconds: 35
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2

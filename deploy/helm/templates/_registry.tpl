@@ -28,7 +28,7 @@ metadata:
 spec:
   serviceAccountName: {{ include "zot.serviceAccountName" . }}
   {{- with .Values.podSecurityContext }}
-  securityContext: {{- toYaml . | nindent 4 }}
+  securityContext: {{- include "zot.withAssignedIds" (dict "root" $ "context" .) | nindent 4 }}
   {{- end }}
   {{- with include "zot.placement" . | trim }}{{ . | nindent 2 }}{{ end }}
   {{- with .Values.affinity }}

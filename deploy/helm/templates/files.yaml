@@ -13,5 +13,9 @@ kind: Secret
 metadata:
   name: {{ .Release.Name }}-secret
   namespace: {{ include "zot.namespace" . }}
-stringData: {{- toYaml .Values.secretFiles | nindent 2 }}
+{{- /* Not `stringData`: an upgrade cannot remove a file from that. */}}
+data:
+  {{- range $name, $content := .Values.secretFiles }}
+  {{ $name | quote }}: {{ kindIs "invalid" $content | ternary "" $content | toString | b64enc | quote }}
+  {{- end }}
 {{- end }}

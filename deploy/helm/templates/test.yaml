@@ -12,7 +12,7 @@ spec:
   {{- with include "zot.placement" . | trim }}{{ . | nindent 2 }}{{ end }}
   # Enough for the strictest of the Pod Security Standards.
   securityContext:
-    {{- include "zot.podSecurity" . | nindent 4 }}
+    {{- include "zot.podSecurity" (dict "root" .) | nindent 4 }}
   containers:
     - name: ready
       image: "{{ .Values.test.image.repository }}:{{ .Values.test.image.tag }}"

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use zot_tests::{sandbox, skip::skip};
 
 use super::{documents, find, installed, path, run, text};
@@ -98,7 +98,12 @@ impl Chart {
     }
 
     fn objects(&self, values: &str) -> Vec<Value> {
-        let objects = documents(&run(&mut self.command(&["template", "my"], values)));
+        self.objects_with(&[], values)
+    }
+
+    /// Renders the chart with more options of `helm template`.
+    fn objects_with(&self, options: &[&str], values: &str) -> Vec<Value> {
+        let objects = documents(&run(self.command(&["template", "my"], values).args(options)));
         self.assert_valid(&objects);
         objects
     }
@@ -144,7 +149,7 @@ fn a_release_of_zots_chart_keeps_its_pods_and_volumes() {
     let claim = &set["spec"]["volumeClaimTemplates"][0];
     assert_eq!(claim["metadata"]["name"], "my-pvc");
     assert_eq!(claim["spec"]["accessModes"][0], "ReadWriteOnce");
-    let labels = serde_json::json!({
+    let labels = json!({
         "app.kubernetes.io/name": "zot", "app.kubernetes.io/instance": "my"
     });
     assert_eq!(set["spec"]["selector"]["matchLabels"], labels);
@@ -275,6 +280,91 @@ affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeS
             }
         }
     }
+}
+
+/// Returns the user, group and `fsGroup` IDs that all pods ask for.
+fn pod_ids(objects: &[Value]) -> Vec<u64> {
+    let pods = objects.iter().flat_map(|object| [object, &object["spec"]["template"]]);
+    let contexts = pods.map(|pod| &pod["spec"]["securityContext"]);
+    let ids = contexts.flat_map(|of| ["runAsUser", "runAsGroup", "fsGroup"].map(|key| &of[key]));
+    ids.filter_map(Value::as_u64).collect()
+}
+
+#[test]
+fn openshift_assigns_user_and_group_ids() {
+    let Some(chart) = Chart::new("openshift_assigns_user_and_group_ids") else { return };
+    let openshift = ["--api-versions", "security.openshift.io/v1"];
+    for (values, count) in [("", 3), (OF_A_CLUSTER, 7)] {
+        for (options, more, count) in [
+            (&[][..], "", count),
+            (&openshift, "", 0),
+            (&[], "openshift: true", 0),
+            (&openshift, "openshift: false", count),
+        ] {
+            let objects = chart.objects_with(options, &format!("{values}{more}"));
+            assert_eq!(pod_ids(&objects), vec![10001; count], "{options:?} {more}");
+        }
+    }
+    // IDs that the operator chose stay.
+    let single = "podSecurityContext: {fsGroup: 1000680000}";
+    assert_eq!(pod_ids(&chart.objects_with(&openshift, single)), [1_000_680_000]);
+    let cluster = format!("{OF_A_CLUSTER}  podSecurityContext: {{runAsUser: 1000680000}}");
+    let objects = chart.objects_with(&openshift, &cluster);
+    assert_eq!(pod_ids(&objects), [1_000_680_000; 3]);
+    let context = &of_kind(&objects, "StatefulSet")["spec"]["template"]["spec"]["securityContext"];
+    assert_eq!(context["runAsNonRoot"], true);
+    assert!(chart.refusal("openshift: auto").contains("must be true, false or null"));
+}
+
+#[test]
+fn updates_pause_between_nodes_on_older_kubernetes_too() {
+    let Some(chart) = Chart::new("updates_pause_between_nodes_on_older_kubernetes_too") else {
+        return;
+    };
+    for (version, needs_delay) in [("v1.33.5-eks-113cf36", true), ("v1.34.0-gke.1", false)] {
+        let objects = chart.objects_with(&["--kube-version", version], OF_A_CLUSTER);
+        let set = &of_kind(&objects, "StatefulSet")["spec"];
+        let probe = &set["template"]["spec"]["containers"][0]["readinessProbe"];
+        let pause = set["minReadySeconds"].as_u64().unwrap();
+        assert_eq!(probe["initialDelaySeconds"].as_u64() >= Some(pause), needs_delay, "{version}");
+    }
+}
+
+#[test]
+fn secret_files_are_data_so_that_an_upgrade_can_remove_one() {
+    let Some(chart) = Chart::new("secret_files_are_data_so_that_an_upgrade_can_remove_one") else {
+        return;
+    };
+    let objects = chart.objects(r#"{mountSecret: true, secretFiles: {users: "a\nb\n", none: ""}}"#);
+    let secret = of_kind(&objects, "Secret");
+    assert_eq!(secret["data"], json!({ "users": "YQpiCg==", "none": "" }));
+    assert!(secret["stringData"].is_null());
+}
+
+#[test]
+fn gateways_get_aws_credentials_of_their_own() {
+    let Some(chart) = Chart::new("gateways_get_aws_credentials_of_their_own") else { return };
+    let values = |gateway: &str| {
+        let cluster = format!("{OF_A_CLUSTER}  credentialsSecret: bucket");
+        cluster.replace("gateway: {autoscaling", &format!("gateway: {{{gateway}autoscaling"))
+    };
+    let pod =
+        |objects: &[Value]| of_kind(objects, "Deployment")["spec"]["template"]["spec"].clone();
+    // `helm upgrade --reuse-values` from an older chart has no `serviceAccount`.
+    for gateway in ["", "serviceAccount: null, "] {
+        let pod = pod(&chart.objects(&values(gateway)));
+        assert!(pod["serviceAccountName"].is_null() && pod["containers"][0]["envFrom"].is_null());
+    }
+    let own = "credentialsSecret: keys, serviceAccount: {create: true, annotations: {role: r}}, ";
+    let objects = chart.objects(&values(own));
+    assert_eq!(pod(&objects)["containers"][0]["envFrom"], json!([{"secretRef": {"name": "keys"}}]));
+    let name = pod(&objects)["serviceAccountName"].clone();
+    let is_account = |it: &&Value| it["kind"] == "ServiceAccount" && it["metadata"]["name"] == name;
+    assert_eq!(objects.iter().find(is_account).unwrap()["metadata"]["annotations"]["role"], "r");
+    let existing = chart.objects(&values("serviceAccount: {name: ours}, "));
+    assert_eq!(pod(&existing)["serviceAccountName"], "ours");
+    let refusal = chart.refusal(&values("serviceAccount: {annotations: {role: r}}, "));
+    assert!(refusal.contains("needs `create: true`"), "{refusal}");
 }
 
 #[test]

@@ -1,17 +1,4 @@
 {{/* What gateways and nodes of a cluster have in common. */}}
-{{- define "zot.podSecurity" -}}
-runAsNonRoot: true
-runAsUser: 10001
-runAsGroup: 10001
-seccompProfile: {type: RuntimeDefault}
-{{- end }}
-
-{{- define "zot.containerSecurity" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: {drop: [ALL]}
-{{- end }}
-
 {{- define "zot.filesSecret" -}}
 {{ .Values.cluster.existingSecret | default (printf "%s-config" (include "zot.fullname" .)) }}
 {{- end }}

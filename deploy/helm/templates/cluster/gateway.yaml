@@ -1,5 +1,7 @@
 {{- if .Values.cluster.enabled }}
 {{- $name := printf "%s-gateway" (include "zot.fullname" .) }}
+{{- $account := .Values.cluster.gateway.serviceAccount | default dict }}
+{{- $accountName := $account.name | default (and $account.create $name) }}
 {{- with .Values.cluster.gateway -}}
 # Gateways keep nothing: any number of them, anywhere.
 apiVersion: apps/v1
@@ -24,12 +26,15 @@ spec:
       annotations: {{- . | nindent 8 }}
       {{- end }}
     spec:
+      {{- with $accountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
       automountServiceAccountToken: false
       # More than preStop and `http.limits.drainTimeout` together, so that requests under way can finish.
       terminationGracePeriodSeconds: 75
       {{- with include "zot.placement" $ | trim }}{{ . | nindent 6 }}{{ end }}
       securityContext:
-        {{- include "zot.podSecurity" $ | nindent 8 }}
+        {{- include "zot.podSecurity" (dict "root" $) | nindent 8 }}
       {{- with $.Values.affinity }}
       affinity: {{- tpl (toYaml .) $ | nindent 8 }}
       {{- end }}
@@ -42,6 +47,10 @@ spec:
           command: ["zot-gateway", "serve", "/etc/zot/config.json"]
           {{- with $.Values.env }}
           env: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with .credentialsSecret }}
+          envFrom:
+            - secretRef: {name: {{ . }}}
           {{- end }}
           ports:
             - {name: http, containerPort: 8080}
@@ -67,6 +76,19 @@ spec:
           securityContext: {{- include "zot.containerSecurity" $ | nindent 12 }}
           volumeMounts: {{- include "zot.clusterMounts" $ | nindent 12 }}
       volumes: {{- include "zot.clusterVolumes" $ | nindent 8 }}
+{{- if $account.create }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $accountName }}
+  namespace: {{ include "zot.namespace" $ }}
+  {{- with $account.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- else if $account.annotations }}
+{{- fail "cluster.gateway.serviceAccount.annotations: needs `create: true`" }}
+{{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

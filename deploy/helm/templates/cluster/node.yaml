@@ -33,9 +33,7 @@ spec:
       terminationGracePeriodSeconds: 75
       {{- with include "zot.placement" $ | trim }}{{ . | nindent 6 }}{{ end }}
       securityContext:
-        {{- include "zot.podSecurity" $ | nindent 8 }}
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
+        {{- include "zot.podSecurity" (dict "root" $ "hasVolume" true) | nindent 8 }}
       topologySpreadConstraints:
         {{- include "zot.spread" (dict "root" $ "name" $name "keys" (list "topology.kubernetes.io/zone")) | nindent 8 }}
       affinity:
@@ -72,6 +70,10 @@ spec:
             failureThreshold: 43200
           readinessProbe:
             exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.{{ $domain }}:9090 --ready"]}
+            {{- if semverCompare "<1.34.0-0" $.Capabilities.KubeVersion.Version }}
+            # Before Kubernetes 1.34, updates ignore minReadySeconds with `Parallel`. This delay makes the same pause.
+            initialDelaySeconds: 35
+            {{- end }}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
