@@ -8,6 +8,10 @@
 #
 # deploy/release makes a smaller image without Docker. It reads the configuration and the lines from USER to HEALTHCHECK here.
 
+# Pinned by the digest of its index, because a tag can be moved. The release workflow reads this line.
+ARG TRIVY_IMAGE=ghcr.io/aquasecurity/trivy:0.74.0@sha256:62b1e65e8869bc4b4c6aa4fa2b21595256c7c2f6018a9d9ad61caf87187c1969
+FROM $TRIVY_IMAGE AS trivy
+
 FROM debian:bookworm-slim AS base
 ARG VERSION=0.1.0
 ARG REVISION=unknown
@@ -25,7 +29,7 @@ RUN apt-get update \
     && install -d /etc/zot \
     && echo '{"storage": {"rootDirectory": "/var/lib/registry"}, "http": {"address": "0.0.0.0", "port": "5000"}}' >/etc/zot/config.json
 # Finds known vulnerabilities, if the configuration asks for it.
-COPY --from=ghcr.io/aquasecurity/trivy:0.74.0 /usr/local/bin/trivy /usr/local/bin/
+COPY --from=trivy /usr/local/bin/trivy /usr/local/bin/
 USER 10001:10001
 WORKDIR /var/lib/zot
 VOLUME /var/lib/zot

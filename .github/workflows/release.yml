@@ -1,5 +1,8 @@
 # Makes, tests and publishes a release when a version is tagged: git tag v1.2.3 && git push origin v1.2.3
 # It needs two secrets of the repository, from `cosign generate-key-pair`: COSIGN_KEY, the text of cosign.key, and COSIGN_PASSWORD.
+#
+# Only the jobs `key` and `publish` get the secrets, and only `publish` can write. They run on machines of their own, and run nothing but the runner's tools,
+# this commit's scripts, and code that is pinned by commit or checksum. Build scripts of dependencies, Trivy and the release's own binaries run in `build`.
 name: release
 
 on:
@@ -7,11 +10,29 @@ on:
     tags: ["v[0-9]*"]
 
 permissions:
-  contents: write
-  packages: write
+  contents: read
 
 jobs:
-  release:
+  # Finds a wrong key before an hour of compiling.
+  key:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with:
+          persist-credentials: false
+
+      - name: Install the signing tools
+        run: deploy/release.d/signing-tools "$RUNNER_TEMP/tools" >>"$GITHUB_PATH"
+
+      - name: Check the key
+        env:
+          COSIGN_KEY: ${{ secrets.COSIGN_KEY }}
+          COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}
+        run: cosign public-key --key env://COSIGN_KEY
+
+  build:
+    needs: key
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The programs need the C library of this Debian, or a newer one. tests/release needs the privileges, for namespaces and containers.
@@ -23,21 +44,14 @@ jobs:
         # A login shell has the tools of micromamba.
         shell: bash -leo pipefail {0}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           fetch-depth: 0
           persist-credentials: false
 
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
         with:
           environment-file: deploy/release.d/tools.yml
-          create-args: gh
-
-      - name: Check the key before an hour of compiling
-        env:
-          COSIGN_KEY: ${{ secrets.COSIGN_KEY }}
-          COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}
-        run: cosign public-key --key env://COSIGN_KEY
 
       - name: Install the cross compiler, the emulator and the clients
         run: |
@@ -50,41 +64,65 @@ jobs:
 
       - name: Take Trivy from the image that the Dockerfile names
         run: |
-          image=$(grep -o 'ghcr.io/aquasecurity/trivy:[^ ]*' deploy/Dockerfile)
+          # skopeo takes a digest only without a tag.
+          image=$(sed -En 's/^ARG TRIVY_IMAGE=([^:@]+):[^@]+(@sha256:[0-9a-f]{64})$/\1\2/p' deploy/Dockerfile)
+          test -n "$image" || { echo "TRIVY_IMAGE in deploy/Dockerfile must be NAME:TAG@sha256:DIGEST" && exit 1; }
           for pair in x86_64:amd64 aarch64:arm64; do
             skopeo copy --override-arch "${pair#*:}" "docker://$image" "oci:$RUNNER_TEMP/layout:${pair#*:}"
             umoci raw unpack --image "$RUNNER_TEMP/layout:${pair#*:}" "$RUNNER_TEMP/${pair#*:}"
             install -D -t "$RUNNER_TEMP/trivy/${pair%:*}" "$RUNNER_TEMP/${pair#*:}/usr/local/bin/trivy"
           done
 
-      # The build scripts of dependencies run here, so this step has no secrets.
-      - name: Compile
-        run: |
-          mkdir "$RUNNER_TEMP/programs"
-          for processor in x86_64 aarch64; do
-            compiled=$(deploy/release.d/compile $processor)
-            ln -s "$compiled" "$RUNNER_TEMP/programs/$processor"
-          done
-
       - name: Make the release
-        env:
-          COSIGN_KEY: ${{ secrets.COSIGN_KEY }}
-          COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}
         run: |
-          deploy/release --programs "$RUNNER_TEMP/programs" --trivy "$RUNNER_TEMP/trivy" --key env://COSIGN_KEY --image "ghcr.io/${GITHUB_REPOSITORY,,}"
+          deploy/release --trivy "$RUNNER_TEMP/trivy" --image "ghcr.io/${GITHUB_REPOSITORY,,}"
           test -f "target/zot-release/zot-${GITHUB_REF_NAME#v}.tgz" || { echo "This commit has a later tag than $GITHUB_REF_NAME" && exit 1; }
 
       - name: Test it
         run: tests/release
 
-      - name: Publish it
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: release
+          path: target/zot-release
+          if-no-files-found: error
+          compression-level: 0
+          retention-days: 7
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+      packages: write
+    defaults:
+      run:
+        # With this name, a pipeline fails if any of its commands does.
+        shell: bash
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with:
+          persist-credentials: false
+
+      - name: Install the signing tools
+        run: deploy/release.d/signing-tools "$RUNNER_TEMP/tools" >>"$GITHUB_PATH"
+
+      # Outside the checkout, so that no file of the build can replace a script.
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: ${{ runner.temp }}/release
+
+      - name: Sign and publish the release
         env:
           COSIGN_KEY: ${{ secrets.COSIGN_KEY }}
           COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}
           GH_TOKEN: ${{ github.token }}
         run: |
+          deploy/sign "$RUNNER_TEMP/release" --key env://COSIGN_KEY
           oras login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          deploy/publish target/zot-release --key env://COSIGN_KEY | tee "$RUNNER_TEMP/published"
+          deploy/publish "$RUNNER_TEMP/release" --key env://COSIGN_KEY | tee "$RUNNER_TEMP/published"
           candidate=$([[ $GITHUB_REF_NAME == *-* ]] && echo true || echo false)
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --prerelease="$candidate" --generate-notes \
-            --notes "$(sed 's/^/    /' "$RUNNER_TEMP/published")" target/zot-release/*
+            --notes "$(sed 's/^/    /' "$RUNNER_TEMP/published")" "$RUNNER_TEMP/release"/*

@@ -10,6 +10,7 @@ mod logrotate;
 mod monitoring;
 mod release;
 mod systemd;
+mod workflow;
 
 use std::{
     env, fs,

@@ -155,6 +155,30 @@ fn the_same_programs_give_the_same_bytes() {
 }
 
 #[test]
+fn a_release_is_signed_later_unless_its_files_changed() {
+    let name = "a_release_is_signed_later_unless_its_files_changed";
+    let Some(directory) = ReleaseDirectory::new(name) else { return };
+    fs::create_dir(directory.at("made")).unwrap();
+    fs::write(directory.at("made/zot-1.2.3.tgz"), "a chart").unwrap();
+    run(directory.command("sh").args(["-c", "cd made && sha256sum zot* >SHA256SUMS"]));
+    run(directory.command("cosign").arg("generate-key-pair"));
+    let mut sign = directory.command(path("sign"));
+    sign.args(["made", "--key", "cosign.key"]);
+
+    fs::write(directory.at("made/zot-unlisted"), "").unwrap();
+    let refusal = String::from_utf8(sign.output().unwrap().stderr).unwrap();
+    assert!(refusal.contains("differ from SHA256SUMS"), "{refusal}");
+    assert!(!directory.at("made/SHA256SUMS.sigstore.json").exists());
+
+    fs::remove_file(directory.at("made/zot-unlisted")).unwrap();
+    run(&mut sign);
+    run(directory
+        .command("cosign")
+        .args(["verify-blob", "--key", "made/cosign.pub", "--insecure-ignore-tlog"])
+        .args(["--bundle", "made/SHA256SUMS.sigstore.json", "made/SHA256SUMS"]));
+}
+
+#[test]
 fn mistakes_leave_no_release() {
     let Some(directory) = ReleaseDirectory::new("mistakes_leave_no_release") else { return };
     directory.compile_small(&PROGRAMS[..2], "1.2.3");
@@ -229,11 +253,11 @@ fn linters_accept_the_workflow_and_the_scripts() {
         return;
     };
     run(directory.command("actionlint").arg(path("../.github/workflows/release.yml")));
-    let steps =
-        ["compile", "debs", "image.sh", "programs.sh"].map(|name| format!("release.d/{name}"));
+    let steps = ["compile", "debs", "image.sh", "programs.sh", "signing-tools"]
+        .map(|name| format!("release.d/{name}"));
     run(directory
         .command("shellcheck")
-        .args(["--external-sources", "release", "publish", "package"])
+        .args(["--external-sources", "release", "sign", "publish", "package"])
         .args(["release", "kubernetes"].map(|name| format!("../tests/{name}")))
         .args(["--check-sourced", "--source-path", ".."])
         .args(steps)

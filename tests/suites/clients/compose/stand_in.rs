@@ -31,12 +31,15 @@ pub(super) async fn make_images(engine: &Engine, scratch: &Path) -> Option<()> {
         assert!(stripped.expect("strip runs").success(), "{program} is built");
     }
     let dockerfile = super::deploy().join("Dockerfile");
-    engine.build("localhost/zot", &dockerfile, "--target prebuilt", &programs).await;
+    // No stand-in has the digest that the Dockerfile pins.
+    let stage = |name: &str| format!("--target {name} --build-arg TRIVY_IMAGE={TRIVY}");
+    engine.build("localhost/zot", &dockerfile, &stage("prebuilt"), &programs).await;
     // The image that compiles the programs itself, as far as a test has time for it.
-    engine.build("skeleton", &dockerfile, "--target skeleton", &super::deploy().join("..")).await;
+    engine.build("skeleton", &dockerfile, &stage("skeleton"), &super::deploy().join("..")).await;
     Some(())
 }
 
+const TRIVY: &str = "localhost/trivy:stand-in";
 const OURS: [&str; 3] = ["zot", "zot-gateway", "zot-node"];
 
 fn load_balancer(scratch: &Path) -> Option<Image> {
@@ -103,7 +106,7 @@ fn debian(scratch: &Path) -> Option<Image> {
 
 /// If Trivy could not be built, a program that does nothing has its place.
 fn trivy(scratch: &Path) -> Option<Image> {
-    let image = Image::of(scratch, "ghcr.io/aquasecurity/trivy:0.74.0");
+    let image = Image::of(scratch, TRIVY);
     image.add(&locate("trivy").or_else(|| locate("true"))?, "usr/local/bin/trivy");
     Some(image)
 }
