@@ -161,6 +161,7 @@ impl GatewayServer {
         let is_searched =
             process.config.extensions.search.as_ref().is_some_and(|search| search.enable);
         let trust = Arc::new(trust(&process.config)?);
+        trust.watch_trusted_root(&process.tasks);
         let finder = is_searched
             .then(|| finder(process, &registry, claims.clone(), Arc::clone(&trust), changes()));
         let signatures = signatures(process, &registry, claims.clone(), trust);

@@ -326,6 +326,7 @@ fn pulling_through(
     let verifier = verifier
         .transpose()
         .map_err(|error| OpenStoreError::new("extensions.trust.trustedRoot", error))?;
+    let verifier = verifier.inspect(|verifier| verifier.watch_trusted_root(tasks));
     let cooldowns = HeldBackImages::new(stores.clone(), verifier);
     let registry = PullThrough::new(registry, stores, cooldowns, sync, directory, tasks)
         .map_err(|error| OpenStoreError::new("extensions.sync", error))?;

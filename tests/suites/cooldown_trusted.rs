@@ -34,7 +34,7 @@ fn statement(subject: &Manifest, kind: &str, predicate: &Value) -> Value {
 
 impl Publisher {
     /// Pushes an index as BuildKit does, with provenance that names the repository of `source`. A
-    /// job of `signer` signs it.
+    /// reusable workflow of acme signs it, called by a repository of `signer`.
     async fn publish(&self, tag: &str, seed: u64, signer: &str, source: &str) -> Manifest {
         let (client, image) = (self.registry.client(), Image::small(seed));
         client.push_image("prod/app", &image.digest(), &image).await;
@@ -57,8 +57,9 @@ impl Publisher {
         });
         let index = Manifest::index(&[image.manifest.descriptor(), entry]);
         client.put_manifest("prod/app", tag, &index).await.expect(201);
-        let job = format!("https://github.com/{signer}/app/.github/workflows/release.yml");
-        let signer = Signer { issuer: GITHUB, identity: &job };
+        let caller = format!("https://github.com/{signer}/app");
+        let job = "https://github.com/acme/workflows/.github/workflows/release.yml@refs/tags/v1";
+        let signer = Signer::new(GITHUB, job).called_by(&caller);
         let bundle = self.sigstore.bundle(signer, &statement(&index, SIGNED, &json!({})));
         attach(&client, &index, SIGNED, &bundle).await;
         index
@@ -79,10 +80,12 @@ async fn signatures_decide_when_new_images_come(shape: Shape) {
     let publisher = Publisher { registry: Sandbox::start().await, sigstore: Sigstore::default() };
     let files = tempfile::tempdir().unwrap();
     let root = files.path().join("trusted_root.json");
-    fs::write(&root, publisher.sigstore.trusted_root().to_string()).unwrap();
+    fs::write(&root, Sigstore::default().trusted_root().to_string()).unwrap();
     let acme = "https://github.com/acme/*";
     let signed_by = json!([{"issuer": GITHUB, "identity": acme}]);
-    let sooner = json!({"signedBy": signed_by, "cooldown": "0s"});
+    let of_owner =
+        json!([{"issuer": GITHUB, "identity": acme, "owner": "https://github.com/acme"}]);
+    let sooner = json!({"signedBy": of_owner, "cooldown": "0s"});
     let only = json!({"signedBy": signed_by, "provenance": [{"source": acme}], "only": true, "cooldown": "0s"});
     let entry = |destination: &str, cooldown: &str, trusted: Value| json!({"prefix": "**", "destination": destination, "cooldown": cooldown, "cooldownTrusted": trusted});
     let content = [entry("/sooner", "72h", sooner), entry("/only", "1ms", only)];
@@ -93,6 +96,13 @@ async fn signatures_decide_when_new_images_come(shape: Shape) {
         let (client, sooner, only) = (registry.client(), "sooner/prod/app", "only/prod/app");
         let first = publisher.publish("v1", 1, "acme", "acme").await;
         let second = publisher.publish("v2", 2, "stranger", "acme").await;
+        client.get_manifest(only, "v1").await.expect_error(403, "DENIED");
+        wait::until("the log names the CA", async || registry.logs().contains("unknown CA")).await;
+        fs::write(&root, publisher.sigstore.trusted_root().to_string()).unwrap();
+        wait::until("the trusted root is reloaded", async || {
+            client.get_manifest(only, "v1").await.status == 200
+        })
+        .await;
         is_served(&client, sooner, &first, false).await;
         is_served(&client, only, &first, false).await;
         // New tags have no former image.

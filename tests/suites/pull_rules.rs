@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs};
 
 use serde_json::{Value, json};
-use zot_services::sigstore::{Signer, Sigstore};
+use zot_services::sigstore::{GITHUB, Signer, Sigstore};
 use zot_tests::{
     Client, Image, Manifest, PASSWORDS,
     client::Reply,
@@ -117,7 +117,6 @@ pub(crate) async fn attach(client: &Client, image: &Manifest, kind: &str, bundle
 }
 
 async fn images_of_a_build_job_can_be_pulled(shape: Shape) {
-    const GITHUB: &str = "https://token.actions.githubusercontent.com";
     let (service, files) = (Sigstore::default(), tempfile::tempdir().unwrap());
     let root = files.path().join("trusted_root.json");
     fs::write(&root, service.trusted_root().to_string()).unwrap();
@@ -125,7 +124,7 @@ async fn images_of_a_build_job_can_be_pulled(shape: Shape) {
     let rules = json!({
         "anonymousPolicy": PUSHERS,
         "defaultPolicy": ["read"],
-        "signedBy": [{ "issuer": GITHUB, "identity": acme }],
+        "signedBy": [{ "issuer": GITHUB, "identity": acme, "owner": "https://github.com/acme" }],
         "provenance": [{ "source": acme }],
     });
     let settings = Settings::default()
@@ -148,7 +147,7 @@ async fn images_of_a_build_job_can_be_pulled(shape: Shape) {
                     "runDetails": { "builder": { "id": job } },
                 },
             });
-            (kind, service.bundle(Signer { issuer: GITHUB, identity: &job }, &statement))
+            (kind, service.bundle(Signer::new(GITHUB, &job), &statement))
         };
         let images: BTreeMap<&str, Image> =
             BTreeMap::from([("acme", Image::small(1)), ("stranger", Image::small(2))]);
@@ -172,3 +171,55 @@ async fn images_of_a_build_job_can_be_pulled(shape: Shape) {
 }
 
 in_each_shape!(build_jobs, images_of_a_build_job_can_be_pulled);
+
+async fn refusals_explain_keyless_signatures(shape: Shape) {
+    const SIGNED: &str = "https://sigstore.dev/cosign/sign/v1";
+    const WORKFLOW: &str = "https://github.com/acme/ci/.github/workflows/build.yml@refs/tags/v1";
+    let (service, files) = (Sigstore::default(), tempfile::tempdir().unwrap());
+    let root = files.path().join("trusted_root.json");
+    fs::write(&root, service.trusted_root().to_string()).unwrap();
+    let signer = json!({ "issuer": GITHUB, "identity": "https://github.com/acme/*", "owner": "https://github.com/acme" });
+    let rules =
+        json!({ "anonymousPolicy": PUSHERS, "defaultPolicy": ["read"], "signedBy": [signer] });
+    let settings = Settings::default()
+        .set("/http/auth", json!({ "htpasswd": { "path": PASSWORDS } }))
+        .set("/http/accessControl", json!({ "repositories": { "prod/**": rules } }))
+        .set("/extensions", json!({ "trust": { "cosign": true, "trustedRoot": root } }));
+    let test = |registry: Registry| async move {
+        let client = registry.client();
+        for (owner, image) in [("acme", Image::small(1)), ("stranger", Image::small(2))] {
+            client.push_image("prod/app", owner, &image).await;
+            let statement = json!({
+                "_type": "https://in-toto.io/Statement/v1",
+                "subject": [{ "digest": { "sha256": image.digest().trim_start_matches("sha256:") } }],
+                "predicateType": SIGNED,
+            });
+            let caller = format!("https://github.com/{owner}/app");
+            let job = Signer::new(GITHUB, WORKFLOW).called_by(&caller);
+            attach(&client, &image.manifest, SIGNED, &service.bundle(job, &statement)).await;
+        }
+        let is_refused = async |tag: &str, reason: &str| {
+            let pulled = pull(&client, "prod/app", tag).await;
+            pulled.status == 403 && String::from_utf8_lossy(&pulled.body).contains(reason)
+        };
+        pull(&client, "prod/app", "acme").await.expect(200);
+        assert!(is_refused("stranger", "https://github.com/stranger/app").await);
+
+        fs::write(&root, "{").unwrap();
+        let warning = "cannot reload the Sigstore trusted root";
+        wait::until("the broken file is logged", async || registry.logs().contains(warning)).await;
+        pull(&client, "prod/app", "acme").await.expect(200);
+
+        fs::write(&root, Sigstore::default().trusted_root().to_string()).unwrap();
+        wait::until("the CA is distrusted", async || is_refused("acme", "unknown CA").await).await;
+
+        fs::write(&root, service.trusted_root().to_string()).unwrap();
+        wait::until("the CA is trusted again", async || {
+            pull(&client, "prod/app", "acme").await.status == 200
+        })
+        .await;
+    };
+    shape.run("pull_rules::refusals_explain_keyless::cluster", Some(settings), test).await;
+}
+
+in_each_shape!(keyless_refusals, refusals_explain_keyless_signatures);

@@ -4,15 +4,16 @@
 use zot_contract::{RegistryError, Result};
 use zot_oci::{Descriptor, Digest, Manifest};
 
-use crate::{Provenance, WantedSigner, reading::SignedRepository, statement::said};
+use crate::{
+    Provenance, TrustedSigner, WantedProvenance, WantedSigner,
+    reading::SignedRepository,
+    statement::{STATEMENT, said},
+};
 
 /// The annotations of an entry in the index: what it is, and the image that it is about.
 const KIND: &str = "vnd.docker.reference.type";
 const ATTESTATION: &str = "attestation-manifest";
 const IMAGE: &str = "vnd.docker.reference.digest";
-
-/// The media type of a statement.
-const STATEMENT: &str = "application/vnd.in-toto+json";
 
 /// The most statements about an image that are read, and the largest one, in bytes. They may hold
 /// whole Dockerfiles.
@@ -26,18 +27,21 @@ pub fn is_attestation(entry: &Descriptor) -> bool {
 
 impl SignedRepository<'_> {
     /// Whether an index lists images, and has the `wanted` provenance of each. The caller has
-    /// verified the signature of the index.
+    /// verified that `signer` signed the index.
     ///
     /// # Errors
     /// The registry does not answer.
     pub async fn has_provenance_of_all(
         &self,
         index: &Manifest,
+        signer: &TrustedSigner,
         wanted: &WantedSigner,
     ) -> Result<bool> {
+        let wanted = wanted.provenance.iter().filter(|wanted| wanted.agrees_with(signer));
+        let wanted: Vec<WantedProvenance> = wanted.cloned().collect();
         let mut has_images = false;
         for image in index.children.iter().filter(|entry| !is_attestation(entry)) {
-            if self.wanted_provenance_in(index, &image.digest, wanted).await?.is_none() {
+            if self.wanted_provenance_in(index, &image.digest, &wanted).await?.is_none() {
                 return Ok(false);
             }
             has_images = true;
@@ -50,7 +54,7 @@ impl SignedRepository<'_> {
         &self,
         index: &Manifest,
         image: &Digest,
-        wanted: &WantedSigner,
+        wanted: &[WantedProvenance],
     ) -> Result<Option<Provenance>> {
         let is_about_image = |entry: &&Descriptor| {
             is_attestation(entry) && entry.annotations.get(IMAGE) == Some(&image.to_string())
@@ -70,6 +74,6 @@ impl SignedRepository<'_> {
                 found.extend(bytes.and_then(|bytes| said(&bytes, image)).flatten());
             }
         }
-        Ok(found.into_iter().find(|found| wanted.provenance.iter().any(|wanted| wanted.is(found))))
+        Ok(found.into_iter().find(|found| wanted.iter().any(|wanted| wanted.is(found))))
     }
 }

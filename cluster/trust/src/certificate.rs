@@ -101,7 +101,7 @@ pub(crate) fn is_vouched_at(
 }
 
 /// Whether `issuer` is an authority that issued a certificate.
-fn is_issued(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+pub(crate) fn is_issued(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     let is_authority =
         issuer.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
     is_authority

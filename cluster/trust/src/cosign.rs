@@ -25,7 +25,7 @@ pub(crate) const ATTESTS: &str = "dev.sigstore.bundle.predicateType";
 pub(crate) const SIGNED_BYTES_MAX: usize = 64 << 10;
 
 /// A key that an administrator has uploaded.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct CosignKey {
     /// The key as it was uploaded, which names the signer in zot's search.
     pub(crate) text: Arc<str>,
@@ -52,6 +52,8 @@ struct CosignImage {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SigstoreBundle {
+    #[serde(default)]
+    pub(crate) media_type: String,
     pub(crate) dsse_envelope: DsseEnvelope,
     /// Read in a second step, because a signer with a key needs none.
     #[serde(default)]

@@ -15,7 +15,7 @@ use zot_contract::TrustedKey;
 use zot_oci::Digest;
 
 use crate::{
-    InvalidTrustedKey, SigstoreRoots, TrustStore, TrustedSigner,
+    InvalidTrustedKey, SignatureRejection, SignerVerdict, SigstoreRoots, TrustStore, TrustedSigner,
     cosign::{self, CosignKey, SigstoreBundle},
     keyless::{SignedMessage, SigningMaterial},
     notation::{self, NotationAuthorities},
@@ -25,11 +25,11 @@ use crate::{
 /// The length of a line in PEM.
 const PEM_LINE: usize = 64;
 
-/// Everything that administrators have uploaded.
-#[derive(Debug, Default)]
+/// Everything that administrators have uploaded, and the trusted root.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct SignatureKeyring {
     /// Differs for each set of keys.
-    pub(crate) id: u64,
+    keys_id: u64,
     cosign: Vec<CosignKey>,
     notation: NotationAuthorities,
     roots: Arc<SigstoreRoots>,
@@ -52,7 +52,7 @@ pub(crate) enum StoredSignature<'a> {
 
 impl SignatureKeyring {
     pub(crate) fn of(keys: &[TrustedKey]) -> Self {
-        let mut keyring = Self { id: id(keys), ..Self::default() };
+        let mut keyring = Self { keys_id: id(keys), ..Self::default() };
         for key in keys {
             match TrustStore::named(&key.store) {
                 Some(TrustStore::Cosign) => keyring.cosign.extend(CosignKey::parse(&key.content)),
@@ -76,68 +76,103 @@ impl SignatureKeyring {
         Self { roots, ..self }
     }
 
-    /// Returns the trusted signer of a signature, if it is about `image`. The signature may be
-    /// valid at other times only.
+    /// Returns a keyring with other keys and the same trusted root, unless the keys are the same.
+    pub(crate) fn with_other_keys(&self, keys: &[TrustedKey]) -> Option<Self> {
+        (self.keys_id != id(keys)).then(|| Self::of(keys).with_roots(Arc::clone(&self.roots)))
+    }
+
+    /// Differs for each set of keys and each trusted root.
+    pub(crate) fn id(&self) -> u64 {
+        self.keys_id ^ self.roots.id
+    }
+
+    /// Returns the result of [`Self::verify`] without the reason.
+    #[cfg(any(test, fuzzing))]
     pub(crate) fn signer(
         &self,
         signature: &StoredSignature<'_>,
         image: &Digest,
     ) -> Option<TrustedSigner> {
-        match signature {
+        self.verify(signature, image).ok()
+    }
+
+    /// Returns the trusted signer of a signature, if it is about `image`. The signature may be
+    /// valid at other times only.
+    pub(crate) fn verify(&self, signature: &StoredSignature<'_>, image: &Digest) -> SignerVerdict {
+        use SignatureRejection::Untrusted;
+        match *signature {
             StoredSignature::Payload(payload, signature) => {
-                let signature = STANDARD.decode(signature).ok()?;
-                cosign::is_about(payload, image)
-                    .then(|| cosign::signer_of(&self.cosign, payload, &[signature]))?
-                    .map(TrustedSigner::with_key)
+                let signature = payload_signature(payload, signature, image)?;
+                let key = cosign::signer_of(&self.cosign, payload, &[signature]);
+                key.map(TrustedSigner::with_key).ok_or(Untrusted)
             }
             StoredSignature::CertifiedPayload(payload, signature, material) => {
-                let signature = STANDARD.decode(signature).ok()?;
-                let signed = SignedMessage { message: payload, payload, signature: &signature };
-                cosign::is_about(payload, image)
-                    .then(|| self.roots.signer(material, &signed))?
-                    .map(TrustedSigner::without_key)
+                let signature = &payload_signature(payload, signature, image)?;
+                let signed = SignedMessage { message: payload, payload, signature, envelope: None };
+                self.verify_keyless(material, &signed)
             }
             StoredSignature::Bundle(bundle) => {
-                let SigstoreBundle { dsse_envelope, verification_material } =
-                    serde_json::from_slice(bundle).ok()?;
-                let material = SigningMaterial::of_bundle(verification_material);
-                self.signer_of_statement(&dsse_envelope, material.as_ref(), image)
+                let SigstoreBundle { media_type, dsse_envelope, verification_material } =
+                    serde_json::from_slice(bundle).map_err(|_| Untrusted)?;
+                let material = SigningMaterial::of_bundle(&media_type, verification_material);
+                self.verify_statement(&dsse_envelope, None, material.as_ref(), image)
             }
-            StoredSignature::Statement(envelope, material) => {
-                self.signer_of_statement(&serde_json::from_slice(envelope).ok()?, *material, image)
+            StoredSignature::Statement(json, material) => {
+                let envelope = serde_json::from_slice(json).map_err(|_| Untrusted)?;
+                self.verify_statement(&envelope, Some(json), material, image)
             }
             StoredSignature::Envelope(envelope, media_type) => {
-                let signer = notation::signer(&self.notation, media_type, envelope, image)?;
+                let signer = notation::signer(&self.notation, media_type, envelope, image);
+                let signer = signer.ok_or(Untrusted)?;
                 let (from, until) = (Some(signer.from), signer.until);
-                Some(TrustedSigner { from, until, ..TrustedSigner::named(signer.name.into()) })
+                Ok(TrustedSigner { from, until, ..TrustedSigner::named(signer.name.into()) })
             }
         }
     }
 
-    fn signer_of_statement(
+    fn verify_statement(
         &self,
         envelope: &DsseEnvelope,
+        json: Option<&[u8]>,
         material: Option<&SigningMaterial>,
         image: &Digest,
-    ) -> Option<TrustedSigner> {
+    ) -> SignerVerdict {
         let SignedStatement { payload, message, signatures, provenance } =
-            SignedStatement::read(envelope, image)?;
-        let with_key =
-            || cosign::signer_of(&self.cosign, &message, &signatures).map(TrustedSigner::with_key);
-        let without_key = |material| {
-            let mut signers = signatures.iter().filter_map(|signature| {
-                let signed = SignedMessage { message: &message, payload: &payload, signature };
-                self.roots.signer(material, &signed)
-            });
-            signers.next().map(TrustedSigner::without_key)
-        };
-        let signer = with_key().or_else(|| without_key(material?))?;
-        Some(TrustedSigner { provenance: provenance.map(Arc::new), ..signer })
+            SignedStatement::read(envelope, image).ok_or(SignatureRejection::Untrusted)?;
+        let key = cosign::signer_of(&self.cosign, &message, &signatures);
+        let mut signer = key.map(TrustedSigner::with_key).ok_or(SignatureRejection::Untrusted);
+        if let Some(material) = material {
+            let (message, payload) = (&message[..], &payload[..]);
+            for signature in &signatures {
+                let signed = SignedMessage { message, payload, signature, envelope: json };
+                signer = signer.or_else(|_| self.verify_keyless(material, &signed));
+            }
+        }
+        Ok(TrustedSigner { provenance: provenance.map(Arc::new), ..signer? })
+    }
+
+    fn verify_keyless(
+        &self,
+        material: &SigningMaterial,
+        signed: &SignedMessage<'_>,
+    ) -> SignerVerdict {
+        let identity = self.roots.signer(material, signed);
+        identity.map(TrustedSigner::keyless).map_err(SignatureRejection::Keyless)
     }
 }
 
+/// Decodes the signature of a cosign payload that is about `image`.
+fn payload_signature(
+    payload: &[u8],
+    signature: &str,
+    image: &Digest,
+) -> Result<Vec<u8>, SignatureRejection> {
+    let signature = STANDARD.decode(signature).ok();
+    signature.filter(|_| cosign::is_about(payload, image)).ok_or(SignatureRejection::Untrusted)
+}
+
 /// Returns the identifier of a set of keys.
-pub(crate) fn id(keys: &[TrustedKey]) -> u64 {
+fn id(keys: &[TrustedKey]) -> u64 {
     let mut hasher = DefaultHasher::new();
     keys.iter().for_each(|key| (&key.store, &key.content).hash(&mut hasher));
     hasher.finish()

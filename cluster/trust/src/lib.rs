@@ -19,6 +19,7 @@ mod notation;
 mod provenance;
 mod public_key;
 mod reading;
+mod rejection;
 mod statement;
 #[cfg(test)]
 mod tests;
@@ -30,14 +31,13 @@ use std::sync::Arc;
 
 use zot_oci::Descriptor;
 
-use keyless::KeylessIdentity;
-
 pub use buildkit::is_attestation;
 pub use configured::TrustedRootError;
-pub use keyless::{InvalidTrustedRoot, SigstoreRoots};
+pub use keyless::{InvalidTrustedRoot, KeylessError, KeylessIdentity, SigstoreRoots};
 pub use keyring::{as_text, check};
 pub use provenance::{Provenance, WantedProvenance};
 pub use reading::{SignedRepository, with_all_signatures};
+pub use rejection::{SignatureRejection, SignerVerdict};
 pub use verifier::{ImageSignature, SignatureVerifier, candidates, key_label};
 pub use wanted_signer::{KeylessSigner, WantedSigner};
 
@@ -116,9 +116,9 @@ pub struct TrustedSigner {
     /// The public key in PEM, or the subject of the certificate, or the account or job of a signer
     /// without a key.
     pub name: Arc<str>,
-    /// The provider that vouches for a signer without a key. Everybody can be one, so that only a
-    /// [`WantedSigner`] is to be trusted.
-    pub issuer: Option<Arc<str>>,
+    /// The identity of a keyless signer. Anybody can be one, so only a [`WantedSigner`] is to be
+    /// trusted.
+    pub keyless: Option<Arc<KeylessIdentity>>,
     /// The provenance of the image, if the signer states it.
     pub provenance: Option<Arc<Provenance>>,
     /// When the certificate becomes valid, in seconds since the Unix epoch.
@@ -129,15 +129,16 @@ pub struct TrustedSigner {
 
 impl TrustedSigner {
     fn named(name: Arc<str>) -> Self {
-        Self { name, issuer: None, provenance: None, from: None, until: None }
+        Self { name, keyless: None, provenance: None, from: None, until: None }
     }
 
     fn with_key(key: &cosign::CosignKey) -> Self {
         Self::named(Arc::clone(&key.text))
     }
 
-    fn without_key(KeylessIdentity { issuer, name }: KeylessIdentity) -> Self {
-        Self { issuer: Some(issuer), ..Self::named(name) }
+    fn keyless(identity: KeylessIdentity) -> Self {
+        let named = Self::named(identity.name.as_str().into());
+        Self { keyless: Some(Arc::new(identity)), ..named }
     }
 
     /// Returns whether the signature counts at a time, in seconds since the Unix epoch.

@@ -41,7 +41,7 @@ const UNDERSTOOD: [&str; 3] = [SCHEME, EXPIRY, SIGNING_TIME];
 const CERTIFICATES: i64 = 33;
 
 /// The trusted certificates in DER, by the scheme in which their signers sign.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct NotationAuthorities {
     /// For signers with a certificate of their own.
     pub(crate) ca: HashSet<Vec<u8>>,

@@ -2,6 +2,9 @@
 //! 1.
 
 use serde_json::Value;
+use zot_config::http::keyless_signer::is_github_issuer;
+
+use crate::{KeylessIdentity, TrustedSigner};
 
 /// The beginning of the types of such statements.
 pub(crate) const TYPES: &str = "https://slsa.dev/provenance/";
@@ -21,6 +24,10 @@ const SOURCES: [&str; 7] = [
     "/invocation/configSource/uri",
     "/metadata/https:~1~1mobyproject.org~1buildkit@v1#metadata/vcs/source",
 ];
+
+/// Workflows of SLSA's GitHub generator that sign for the builder which calls them. They write its
+/// name themselves, so `slsa-verifier` believes it too.
+const DELEGATORS: &str = "https://github.com/slsa-framework/slsa-github-generator/.github/workflows/delegator_*_slsa3.yml@refs/tags/v*";
 
 /// The builder of an image, and the repositories that its source code is from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,6 +71,39 @@ impl WantedProvenance {
                 .as_ref()
                 .is_none_or(|wanted| found.sources.iter().any(|source| matches(wanted, source)))
     }
+
+    /// Whether the certificate of a keyless signer agrees, as far as it names a builder and a
+    /// source. A job can write anything into a statement, but nothing into its certificate.
+    pub(crate) fn agrees_with(&self, signer: &TrustedSigner) -> bool {
+        let Some(identity) = &signer.keyless else { return true };
+        let is_github = is_github_issuer(&identity.issuer);
+        let is_source = |wanted: &String| match &identity.repository {
+            Some(found) => matches_ignoring_case(wanted, &repository(found)),
+            None => !is_github,
+        };
+        let is_builder = |wanted: &String| {
+            !is_github
+                || matches(DELEGATORS, &identity.name)
+                || github_builders(identity).any(|found| matches(wanted, &found))
+        };
+        self.source.as_ref().is_none_or(is_source) && self.builder.as_ref().is_none_or(is_builder)
+    }
+}
+
+/// The builder IDs that the certificate of a GitHub Actions job confirms: its workflow (GitHub's
+/// attestations, SLSA's generator), its run (BuildKit) and its kind of runner (older attestations).
+fn github_builders(identity: &KeylessIdentity) -> impl Iterator<Item = String> {
+    let workflow = identity.build_signer.as_deref().unwrap_or(&identity.name);
+    let run = identity.run.as_deref();
+    let urls = [
+        Some(workflow),
+        workflow.split_once("@refs/").map(|(file, _)| file),
+        run,
+        run.and_then(|run| run.rsplit_once("/attempts/")).map(|(run, _)| run),
+    ];
+    let runner = identity.runner.as_ref();
+    let runner = runner.map(|kind| format!("https://github.com/actions/runner/{kind}"));
+    urls.into_iter().flatten().map(str::to_owned).chain(runner)
 }
 
 /// Returns the repository of `git+https://github.com/acme/app.git@refs/heads/main` and the like.
@@ -89,6 +129,11 @@ pub(crate) fn matches(pattern: &str, text: &str) -> bool {
         rest = after;
     }
     rest.ends_with(last)
+}
+
+/// Does the same for owners and repositories, whose names GitHub and GitLab take in any case.
+pub(crate) fn matches_ignoring_case(pattern: &str, text: &str) -> bool {
+    matches(&pattern.to_ascii_lowercase(), &text.to_ascii_lowercase())
 }
 
 #[cfg(test)]

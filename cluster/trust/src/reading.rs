@@ -8,7 +8,7 @@ use zot_contract::{
 use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
 use crate::{
-    SigningTool, TrustedSigner,
+    SignatureRejection, SignerVerdict, SigningTool, TrustedSigner,
     cosign::{BUNDLE, PAYLOAD, SIGNATURE},
     keyless::SigningMaterial,
     keyring::{SignatureKeyring, StoredSignature},
@@ -39,6 +39,14 @@ pub struct SignedRepository<'a> {
     pub cx: &'a CallContext,
     /// The name of the repository.
     pub name: &'a RepositoryName,
+}
+
+/// The result of verifying the signatures in one manifest.
+#[derive(Debug, Default)]
+pub(crate) struct VerifiedSignatures {
+    pub(crate) signers: Vec<TrustedSigner>,
+    /// Why the other signatures do not count.
+    pub(crate) rejection: SignatureRejection,
 }
 
 /// Returns the described referrers of an image, with those signatures for which the description had
@@ -145,20 +153,20 @@ impl SignedRepository<'_> {
         Ok(Manifest::parse_served(&media_type, &bytes).ok())
     }
 
-    /// Reads the signatures in a manifest, and returns the trusted signers.
+    /// Reads and verifies the signatures in a manifest.
     pub(crate) async fn signers(
         &self,
         keyring: &SignatureKeyring,
         image: &Digest,
         signature: Digest,
-    ) -> Result<Vec<TrustedSigner>> {
-        let Some(manifest) = self.manifest(signature).await? else { return Ok(Vec::new()) };
+    ) -> Result<VerifiedSignatures> {
+        let mut verified = VerifiedSignatures::default();
+        let Some(manifest) = self.manifest(signature).await? else { return Ok(verified) };
         let layers = manifest.blobs.iter().skip(usize::from(manifest.has_config)).rev();
         let is_signature = |layer: &&Descriptor| {
             [PAYLOAD, BUNDLE, ENVELOPE, JWS, COSE].contains(&layer.media_type.as_str())
         };
-        let (mut signers, mut last): (Vec<TrustedSigner>, Option<(Digest, Vec<u8>)>) =
-            (Vec::new(), None);
+        let mut last: Option<(Digest, Vec<u8>)> = None;
         for layer in layers.filter(is_signature).take(LAYERS_MAX) {
             // Signatures of one image mostly have the same payload.
             if last.as_ref().is_none_or(|(digest, _)| *digest != layer.digest) {
@@ -166,10 +174,15 @@ impl SignedRepository<'_> {
                     self.read(layer, SIGNATURE_BYTES_MAX).await?.map(|read| (layer.digest, read));
             }
             let read = last.as_ref().filter(|(digest, _)| *digest == layer.digest);
-            let signer = read.and_then(|(_, bytes)| signer_of(keyring, layer, bytes, image));
-            signers.extend(signer.filter(|signer| !signers.contains(signer)));
+            match read.map(|(_, bytes)| verify_layer(keyring, layer, bytes, image)) {
+                Some(Ok(signer)) if !verified.signers.contains(&signer) => {
+                    verified.signers.push(signer);
+                }
+                Some(Err(rejection)) => verified.rejection.merge(rejection),
+                _ => {}
+            }
         }
-        Ok(signers)
+        Ok(verified)
     }
 
     /// Reads a blob, unless it is too large.
@@ -192,31 +205,32 @@ impl SignedRepository<'_> {
 }
 
 /// Returns the trusted signer of the signature in a layer.
-fn signer_of(
+fn verify_layer(
     keyring: &SignatureKeyring,
     layer: &Descriptor,
     bytes: &[u8],
     image: &Digest,
-) -> Option<TrustedSigner> {
+) -> SignerVerdict {
     let material = || SigningMaterial::of_annotations(&layer.annotations);
     let stored = match layer.media_type.as_str() {
         PAYLOAD => {
-            let signature = layer.annotations.get(SIGNATURE)?;
-            let with_key = keyring.signer(&StoredSignature::Payload(bytes, signature), image);
-            return with_key.or_else(|| {
-                let material = material()?;
+            let signature =
+                layer.annotations.get(SIGNATURE).ok_or(SignatureRejection::Untrusted)?;
+            let with_key = keyring.verify(&StoredSignature::Payload(bytes, signature), image);
+            return with_key.or_else(|rejection| {
+                let material = material().ok_or(rejection)?;
                 let certified = StoredSignature::CertifiedPayload(bytes, signature, &material);
-                keyring.signer(&certified, image)
+                keyring.verify(&certified, image)
             });
         }
         BUNDLE => StoredSignature::Bundle(bytes),
         ENVELOPE => {
             let material = material();
-            return keyring.signer(&StoredSignature::Statement(bytes, material.as_ref()), image);
+            return keyring.verify(&StoredSignature::Statement(bytes, material.as_ref()), image);
         }
         media_type => StoredSignature::Envelope(bytes, media_type),
     };
-    keyring.signer(&stored, image)
+    keyring.verify(&stored, image)
 }
 
 /// The content of a manifest that cosign's older releases tag with the name of an image.

@@ -13,6 +13,9 @@ use crate::{cosign::SIGNED_BYTES_MAX, provenance::Provenance};
 /// The media type of an envelope that is no part of a bundle.
 pub(crate) const ENVELOPE: &str = "application/vnd.dsse.envelope.v1+json";
 
+/// The media type of a statement.
+pub(crate) const STATEMENT: &str = "application/vnd.in-toto+json";
+
 /// The type of the statement that an image is signed. Others, such as bills of materials, do not
 /// say that the image is good.
 pub(crate) const IS_SIGNED: &str = "https://sigstore.dev/cosign/sign/v1";
@@ -65,6 +68,9 @@ impl SignedStatement {
     /// Reads a statement, if it is about `image` and says something that matters here.
     pub(crate) fn read(envelope: &DsseEnvelope, image: &Digest) -> Option<Self> {
         let DsseEnvelope { payload, payload_type, signatures } = envelope;
+        if payload_type != STATEMENT {
+            return None;
+        }
         let payload = STANDARD.decode(payload).ok()?;
         let provenance = said(&payload, image)?;
         if provenance.is_none() && payload.len() > SIGNED_BYTES_MAX {

@@ -15,11 +15,12 @@ use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, Manifest, RepositoryName};
 
 use crate::{
-    SigningTool, SigstoreRoots, TrustedSigner, WantedSigner,
+    SignatureRejection, SignerVerdict, SigningTool, TrustedSigner, WantedSigner,
+    configured::TrustedRootFile,
     cosign::{ATTESTS, BUNDLE},
-    keyring::{SignatureKeyring, id},
+    keyring::SignatureKeyring,
     provenance::TYPES,
-    reading::{SignedRepository, TaggedContent, with_all_signatures},
+    reading::{SignedRepository, TaggedContent, VerifiedSignatures, with_all_signatures},
 };
 
 /// The characters of a key's identifier that people see.
@@ -42,16 +43,16 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// that list it.
 const LOOKED_UP_MAX: usize = 8;
 
-/// The results that are kept: about 20 MiB.
+/// The results that are kept: about 20 MiB, or 100 MiB if all are keyless.
 const VERDICTS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 
 /// Verifies signatures with the keys that it was told last.
 #[derive(Debug)]
 pub struct SignatureVerifier {
     tools: Vec<SigningTool>,
-    keyring: Mutex<Arc<SignatureKeyring>>,
-    roots: Arc<SigstoreRoots>,
-    verdicts: Mutex<LruCache<SignatureVerdictKey, Arc<[TrustedSigner]>>>,
+    pub(crate) keyring: Arc<Mutex<Arc<SignatureKeyring>>>,
+    pub(crate) trusted_root: Option<TrustedRootFile>,
+    verdicts: Mutex<LruCache<SignatureVerdictKey, Arc<VerifiedSignatures>>>,
 }
 
 /// A manifest with signatures of an image, and the keys that verify them. The verdict does not
@@ -113,9 +114,23 @@ struct SignerSearch<'a> {
     repository: SignedRepository<'a>,
     wanted: &'a WantedSigner,
     effort: VerificationBudget,
+    /// Why the signatures so far do not count.
+    rejection: SignatureRejection,
 }
 
-impl SignerSearch<'_> {
+impl<'a> SignerSearch<'a> {
+    fn new(repository: SignedRepository<'a>, wanted: &'a WantedSigner) -> Self {
+        let (effort, rejection) = (VerificationBudget::new(), SignatureRejection::default());
+        Self { repository, wanted, effort, rejection }
+    }
+
+    /// Notes why a signature does not count. Keyless ones matter only to rules with `signedBy`.
+    fn reject(&mut self, rejection: SignatureRejection) {
+        if !self.wanted.keyless.is_empty() {
+            self.rejection.merge(rejection);
+        }
+    }
+
     /// The manifests to look for under tags with the name of the image.
     fn tagged_contents(&self) -> &'static [TaggedContent] {
         if self.wanted.writes_statements() {
@@ -192,18 +207,10 @@ impl SignatureVerifier {
     pub fn new(tools: Vec<SigningTool>) -> Self {
         Self {
             tools,
-            keyring: Mutex::default(),
-            roots: Arc::default(),
+            keyring: Arc::default(),
+            trusted_root: None,
             verdicts: Mutex::new(LruCache::new(VERDICTS_MAX)),
         }
-    }
-
-    /// Also verifies signatures of signers without a key for whom these authorities vouch.
-    #[must_use]
-    pub fn with_roots(self, roots: SigstoreRoots) -> Self {
-        let roots = Arc::new(roots);
-        let keyring = SignatureKeyring::default().with_roots(Arc::clone(&roots));
-        Self { roots, keyring: Mutex::new(Arc::new(keyring)), ..self }
     }
 
     /// Whether the signatures of a program are verified.
@@ -214,21 +221,17 @@ impl SignatureVerifier {
     /// Uses these keys from now on. Returns whether they are others than before.
     pub fn use_keys(&self, keys: &[TrustedKey]) -> bool {
         let mut keyring = self.keyring.lock();
-        let differ = keyring.id != id(keys);
-        if differ {
-            let roots = Arc::clone(&self.roots);
-            *keyring = Arc::new(SignatureKeyring::of(keys).with_roots(roots));
-        }
-        differ
+        let changed = keyring.with_other_keys(keys);
+        changed.map(|changed| *keyring = Arc::new(changed)).is_some()
     }
 
-    /// Returns the identifier of the keys in use.
+    /// Returns the identifier of the keys and the trusted root in use.
     pub fn keys(&self) -> u64 {
-        self.keyring.lock().id
+        self.keyring.lock().id()
     }
 
-    /// Returns a `wanted` signer of an image, or of an index of the repository that lists it.
-    /// `listed_by` is such an index too.
+    /// Returns a `wanted` signer of an image, or of an index of the repository that lists it, or
+    /// why there is none. `listed_by` is such an index too.
     ///
     /// A cache asks other registries only if no signature here is trusted. It keeps the signatures
     /// that are read there.
@@ -243,28 +246,27 @@ impl SignatureVerifier {
         image: Digest,
         listed_by: Option<Digest>,
         wanted: &WantedSigner,
-    ) -> Result<Option<TrustedSigner>> {
-        let mut search = SignerSearch { repository, wanted, effort: VerificationBudget::new() };
+    ) -> Result<SignerVerdict> {
+        let mut search = SignerSearch::new(repository, wanted);
         // An image that still comes from another registry has no description.
         let described = repository
             .describe(image)
             .await?
             .map(|described| (described.referrers, described.indexes));
         let (referrers, indexes) = described.unwrap_or_default();
-        let signer = self.signer_here(&mut search, image, referrers).await?;
-        if signer.is_some() {
-            return Ok(signer);
+        if let Some(signer) = self.signer_here(&mut search, image, referrers).await? {
+            return Ok(Ok(signer));
         }
         let indexes: BTreeSet<Digest> = indexes.into_iter().chain(listed_by).collect();
         for index in &indexes {
             let Some(described) = repository.describe(*index).await? else { continue };
-            let signer = self.signer_here(&mut search, *index, described.referrers.clone()).await?;
-            if signer.is_some() {
-                return Ok(signer);
-            }
-            let signer = self.signer_of_listed(&mut search, image, *index, &described).await?;
-            if signer.is_some() {
-                return Ok(signer);
+            let referrers = described.referrers.clone();
+            let signer = match self.signer_here(&mut search, *index, referrers).await? {
+                None => self.signer_of_listed(&mut search, image, *index, &described).await?,
+                signer => signer,
+            };
+            if let Some(signer) = signer {
+                return Ok(Ok(signer));
             }
         }
         self.signer_elsewhere(search, iter::once(image).chain(indexes)).await
@@ -275,7 +277,7 @@ impl SignatureVerifier {
         &self,
         mut search: SignerSearch<'_>,
         manifests: impl Iterator<Item = Digest> + Send,
-    ) -> Result<Option<TrustedSigner>> {
+    ) -> Result<SignerVerdict> {
         let (begun, repository) = (Instant::now(), search.repository);
         for manifest in manifests.take(LOOKED_UP_MAX) {
             // Each lookup may take as long as the one that failed.
@@ -289,9 +291,8 @@ impl SignatureVerifier {
             }
             let referrers = search.effort.found(repository.referrers(&manifest).await);
             let found = search.candidates(&referrers, tagged);
-            let signer = self.signer_among(&mut search, manifest, found).await;
-            if signer.is_some() {
-                return Ok(signer);
+            if let Some(signer) = self.signer_among(&mut search, manifest, found).await {
+                return Ok(Ok(signer));
             }
         }
         match search.effort {
@@ -305,7 +306,7 @@ impl SignatureVerifier {
                     source,
                 })
             }
-            _ => Ok(None),
+            _ => Ok(Err(search.rejection)),
         }
     }
 
@@ -340,12 +341,13 @@ impl SignatureVerifier {
         let Ok(listing) = Manifest::parse_served(&described.media_type, &described.manifest) else {
             return Ok(None);
         };
-        let found = search.repository.wanted_provenance_in(&listing, &image, search.wanted);
+        let mut wanted = search.wanted.of_index();
+        let found = search.repository.wanted_provenance_in(&listing, &image, &wanted.provenance);
         let Some(provenance) = found.await? else { return Ok(None) };
-        let wanted = search.wanted.without_provenance();
-        let (repository, effort) = (search.repository, VerificationBudget::new());
-        let mut search = SignerSearch { repository, wanted: &wanted, effort };
-        let signer = self.signer_here(&mut search, index, described.referrers.clone()).await?;
+        wanted.provenance.retain(|wanted| wanted.is(&provenance));
+        let mut of_index = SignerSearch::new(search.repository, &wanted);
+        let signer = self.signer_here(&mut of_index, index, described.referrers.clone()).await?;
+        search.reject(of_index.rejection);
         let provenance = Some(Arc::new(provenance));
         Ok(signer.map(|signer| TrustedSigner { provenance, ..signer }))
     }
@@ -358,13 +360,15 @@ impl SignatureVerifier {
         found: Vec<(SigningTool, Digest)>,
     ) -> Option<TrustedSigner> {
         for (_, signature) in self.known_first(image, found) {
-            let signers =
+            let verified =
                 self.signers(&search.repository, image, signature, &mut search.effort).await;
-            let is_wanted =
-                |signer: &&TrustedSigner| signer.is_valid_at(now()) && search.wanted.is(signer);
-            if let Some(signer) = signers.iter().find(is_wanted) {
-                return Some(signer.clone());
+            for signer in verified.signers.iter().filter(|signer| signer.is_valid_at(now())) {
+                match search.wanted.check(signer) {
+                    Ok(()) => return Some(signer.clone()),
+                    Err(rejection) => search.reject(rejection),
+                }
             }
+            search.reject(verified.rejection.clone());
         }
         None
     }
@@ -406,14 +410,15 @@ impl SignatureVerifier {
         let (mut signatures, mut effort) =
             (Vec::with_capacity(candidates.len()), VerificationBudget::new());
         for (tool, manifest) in candidates {
-            let signers = if self.verifies(tool) {
+            let verified = if self.verifies(tool) {
                 self.signers(&repository, image, manifest, &mut effort).await
             } else {
                 Arc::default()
             };
             // Without a rule that names them, signers without a key may be anybody.
             let wanted = WantedSigner::with_key();
-            let signer = signers.iter().find(|signer| wanted.is(signer)).cloned();
+            let signer =
+                verified.signers.iter().find(|signer| wanted.check(signer).is_ok()).cloned();
             signatures.push(ImageSignature { tool, manifest, signer });
         }
         if signatures.len() > SHOWN_MAX {
@@ -431,9 +436,9 @@ impl SignatureVerifier {
         image: Digest,
         signature: Digest,
         effort: &mut VerificationBudget,
-    ) -> Arc<[TrustedSigner]> {
+    ) -> Arc<VerifiedSignatures> {
         let keyring = Arc::clone(&self.keyring.lock());
-        let question = SignatureVerdictKey { keys: keyring.id, image, signature };
+        let question = SignatureVerdictKey { keys: keyring.id(), image, signature };
         if let Some(known) = self.verdicts.lock().get(&question) {
             return Arc::clone(known);
         }
@@ -441,10 +446,10 @@ impl SignatureVerifier {
             return Arc::default();
         }
         match repository.signers(&keyring, &image, signature).await {
-            Ok(signers) => {
-                let signers: Arc<[TrustedSigner]> = signers.into();
-                self.verdicts.lock().put(question, Arc::clone(&signers));
-                signers
+            Ok(verified) => {
+                let verified = Arc::new(verified);
+                self.verdicts.lock().put(question, Arc::clone(&verified));
+                verified
             }
             // It was deleted a moment ago, or is too large. It may be pushed again.
             Err(

@@ -22,7 +22,9 @@ use zot_contract::{CallContext, Registry, RegistryError, Result, StoredManifest}
 use zot_findings::ScanReport;
 use zot_macros::boxed;
 use zot_oci::{Digest, MediaType, RepositoryName, Tag};
-use zot_trust::{SignedRepository, TrustedSigner, WantedSigner, key_label};
+use zot_trust::{
+    SignatureRejection, SignedRepository, SignerVerdict, TrustedSigner, WantedSigner, key_label,
+};
 
 use self::{
     notices::RuleNotices,
@@ -82,6 +84,14 @@ impl RuleVerdict {
 
     fn refused(reason: impl Into<String>) -> Self {
         Self { is_refused: true, ..Self::allowed(reason) }
+    }
+
+    /// Refuses an image for a `missing` signature. The `advice` is for one that has none at all.
+    fn unsigned(missing: &str, rejection: &SignatureRejection, advice: &str) -> Self {
+        let detail = rejection.detail().unwrap_or_else(|| {
+            format!("{advice}, or ask for the right to pull unsigned images (`readUnsigned`)")
+        });
+        Self::refused(format!("{missing}: {detail}"))
     }
 }
 
@@ -205,25 +215,27 @@ impl RuledRepository<'_> {
         let wanted = WantedSigner::from(&**self.rules).without_provenance();
         let signer = self.find_signer(image, &wanted).await?;
         Ok(match signer {
-            Some(signer) => RuleVerdict::allowed(format!("signed by {}", key_label(&signer.name))),
-            None => RuleVerdict::refused(
-                "the image has no signature that this registry trusts: sign it, or ask for the right to pull unsigned images (`readUnsigned`)",
+            Ok(signer) => RuleVerdict::allowed(format!("signed by {}", key_label(&signer.name))),
+            Err(rejection) => RuleVerdict::unsigned(
+                "the image has no signature that this registry trusts",
+                &rejection,
+                "sign it",
             ),
         })
     }
 
     async fn judge_provenance(&self, image: &WantedImage<'_>) -> Result<RuleVerdict> {
         let signer = self.find_signer(image, &WantedSigner::from(&**self.rules)).await?;
-        let provenance = signer.as_ref().and_then(|signer| signer.provenance.as_ref());
-        Ok(match (&signer, provenance) {
-            (Some(signer), Some(found)) => RuleVerdict::allowed(format!(
-                "built by {} from {}, says {}",
-                found.builder,
-                found.sources.join(", "),
-                key_label(&signer.name)
-            )),
-            _ => RuleVerdict::refused(
-                "no trusted signer says that the image comes from a builder and a source that the rules of this repository name: attach provenance to it, or ask for the right to pull unsigned images (`readUnsigned`)",
+        Ok(match signer {
+            Ok(TrustedSigner { name, provenance: Some(found), .. }) => {
+                let (builder, sources) = (&found.builder, found.sources.join(", "));
+                let signer = key_label(&name);
+                RuleVerdict::allowed(format!("built by {builder} from {sources}, says {signer}"))
+            }
+            other => RuleVerdict::unsigned(
+                "no trusted signer says that the image comes from a builder and a source that the rules of this repository name",
+                &other.err().unwrap_or_default(),
+                "attach provenance to it",
             ),
         })
     }
@@ -232,8 +244,10 @@ impl RuledRepository<'_> {
         &self,
         image: &WantedImage<'_>,
         wanted: &WantedSigner,
-    ) -> Result<Option<TrustedSigner>> {
-        let Some(signatures) = self.signatures else { return Ok(None) };
+    ) -> Result<SignerVerdict> {
+        let Some(signatures) = self.signatures else {
+            return Ok(Err(SignatureRejection::Untrusted));
+        };
         let repository = SignedRepository { registry: self.registry, cx: self.cx, name: self.name };
         signatures.trust.find_signer(repository, image.digest, image.listed_by, wanted).await
     }

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use serde_json::{Value, json};
-use zot_services::sigstore::{Signer, Sigstore};
+use zot_services::sigstore::{GITHUB, Signer, Sigstore};
 use zot_tests::{
     content::{descriptor, media_type},
     digest_of,
@@ -18,10 +18,10 @@ use crate::{
 };
 
 const REPOSITORY: &str = "ruled";
-const ISSUER: &str = "https://token.actions.githubusercontent.com";
 const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 const PROVENANCE: &str = "https://slsa.dev/provenance/v1";
 const SOURCE: &str = "https://github.com/acme/app";
+const JOB: &str = "https://github.com/acme/app/.github/workflows/release.yml@refs/heads/main";
 
 /// Measures the program under test.
 pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
@@ -30,7 +30,7 @@ pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
     let extensions = extensions(&bench.scratch, &sigstore)?;
     let all = json!({
         "vulnerabilities": { "refuseFrom": "critical" },
-        "signedBy": [{ "issuer": ISSUER, "identity": SOURCE }],
+        "signedBy": [{ "issuer": GITHUB, "identity": JOB, "repository": SOURCE }],
         "provenance": [{ "source": SOURCE }],
     });
     let image = BenchImage::new(vec![BlobFamily::new(KIB).unique()], REPOSITORY);
@@ -67,8 +67,7 @@ fn attest(session: &mut Session, sigstore: &Sigstore, image: &BenchImage) -> any
         "predicateType": PROVENANCE,
         "predicate": { "buildDefinition": { "externalParameters": { "workflow": { "repository": SOURCE } } } },
     });
-    let bundle =
-        sigstore.bundle(Signer { issuer: ISSUER, identity: SOURCE }, &statement).to_string();
+    let bundle = sigstore.bundle(Signer::new(GITHUB, JOB), &statement).to_string();
     session.put_bytes(REPOSITORY, bundle.as_bytes())?;
     session.put_bytes(REPOSITORY, b"{}")?;
     let manifest = json!({

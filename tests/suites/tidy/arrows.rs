@@ -53,7 +53,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "zot-search",
         &["zot-contract", "zot-findings", "zot-macros", "zot-oci", "zot-runtime", "zot-trust"],
     ),
-    ("zot-trust", &["zot-config", "zot-contract", "zot-macros", "zot-oci"]),
+    ("zot-trust", &["zot-config", "zot-contract", "zot-macros", "zot-oci", "zot-runtime"]),
     (
         "zot-auth",
         &["zot-aws", "zot-config", "zot-contract", "zot-macros", "zot-redis", "zot-runtime"],

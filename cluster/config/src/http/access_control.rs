@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::pull_rules::{
-    KeylessSignerConfig, ProvenanceConfig, PullRule, PullRules, VulnerabilityRule,
-};
+use super::keyless_signer::KeylessSignerConfig;
+use super::pull_rules::{ProvenanceConfig, PullRule, PullRules, VulnerabilityRule};
 use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;

@@ -2,6 +2,7 @@
 
 pub mod access_control;
 pub mod auth;
+pub mod keyless_signer;
 pub(crate) mod limits;
 pub(crate) mod network;
 pub mod pull_rules;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use chrono::{DateTime, NaiveDate};
 use serde_json::{Value, json};
 
+use super::keyless_signer::KeylessSignerConfig;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::setting::section::section;
@@ -47,16 +48,6 @@ words! {
         "serve" => Serve,
         /// They are refused.
         "refuse" => Refuse,
-    }
-}
-
-section! {
-    /// A signer without a key: an account or a job that an OpenID provider vouches for.
-    pub struct KeylessSignerConfig {
-        /// The provider, such as `https://token.actions.githubusercontent.com`.
-        "issuer" => issuer: String = String::new();
-        /// The account or job. `*` stands for any text.
-        "identity" => identity: String = String::new();
     }
 }
 
@@ -167,31 +158,6 @@ impl PullRules {
                     "must name a `builder` or a `source`, such as `https://github.com/acme/*`";
                 report.problem(&path.index(index), message);
             }
-        }
-    }
-}
-
-/// Providers that serve everybody, so that an identity has to name its owner.
-const PUBLIC_ISSUERS: [&str; 2] =
-    ["https://token.actions.githubusercontent.com", "https://gitlab.com"];
-
-impl KeylessSignerConfig {
-    fn check(&self, path: &KeyPath, report: &ConfigReport) {
-        if !self.issuer.starts_with("https://") || self.issuer.contains('*') {
-            let message = "must be the address of a provider, such as `https://token.actions.githubusercontent.com` or `https://gitlab.com`";
-            report.problem(&path.key("issuer"), message);
-        }
-        let fixed = self.identity.split('*').next().unwrap_or_default();
-        let owner = fixed.split('/').nth(3);
-        if self.identity.trim_matches('*').is_empty() {
-            let message = "must name an account or a job, such as `https://github.com/acme/*` or `*@example.com`";
-            report.problem(&path.key("identity"), message);
-        } else if PUBLIC_ISSUERS.contains(&self.issuer.as_str())
-            && self.identity.contains('*')
-            && (owner.is_none_or(str::is_empty) || fixed.matches('/').count() < 4)
-        {
-            let message = "trusts other owners too: end the name of yours with a slash, as in `https://github.com/acme/*`";
-            report.problem(&path.key("identity"), message);
         }
     }
 }

@@ -74,7 +74,7 @@ fn rules_for_pulls_say_what_to_write_instead() {
         only_problem(&with_pull_rules(&rules), &at(key), message);
     }
     let good = format!(
-        r#""signedBy": [{{{github}, "identity": "https://github.com/acme/*"}}], "provenance": [{{"source": "https://github.com/acme/*"}}], "dryRun": ["signature"]"#
+        r#""signedBy": [{{{github}, "identity": "https://github.com/acme/*", "owner": "https://github.com/acme"}}], "provenance": [{{"source": "https://github.com/acme/*"}}], "dryRun": ["signature"]"#
     );
     assert_eq!(warned(&with_pull_rules(&good)), Vec::<String>::new());
     let over = exception(r#""id": "CVE-1", "reason": "r", "until": "2020-01-31""#);
@@ -85,4 +85,38 @@ fn rules_for_pulls_say_what_to_write_instead() {
             && warnings.iter().any(|warning| warning.contains("no rule `signature`")),
         "{warnings:?}"
     );
+}
+
+#[test]
+fn a_github_signer_should_name_the_calling_repository() {
+    let at = r#"http.accessControl.repositories["prod/**"].signedBy[0]"#;
+    let github = "https://token.actions.githubusercontent.com";
+    let config = |issuer: &str, more: &str| {
+        let identity = r#""identity": "https://github.com/acme/*""#;
+        with_pull_rules(&format!(r#""signedBy": [{{"issuer": "{issuer}", {identity}{more}}}]"#))
+    };
+    for issuer in [github, &format!("{github}/acme"), "https://git.example.com/_services/token"] {
+        let warnings = warned(&config(issuer, r#", "ref": "refs/heads/main""#));
+        let expected = format!("{at}: trusts any repository that calls a reusable workflow");
+        assert!(warnings.len() == 1 && warnings[0].starts_with(&expected), "{warnings:?}");
+    }
+    for (issuer, more) in [
+        (github, r#", "owner": "https://github.com/acme""#),
+        (github, r#", "repository": "https://github.com/acme/*", "ref": "refs/tags/v*""#),
+        ("https://gitlab.com", r#", "owner": "https://gitlab.com/acme/team""#),
+        ("https://gitlab.com", ""),
+    ] {
+        assert_eq!(warned(&config(issuer, more)), Vec::<String>::new(), "{more}");
+    }
+    for (key, value, message) in [
+        ("owner", "acme", "must be a URL"),
+        ("owner", "https://github.com/acme/*", "must be a URL"),
+        ("owner", "https://github.com/acme*", "trusts other owners too"),
+        ("repository", "https://github.com/acme", "must be a URL"),
+        ("repository", "https://github.com/*/app", "trusts other owners too"),
+        ("ref", "main", "`refs/heads/main`"),
+    ] {
+        let config = config(github, &format!(r#", "{key}": "{value}""#));
+        only_problem(&config, &format!("{at}.{key}"), message);
+    }
 }

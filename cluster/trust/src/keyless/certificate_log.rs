@@ -53,7 +53,7 @@ pub(super) fn has(
             message.extend(found.extensions.0);
             let time = i64::try_from(found.timestamp / 1000).unwrap_or(i64::MAX);
             logs.iter().any(|log| {
-                log.id == found.id.key_id
+                log.has_id(found.id.key_id)
                     && log.is_valid_at(time)
                     && log.key.verifies(&message, found.signature.data)
             })

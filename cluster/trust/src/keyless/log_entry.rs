@@ -9,7 +9,7 @@ use serde_json::Value;
 use x509_parser::pem::Pem;
 
 use super::{
-    SignedMessage,
+    KeylessError, SignedMessage, SigningMaterial,
     material::{InclusionProof, LogEntry},
     trusted_root::TrustedLog,
 };
@@ -25,29 +25,27 @@ const SIGNATURE: &str = "\u{2014} ";
 const LEAF: u8 = 0;
 const NODE: u8 = 1;
 
-/// The time of an entry that a log has. The log may not say it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct LoggedAt(pub(super) Option<i64>);
-
-/// Returns when one of the logs noted a signature by a certificate, if it did.
-pub(super) fn find(
+/// Verifies that `log` has an entry for a signature. Every proof that is present must hold. Returns
+/// the time of the entry if the log has signed it, which Rekor v2 does not.
+pub(super) fn verify(
     entry: &LogEntry,
-    logs: &[TrustedLog],
-    certificate: &[u8],
+    log: &TrustedLog,
+    material: &SigningMaterial,
     signed: &SignedMessage<'_>,
-) -> Option<LoggedAt> {
-    if !records(&entry.body.0, certificate, signed) {
-        return None;
-    }
-    let time = entry.integrated_time.0;
-    let mut named = logs.iter().filter(|log| log.id == entry.log_id.key_id.0);
-    named.find_map(|log| {
-        if is_promised(entry, log) && log.is_valid_at(time) {
-            return Some(LoggedAt(Some(time)));
+) -> Result<Option<i64>, KeylessError> {
+    let problem = match (&entry.proof, &entry.promise) {
+        _ if entry.log_index.0 < 0 => "has a negative index",
+        _ if !records(&entry.body.0, &material.certificate, signed) => {
+            "is for another signature, or of an unsupported kind"
         }
-        let proof = entry.proof.as_ref()?;
-        is_included(&entry.body.0, proof, log).then_some(LoggedAt(None))
-    })
+        (None, promise) if material.needs_inclusion_proof || promise.is_none() => {
+            "has no inclusion proof"
+        }
+        (Some(proof), _) if !is_included(entry, proof, log) => "has an invalid inclusion proof",
+        (_, Some(_)) if !is_promised(entry, log) => "has an invalid signed entry timestamp",
+        (_, promise) => return Ok(promise.as_ref().map(|_| entry.integrated_time.0)),
+    };
+    Err(KeylessError::LogEntry(problem))
 }
 
 /// Whether the log has signed the entry with its time.
@@ -63,20 +61,26 @@ fn is_promised(entry: &LogEntry, log: &TrustedLog) -> bool {
 }
 
 /// Whether the entry leads to a root that the log has signed.
-fn is_included(body: &[u8], proof: &InclusionProof, log: &TrustedLog) -> bool {
+fn is_included(entry: &LogEntry, proof: &InclusionProof, log: &TrustedLog) -> bool {
     let Some((text, signatures)) = proof.checkpoint.envelope.split_once(SEPARATOR) else {
         return false;
     };
     // The name of the log, the number of entries, and the root. Other lines may follow.
-    let mut lines = text.lines().skip(1);
+    let mut lines = text.lines();
+    // Rekor v1 appends the ID of its tree to its name.
+    let origin = lines.next().unwrap_or_default();
+    let names = [origin, origin.split_once(" - ").map_or(origin, |(name, _)| name)];
     let (size, root) = (lines.next(), lines.next().and_then(|root| STANDARD.decode(root).ok()));
     let signed = format!("{text}\n");
     let is_signed = signatures.lines().take(ROOT_SIGNATURES_MAX).any(|line| {
         let signature = line.strip_prefix(SIGNATURE).and_then(|line| line.rsplit_once(' '));
+        let signature = signature.filter(|(name, _)| names.contains(name));
         let signature = signature.and_then(|(_, signature)| STANDARD.decode(signature).ok());
         // The first four bytes say which key signed.
         let signature = signature.as_deref().and_then(|signature| signature.split_at_checked(4));
-        signature.is_some_and(|(_, signature)| log.key.verifies(signed.as_bytes(), signature))
+        signature.is_some_and(|(hint, signature)| {
+            log.has_key_hint(hint) && log.key.verifies(signed.as_bytes(), signature)
+        })
     });
     let (Ok(index), Ok(tree_size)) =
         (u64::try_from(proof.log_index.0), u64::try_from(proof.tree_size.0))
@@ -86,7 +90,7 @@ fn is_included(body: &[u8], proof: &InclusionProof, log: &TrustedLog) -> bool {
     let hashes: Vec<&[u8]> = proof.hashes.iter().map(|hash| &hash.0[..]).collect();
     is_signed
         && size.and_then(|size| size.parse().ok()) == Some(tree_size)
-        && root.is_some_and(|root| leads_to(body, (index, tree_size), &hashes, &root))
+        && root.is_some_and(|root| leads_to(&entry.body.0, (index, tree_size), &hashes, &root))
 }
 
 /// Whether an entry with this index in a tree of this size leads to its root over these hashes
@@ -152,6 +156,11 @@ fn records(entry: &[u8], certificate: &[u8], signed: &SignedMessage<'_>) -> bool
             let signer = "/verifier/x509Certificate/rawBytes";
             has_signature(spec("/dsseV002/signatures"), ["/content", signer])
                 && is_hash(spec("/dsseV002/payloadHash"), signed.payload)
+        }
+        // This kind has no signature of its own: the hash of the envelope covers it.
+        ("intoto", "0.0.1") => {
+            decoded(spec("/publicKey")).is_some_and(|found| is_in_pem(&found, certificate))
+                && signed.envelope.is_some_and(|json| is_hash(spec("/content/hash"), json))
         }
         ("intoto", "0.0.2") => {
             has_signature(spec("/content/envelope/signatures"), ["/sig", "/publicKey"])

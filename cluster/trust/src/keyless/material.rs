@@ -13,6 +13,14 @@ const CERTIFICATE: &str = "dev.sigstore.cosign/certificate";
 const LOG_ENTRY: &str = "dev.sigstore.cosign/bundle";
 const TIME_STAMP: &str = "dev.sigstore.cosign/rfc3161timestamp";
 
+/// The media types of bundles. Version 0.1 alone may lack inclusion proofs.
+const BUNDLE_V0_1: &str = "application/vnd.dev.sigstore.bundle+json;version=0.1";
+const LATER_BUNDLES: [&str; 3] = [
+    "application/vnd.dev.sigstore.bundle+json;version=0.2",
+    "application/vnd.dev.sigstore.bundle+json;version=0.3",
+    "application/vnd.dev.sigstore.bundle.v0.3+json",
+];
+
 /// The most log entries and time stamps that are read. Signatures have one of each.
 const PROOFS_MAX: usize = 4;
 
@@ -22,6 +30,8 @@ pub(crate) struct SigningMaterial {
     /// The signer's certificate, in DER.
     pub(super) certificate: Vec<u8>,
     pub(super) entries: Vec<LogEntry>,
+    /// Whether the format demands an inclusion proof for each entry.
+    pub(super) needs_inclusion_proof: bool,
     /// Answers of authorities of time stamps (RFC 3161).
     pub(super) stamps: Vec<Vec<u8>>,
 }
@@ -90,8 +100,7 @@ struct BundleMaterial {
     x509_certificate_chain: Option<CertificateList>,
     #[serde(default)]
     tlog_entries: Vec<LogEntry>,
-    #[serde(default)]
-    timestamp_verification_data: TimeStampList,
+    timestamp_verification_data: Option<TimeStampList>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -145,16 +154,20 @@ struct AnnotatedStamp {
 }
 
 impl SigningMaterial {
-    /// Reads the material of a bundle. A signer with a key has no certificate there.
-    pub(crate) fn of_bundle(material: Value) -> Option<Self> {
+    /// Reads the material of a bundle of a known version. A signer with a key has no certificate there.
+    pub(crate) fn of_bundle(media_type: &str, material: Value) -> Option<Self> {
+        let needs_inclusion_proof = LATER_BUNDLES.contains(&media_type);
+        if !needs_inclusion_proof && media_type != BUNDLE_V0_1 {
+            return None;
+        }
         let material: BundleMaterial = serde_json::from_value(material).ok()?;
         let chain = material.x509_certificate_chain;
         let first = chain.and_then(|chain| chain.certificates.into_iter().next());
         let certificate = material.certificate.or(first)?.raw_bytes.0;
         let entries = material.tlog_entries.into_iter().take(PROOFS_MAX).collect();
-        let stamps = material.timestamp_verification_data.rfc3161_timestamps;
+        let stamps = material.timestamp_verification_data.unwrap_or_default().rfc3161_timestamps;
         let stamps = stamps.into_iter().take(PROOFS_MAX).map(|stamp| stamp.signed_timestamp.0);
-        Some(Self { certificate, entries, stamps: stamps.collect() })
+        Some(Self { certificate, entries, needs_inclusion_proof, stamps: stamps.collect() })
     }
 
     /// Reads the material that cosign's older releases write beside a signature.
@@ -178,7 +191,12 @@ impl SigningMaterial {
             .get(TIME_STAMP)
             .and_then(|text| serde_json::from_str::<AnnotatedStamp>(text).ok());
         let stamps = stamp.map(|stamp| stamp.stamp.0).into_iter().collect();
-        Some(Self { certificate, entries: entry.into_iter().collect(), stamps })
+        Some(Self {
+            certificate,
+            entries: entry.into_iter().collect(),
+            needs_inclusion_proof: false,
+            stamps,
+        })
     }
 }
 

@@ -1,31 +1,27 @@
-//! Signers without a key of their own, such as a job at GitHub (sigstore's "keyless" signatures).
+//! Keyless signing (Sigstore), as CI jobs at GitHub and GitLab use it.
 //!
-//! An authority gives the signer a certificate for some minutes, which names the account or the job
-//! and the provider that vouches for it. A public log, or an authority of time stamps, confirms that
-//! the signature was made in these minutes. All of this comes with the signature, and is verified
-//! without a connection against the authorities and logs of a file (`trusted_root`).
+//! A CA issues a short-lived certificate that names an OIDC identity. A transparency log or a
+//! timestamp authority confirms that the signature was made while the certificate was valid. These
+//! proofs come with the signature, and are verified offline against the trusted root. The steps are
+//! those of section 4 of Sigstore's client specification.
 
 mod certificate_log;
+mod error;
 mod identity;
 mod log_entry;
 mod material;
 mod trusted_root;
-
-use std::sync::Arc;
 
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::{certificate::signs_code, public_key::PublicKey};
 
 pub(crate) use self::material::SigningMaterial;
-pub use self::trusted_root::{InvalidTrustedRoot, SigstoreRoots};
-
-/// An account or a job, with the provider that vouches for it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KeylessIdentity {
-    pub(crate) issuer: Arc<str>,
-    pub(crate) name: Arc<str>,
-}
+pub use self::{
+    error::KeylessError,
+    identity::KeylessIdentity,
+    trusted_root::{InvalidTrustedRoot, SigstoreRoots},
+};
 
 /// A signature, with what it covers.
 #[derive(Debug, Clone, Copy)]
@@ -35,21 +31,33 @@ pub(crate) struct SignedMessage<'a> {
     /// The document in them.
     pub(crate) payload: &'a [u8],
     pub(crate) signature: &'a [u8],
+    /// The JSON of the DSSE envelope, if it is stored outside a bundle, as in cosign's `.att` tags.
+    /// Their timestamps and `intoto` 0.0.1 log entries cover these bytes.
+    pub(crate) envelope: Option<&'a [u8]>,
 }
 
 impl SigstoreRoots {
-    /// Returns the signer of a message, if the authorities and logs of one root vouch for the
-    /// signature.
+    /// Returns the signer of a message, if the signature verifies against one of the roots.
     pub(crate) fn signer(
         &self,
         material: &SigningMaterial,
         signed: &SignedMessage<'_>,
-    ) -> Option<KeylessIdentity> {
-        let (_, certificate) = X509Certificate::from_der(&material.certificate).ok()?;
-        let key = PublicKey::of(certificate.public_key())?;
-        let is_vouched = signs_code(&certificate)
-            && key.verifies(signed.message, signed.signature)
-            && self.roots.iter().any(|root| root.vouches(&certificate, material, signed));
-        if is_vouched { identity::of(&certificate) } else { None }
+    ) -> Result<KeylessIdentity, KeylessError> {
+        let (_, certificate) = X509Certificate::from_der(&material.certificate)
+            .map_err(|_| KeylessError::Certificate)?;
+        let key = PublicKey::of(certificate.public_key())
+            .filter(|_| signs_code(&certificate))
+            .ok_or(KeylessError::Certificate)?;
+        if !key.verifies(signed.message, signed.signature) {
+            return Err(KeylessError::Signature);
+        }
+        let mut error = KeylessError::unknown_ca(&certificate);
+        for root in self.roots.iter().filter(|root| root.has_issuer_of(&certificate)) {
+            match root.verify(&certificate, material, signed) {
+                Ok(()) => return identity::parse(&certificate).ok_or(KeylessError::Certificate),
+                Err(found) => error = found,
+            }
+        }
+        Err(error)
     }
 }

@@ -1,8 +1,12 @@
 //! The file with the authorities and logs that vouch for signers without a key: sigstore's
 //! `trusted_root.json`.
 
-use std::collections::HashSet;
+use std::{
+    collections::HashSet,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use chrono::DateTime;
 use serde::Deserialize;
 use x509_parser::{
@@ -11,16 +15,25 @@ use x509_parser::{
 };
 
 use super::{
-    SignedMessage, SigningMaterial, certificate_log, log_entry,
-    log_entry::LoggedAt,
+    KeylessError, SignedMessage, SigningMaterial, certificate_log, log_entry,
     material::{CertificateList, LogId, WireBytes},
 };
-use crate::{certificate::is_vouched_at, der::DerElements, public_key::PublicKey, timestamp};
+use crate::{
+    certificate::{is_issued, is_vouched_at},
+    der::DerElements,
+    public_key::PublicKey,
+    timestamp,
+};
+
+/// The bytes of a key ID with which the signature of a checkpoint begins.
+const KEY_HINT_BYTES: usize = 4;
 
 /// The authorities and logs of a file. There may be several roots, such as those of sigstore and of
 /// GitHub, each with its own authorities and logs.
 #[derive(Debug, Default)]
 pub struct SigstoreRoots {
+    /// Differs for each content of the file.
+    pub(crate) id: u64,
     pub(super) roots: Vec<TrustedRoot>,
 }
 
@@ -54,7 +67,10 @@ pub(super) struct TrustedRoot {
 /// A log with its key.
 #[derive(Debug)]
 pub(super) struct TrustedLog {
-    pub(super) id: Vec<u8>,
+    /// `logId`, or else the hash of the key.
+    id: Vec<u8>,
+    /// `checkpointKeyId`, which replaces `logId` for Rekor v2. It may be truncated to a key hint.
+    checkpoint_key_id: Option<Vec<u8>>,
     pub(super) key: PublicKey,
     valid: ValidityPeriod,
 }
@@ -66,11 +82,11 @@ struct SigstoreAuthority {
     valid: ValidityPeriod,
 }
 
-/// A period, in seconds since the Unix epoch.
-#[derive(Debug, Clone, Copy, Default)]
+/// A period with both its ends, in seconds since the Unix epoch.
+#[derive(Debug, Clone, Copy)]
 struct ValidityPeriod {
-    from: Option<i64>,
-    until: Option<i64>,
+    from: i64,
+    until: i64,
 }
 
 #[derive(Deserialize)]
@@ -92,26 +108,27 @@ struct LogInFile {
     #[serde(default)]
     base_url: String,
     public_key: KeyInFile,
-    log_id: LogId,
+    log_id: Option<LogId>,
+    checkpoint_key_id: Option<LogId>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct KeyInFile {
     raw_bytes: WireBytes,
-    #[serde(default)]
-    valid_for: PeriodInFile,
+    valid_for: Option<PeriodInFile>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AuthorityInFile {
-    cert_chain: CertificateList,
     #[serde(default)]
-    valid_for: PeriodInFile,
+    uri: String,
+    cert_chain: CertificateList,
+    valid_for: Option<PeriodInFile>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct PeriodInFile {
     start: Option<String>,
     end: Option<String>,
@@ -128,7 +145,9 @@ impl SigstoreRoots {
         if roots.iter().all(|root| root.signers.is_empty()) {
             return Err(InvalidTrustedRoot::Empty);
         }
-        Ok(Self { roots })
+        let mut hasher = DefaultHasher::new();
+        file.hash(&mut hasher);
+        Ok(Self { id: hasher.finish(), roots })
     }
 }
 
@@ -148,33 +167,68 @@ impl TrustedRoot {
         })
     }
 
-    /// Whether these authorities and logs vouch for a signature by a certificate.
-    pub(super) fn vouches(
+    /// Whether one of the CAs issued a certificate, at whatever time.
+    pub(super) fn has_issuer_of(&self, certificate: &X509Certificate<'_>) -> bool {
+        self.signers.iter().any(|authority| authority.is_issuer_of(certificate))
+    }
+
+    /// Verifies the proofs of a signature. Proofs from services that this root lacks are ignored.
+    pub(super) fn verify(
         &self,
         certificate: &X509Certificate<'_>,
         material: &SigningMaterial,
         signed: &SignedMessage<'_>,
-    ) -> bool {
-        let entries = material.entries.iter();
-        let logged: Vec<LoggedAt> = entries
-            .filter_map(|entry| log_entry::find(entry, &self.logs, &material.certificate, signed))
-            .collect();
-        if !self.logs.is_empty() && logged.is_empty() {
-            return false;
+    ) -> Result<(), KeylessError> {
+        let times = self.signing_times(material, signed)?;
+        let mut authorities = self.signers.iter().filter(|authority| {
+            times.iter().all(|time| authority.valid.contains(*time))
+                && authority.is_issuer_of(certificate)
+        });
+        if authorities.clone().next().is_none() {
+            return Err(KeylessError::OutsideValidity("CA"));
         }
-        let stamped = material.stamps.iter().filter_map(|stamp| self.stamped_at(stamp, signed));
-        let mut times = logged.iter().filter_map(|LoggedAt(time)| *time).chain(stamped);
-        times.any(|time| {
-            self.signers.iter().any(|authority| {
-                authority.issued(certificate, time)
-                    && (self.certificate_logs.is_empty()
-                        || certificate_log::has(
-                            &self.certificate_logs,
-                            certificate,
-                            &authority.certificates(),
-                        ))
-            })
-        })
+        let authority = authorities
+            .find(|authority| times.iter().all(|time| authority.issued(certificate, *time)))
+            .ok_or(KeylessError::Expired)?;
+        let logs = &self.certificate_logs;
+        if logs.is_empty() || certificate_log::has(logs, certificate, &authority.certificates()) {
+            Ok(())
+        } else {
+            Err(KeylessError::UnknownCertificateLog)
+        }
+    }
+
+    /// Verifies log entries and timestamps, and returns all times that they prove: at least one.
+    fn signing_times(
+        &self,
+        material: &SigningMaterial,
+        signed: &SignedMessage<'_>,
+    ) -> Result<Vec<i64>, KeylessError> {
+        let stamps = material.stamps.iter();
+        let stamped: Vec<i64> = stamps.filter_map(|stamp| self.stamped_at(stamp, signed)).collect();
+        let (mut times, mut is_logged) = (stamped.clone(), false);
+        for entry in &material.entries {
+            let mut logs = self.logs.iter().filter(|log| log.has_id(&entry.log_id.key_id.0));
+            let Some(log) = logs.clone().next() else { continue };
+            let time = log_entry::verify(entry, log, material, signed)?;
+            // An entry without a time of its own was made at the time of the timestamps. A file may
+            // list one key for several periods.
+            let logged = if time.is_some() { time.as_slice() } else { &stamped[..] };
+            if !logs.any(|log| logged.iter().all(|time| log.is_valid_at(*time))) {
+                return Err(KeylessError::OutsideValidity("transparency log"));
+            }
+            times.extend(time);
+            is_logged = true;
+        }
+        if !is_logged && !self.logs.is_empty() {
+            let unknown = material.entries.first().map(|entry| &entry.log_id.key_id.0[..]);
+            return Err(unknown.map_or(KeylessError::NotLogged, KeylessError::unknown_log));
+        }
+        match (times.is_empty(), material.stamps.is_empty()) {
+            (false, _) => Ok(times),
+            (true, false) => Err(KeylessError::UnknownTimestampAuthority),
+            (true, true) => Err(KeylessError::NoTime),
+        }
     }
 
     /// Returns when an authority of time stamps has seen a signature.
@@ -185,7 +239,8 @@ impl TrustedRoot {
         self.times.iter().find_map(|authority| {
             let (root, others) = authority.chain.split_last()?;
             let trusted = HashSet::from([root.clone()]);
-            let time = timestamp::confirmed_with(answer.0, signed.signature, &trusted, others)?;
+            let confirmed = |data| timestamp::confirmed_with(answer.0, data, &trusted, others);
+            let time = confirmed(signed.signature).or_else(|| confirmed(signed.envelope?))?;
             let middle = i64::midpoint(*time.start(), *time.end());
             authority.valid.contains(middle).then_some(middle)
         })
@@ -194,14 +249,28 @@ impl TrustedRoot {
 
 impl TrustedLog {
     fn read(log: LogInFile) -> Result<Self, InvalidTrustedRoot> {
-        let LogInFile { base_url, public_key, log_id } = log;
+        let LogInFile { base_url, public_key, log_id, checkpoint_key_id } = log;
         let bytes = public_key.raw_bytes.0;
         let key = match SubjectPublicKeyInfo::from_der(&bytes) {
             Ok((_, info)) => PublicKey::of(&info),
             Err(_) => PublicKey::of_rsa(&bytes),
         };
+        let valid = ValidityPeriod::parse(public_key.valid_for, &base_url);
         let key = key.ok_or(InvalidTrustedRoot::Key { log: base_url })?;
-        Ok(Self { id: log_id.key_id.0, key, valid: public_key.valid_for.read() })
+        let id = log_id.map_or_else(|| digest(&SHA256, &bytes).as_ref().to_vec(), |id| id.key_id.0);
+        let checkpoint_key_id =
+            checkpoint_key_id.map(|id| id.key_id.0).filter(|id| id.len() >= KEY_HINT_BYTES);
+        Ok(Self { id, checkpoint_key_id, key, valid })
+    }
+
+    /// Whether an entry with this log ID claims to be from this log.
+    pub(super) fn has_id(&self, id: &[u8]) -> bool {
+        self.id == id || self.checkpoint_key_id.as_ref().is_some_and(|own| id.starts_with(own))
+    }
+
+    /// Whether a checkpoint signature with this key hint claims to be from this log.
+    pub(super) fn has_key_hint(&self, hint: &[u8]) -> bool {
+        self.checkpoint_key_id.iter().chain([&self.id]).any(|id| id.starts_with(hint))
     }
 
     pub(super) fn is_valid_at(&self, time: i64) -> bool {
@@ -210,9 +279,9 @@ impl TrustedLog {
 }
 
 impl SigstoreAuthority {
-    fn of(AuthorityInFile { cert_chain, valid_for }: AuthorityInFile) -> Self {
+    fn of(AuthorityInFile { uri, cert_chain, valid_for }: AuthorityInFile) -> Self {
         let chain = cert_chain.certificates.into_iter().map(|found| found.raw_bytes.0).collect();
-        Self { chain, valid: valid_for.read() }
+        Self { chain, valid: ValidityPeriod::parse(valid_for, &uri) }
     }
 
     fn certificates(&self) -> Vec<X509Certificate<'_>> {
@@ -222,30 +291,40 @@ impl SigstoreAuthority {
             .collect()
     }
 
-    /// Whether it issued a certificate that was valid at a time.
+    fn is_issuer_of(&self, certificate: &X509Certificate<'_>) -> bool {
+        self.certificates().iter().any(|issuer| is_issued(certificate, issuer))
+    }
+
+    /// Whether it issued a certificate whose whole chain was valid at a time.
     fn issued(&self, certificate: &X509Certificate<'_>, time: i64) -> bool {
         let trusted: HashSet<Vec<u8>> = self.chain.last().cloned().into_iter().collect();
-        self.valid.contains(time)
-            && !trusted.contains(certificate.as_raw())
+        !trusted.contains(certificate.as_raw())
             && is_vouched_at(time, certificate, &self.certificates(), &trusted)
     }
 }
 
 impl ValidityPeriod {
-    fn contains(self, time: i64) -> bool {
-        self.from.is_none_or(|from| from <= time) && self.until.is_none_or(|until| time < until)
-    }
-}
+    const ALWAYS: Self = Self { from: i64::MIN, until: i64::MAX };
+    const NEVER: Self = Self { from: i64::MAX, until: i64::MIN };
 
-impl PeriodInFile {
-    fn read(self) -> ValidityPeriod {
-        let seconds = |text: Option<String>| {
-            // A time that cannot be read lies in no period.
-            text.map(|text| DateTime::parse_from_rfc3339(&text).map(|time| time.timestamp()).ok())
-        };
-        ValidityPeriod {
-            from: seconds(self.start).map(|from| from.unwrap_or(i64::MAX)),
-            until: seconds(self.end).map(|until| until.unwrap_or(i64::MIN)),
+    /// Parses the optional `validFor` of a service. A malformed one disables that service alone, so
+    /// that the registry still starts.
+    fn parse(period: Option<PeriodInFile>, service: &str) -> Self {
+        let Some(PeriodInFile { start, end }) = period else { return Self::ALWAYS };
+        let seconds = |text: String| Some(DateTime::parse_from_rfc3339(&text).ok()?.timestamp());
+        match (start.and_then(seconds), end.map_or(Some(i64::MAX), seconds)) {
+            (Some(from), Some(until)) => Self { from, until },
+            _ => {
+                tracing::warn!(
+                    service,
+                    "a service in the Sigstore trusted root is not trusted: its `validFor` needs a `start`, and times in RFC 3339"
+                );
+                Self::NEVER
+            }
         }
+    }
+
+    fn contains(self, time: i64) -> bool {
+        (self.from..=self.until).contains(&time)
     }
 }

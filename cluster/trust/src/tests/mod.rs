@@ -1,5 +1,6 @@
 //! Signatures as cosign and notation make them, good ones and those that must not count.
 
+mod callers;
 mod keyless;
 mod keys;
 mod registry;
@@ -94,10 +95,9 @@ fn cosigns_payload_counts_for_its_image_and_with_its_key_alone() {
 fn a_bundle_counts_if_it_says_that_the_image_is_signed() {
     let key = KeyPair::generate().unwrap();
     let keyring = SignatureKeyring::of(&[trusted(TrustStore::Cosign, key.public_key_pem())]);
-    let signer_after = |wrong: usize, predicate: &str, image: &Digest| {
+    let signer_after = |wrong: usize, kind: &str, predicate: &str, image: &Digest| {
         let subject = json!([{ "digest": { "sha256": image.hex() } }]);
         let statement = json!({ "_type": "https://in-toto.io/Statement/v1", "predicateType": predicate, "subject": subject }).to_string();
-        let kind = "application/vnd.in-toto+json";
         let signature = key
             .sign(
                 format!("DSSEv1 {} {kind} {} {statement}", kind.len(), statement.len()).as_bytes(),
@@ -111,11 +111,13 @@ fn a_bundle_counts_if_it_says_that_the_image_is_signed() {
             &self::image(),
         )
     };
-    let signer = |predicate: &str, image: &Digest| signer_after(0, predicate, image);
+    let (kind, signed) = (statement::STATEMENT, statement::IS_SIGNED);
+    let signer = |predicate: &str, image: &Digest| signer_after(0, kind, predicate, image);
+    assert_eq!(signer_after(0, "text/plain", signed, &image()), None, "it is no statement");
     assert!(signer(statement::IS_SIGNED, &image()).is_some());
-    assert!(signer_after(1, statement::IS_SIGNED, &image()).is_some());
+    assert!(signer_after(1, kind, signed, &image()).is_some());
     // A megabyte of signatures would keep a processor busy for minutes.
-    assert_eq!(signer_after(statement::SIGNATURES_MAX, statement::IS_SIGNED, &image()), None);
+    assert_eq!(signer_after(statement::SIGNATURES_MAX, kind, signed, &image()), None);
     assert_eq!(signer("https://spdx.dev/Document", &image()), None);
     assert_eq!(signer(statement::IS_SIGNED, &Digest::sha256(b"other")), None);
 }

@@ -108,7 +108,7 @@ impl Signing {
         let repository = SignedRepository { registry: &**registry, cx, name: repository };
         let (image, wanted) = (self.image.digest, WantedSigner::with_key());
         let signer = self.trust.find_signer(repository, image, None, &wanted).await?;
-        Ok(signer.is_some())
+        Ok(signer.is_ok())
     }
 
     /// The signature in a manifest as people see it, and whether it could be read.
@@ -173,7 +173,7 @@ async fn signatures_at_another_registry_count_for_an_image_on_its_way_from_there
         let repository = SignedRepository { registry: &**registry, cx, name: repository };
         let wanted = WantedSigner::with_key();
         let signer = signing.trust.find_signer(repository, image.digest, listed_by, &wanted).await;
-        signer.unwrap().is_some()
+        signer.unwrap().is_ok()
     };
     assert_eq!([is_signed(None).await, is_signed(Some(signing.image.digest)).await], [false, true]);
 }
@@ -285,7 +285,7 @@ async fn provenance_of_buildkit_counts_if_its_index_is_signed() {
         let SuiteClient { registry, cx, repository } = &signing.client;
         let repository = SignedRepository { registry: &**registry, cx, name: repository };
         let found = signing.trust.find_signer(repository, signing.image.digest, None, &wanted);
-        found.await.unwrap().map(|signer| signer.provenance.unwrap().sources.clone())
+        found.await.unwrap().ok().map(|signer| signer.provenance.unwrap().sources.clone())
     };
     let acme = "https://github.com/acme/*";
     assert_eq!(sources(acme).await, None, "anybody can write provenance");

@@ -6,7 +6,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::{CallContext, RegistryError, UserName};
 use zot_oci::{Digest, Manifest, RepositoryName};
-use zot_trust::{SignatureVerifier, SignedRepository, WantedSigner, is_attestation};
+use zot_trust::{SignatureVerifier, SignedRepository, TrustedSigner, WantedSigner, is_attestation};
 
 use crate::{
     PullThrough,
@@ -60,21 +60,26 @@ impl UpstreamImages {
         verifier.use_keys(&found.map(|found| found.record.trusted_keys).unwrap_or_default());
         let (image, keys) = ((repository.clone(), *digest), verifier.keys());
         let now = self.cooldowns.records.now_unix_ms();
-        let known = verdicts.lock().get(&image).copied().filter(|known| {
-            known.keys == keys && now.abs_diff(known.found_unix_ms) < VERDICT_HOLDS_MS
-        });
+        let previous = verdicts.lock().get(&image).copied().filter(|known| known.keys == keys);
+        let known = previous.filter(|known| now.abs_diff(known.found_unix_ms) < VERDICT_HOLDS_MS);
         if let Some(known) = known {
             return Ok(known.is_trusted);
         }
         let cache = PullThrough::of_one(self, &source.upstream);
         let signed = SignedRepository { registry: &cache, cx: &cx, name: repository };
-        let is_trusted = verifier.find_signer(signed, *digest, None, wanted).await?.is_some()
-            || !wanted.provenance.is_empty()
-                && verifier
-                    .find_signer(signed, *digest, None, &wanted.without_provenance())
-                    .await?
-                    .is_some()
-                && self.lists_provenance(source, signed, digest, wanted).await?;
+        let mut found = verifier.find_signer(signed, *digest, None, wanted).await?.map(|_| true);
+        if found.is_err() && !wanted.provenance.is_empty() {
+            found = match verifier.find_signer(signed, *digest, None, &wanted.of_index()).await? {
+                Ok(by) => Ok(self.lists_provenance(source, signed, digest, &by, wanted).await?),
+                Err(rejection) => Err(rejection),
+            };
+        }
+        let is_trusted = found.unwrap_or_else(|rejection| {
+            if let Some(reason) = rejection.detail().filter(|_| previous.is_none()) {
+                tracing::info!(%repository, %digest, reason, "an upstream image does not meet `cooldownTrusted`");
+            }
+            false
+        });
         verdicts.lock().put(image, TrustVerdict { is_trusted, keys, found_unix_ms: now });
         Ok(is_trusted)
     }
@@ -85,6 +90,7 @@ impl UpstreamImages {
         source: &UpstreamRepository,
         signed: SignedRepository<'_>,
         index: &Digest,
+        signer: &TrustedSigner,
         wanted: &WantedSigner,
     ) -> Result<bool, RegistryError> {
         let fetch = async |digest: Digest| match source
@@ -109,6 +115,6 @@ impl UpstreamImages {
                 self.passing.add(signed.name, &manifest);
             }
         }
-        signed.has_provenance_of_all(&index, wanted).await
+        signed.has_provenance_of_all(&index, signer, wanted).await
     }
 }

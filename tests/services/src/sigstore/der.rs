@@ -22,11 +22,15 @@ pub(super) fn written(first: u8, parts: &[&[u8]]) -> Vec<u8> {
     [&[first][..], &length, &content].concat()
 }
 
-/// Returns the first element inside another one.
-pub(super) fn first_inside(element: &[u8]) -> &[u8] {
-    let (_, inside) = split(element);
-    let (length, _) = split(inside);
-    &inside[..length]
+/// Returns the elements inside another one.
+pub(super) fn inside(element: &[u8]) -> Vec<&[u8]> {
+    let (mut elements, (_, mut rest)) = (Vec::new(), split(element));
+    while !rest.is_empty() {
+        let (first, others) = rest.split_at(split(rest).0);
+        elements.push(first);
+        rest = others;
+    }
+    elements
 }
 
 /// Returns the length of an element with its start, and its content.

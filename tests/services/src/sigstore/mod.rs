@@ -3,6 +3,7 @@
 //! stamps. Everything has the form that the real services and cosign write.
 
 mod der;
+mod signer;
 mod time_stamp;
 
 use std::{
@@ -19,7 +20,8 @@ use rcgen::{
 };
 use serde_json::{Value, json};
 
-use self::der::{OCTETS, UTF8, first_inside, written};
+use self::der::{OCTETS, inside, written};
+pub use self::signer::{GITHUB, Signer};
 
 /// How long a signer may use a certificate.
 const VALID_FOR: Duration = Duration::from_secs(600);
@@ -27,20 +29,13 @@ const VALID_FOR: Duration = Duration::from_secs(600);
 /// The type of a signed statement.
 const STATEMENT: &str = "application/vnd.in-toto+json";
 
-/// An account or a job, with the provider that vouches for it.
-#[derive(Debug, Clone, Copy)]
-pub struct Signer<'a> {
-    /// The provider.
-    pub issuer: &'a str,
-    /// The account or job.
-    pub identity: &'a str,
-}
-
 /// How others learn when a signature was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Witness {
     /// A public log notes it, as for public projects.
     Log,
+    /// A Rekor v2 log notes it without a time, which a timestamp adds.
+    TiledLog,
     /// An authority of time stamps confirms it, as for private projects at GitHub.
     TimeStamps,
 }
@@ -103,7 +98,7 @@ impl Sigstore {
             json!({ "uri": "https://ca.test", "certChain": { "certificates": chain }, "validFor": from })
         };
         let (logs, certificate_logs) = match self.witness {
-            Witness::Log => (
+            Witness::Log | Witness::TiledLog => (
                 vec![log("https://log.test", &self.log)],
                 vec![log("https://ct.test", &self.certificate_log)],
             ),
@@ -123,30 +118,72 @@ impl Sigstore {
         let payload = statement.to_string().into_bytes();
         let certified = self.certify(signer);
         let signature = certified.key.sign(&envelope_message(&payload)).expect("a signature");
+        let envelope = envelope(&payload, &signature);
         let mut material = json!({
             "certificate": { "rawBytes": encoded(certified.certificate.der()) },
         });
         match self.witness {
             Witness::Log => {
                 let logged = json!({ "signature": encoded(&signature), "verifier": encoded(certified.certificate.pem().as_bytes()) });
-                let spec = json!({ "payloadHash": hash(&payload), "signatures": [logged] });
+                let spec = json!({ "envelopeHash": hash(envelope.to_string().as_bytes()), "payloadHash": hash(&payload), "signatures": [logged] });
                 let body = json!({ "apiVersion": "0.0.1", "kind": "dsse", "spec": spec });
-                material["tlogEntries"] = json!([self.logged(body.to_string().as_bytes())]);
+                material["tlogEntries"] = json!([self.logged(&body)]);
             }
-            Witness::TimeStamps => {
-                let stamp = json!({ "signedTimestamp": encoded(&self.stamps.stamp(&signature)) });
-                material["timestampVerificationData"] = json!({ "rfc3161Timestamps": [stamp] });
+            Witness::TiledLog => {
+                let verifier = json!({ "keyDetails": "PKIX_ECDSA_P256_SHA_256", "x509Certificate": material["certificate"] });
+                let hash = digest(&SHA256, &envelope_message(&payload));
+                let record = json!({
+                    "data": { "algorithm": "SHA2_256", "digest": encoded(hash.as_ref()) },
+                    "signature": { "content": encoded(&signature), "verifier": verifier },
+                });
+                let body = json!({ "apiVersion": "0.0.2", "kind": "hashedrekord", "spec": { "hashedRekordV002": record } });
+                material["tlogEntries"] = json!([self.logged(&body)]);
             }
+            Witness::TimeStamps => {}
+        }
+        if self.witness != Witness::Log {
+            material["timestampVerificationData"] = self.timestamps(&signature, SystemTime::now());
         }
         json!({
             "mediaType": "application/vnd.dev.sigstore.bundle.v0.3+json",
             "verificationMaterial": material,
-            "dsseEnvelope": {
-                "payload": encoded(&payload),
-                "payloadType": STATEMENT,
-                "signatures": [{ "sig": encoded(&signature) }],
-            },
+            "dsseEnvelope": envelope,
         })
+    }
+
+    /// Returns the `timestampVerificationData` of a bundle with a signature.
+    pub fn timestamps(&self, signature: &[u8], time: SystemTime) -> Value {
+        let stamp = json!({ "signedTimestamp": encoded(&self.stamps.stamp(signature, time)) });
+        json!({ "rfc3161Timestamps": [stamp] })
+    }
+
+    /// Signs a statement for a `.att` tag, as Tekton Chains and cosign 2 do. Returns the envelope and
+    /// the annotations of its layer.
+    pub fn attestation(
+        &self,
+        signer: Signer<'_>,
+        statement: &Value,
+    ) -> (Vec<u8>, BTreeMap<String, String>) {
+        let payload = statement.to_string().into_bytes();
+        let certified = self.certify(signer);
+        let signature = certified.key.sign(&envelope_message(&payload)).expect("a signature");
+        let envelope = envelope(&payload, &signature).to_string().into_bytes();
+        let pem = certified.certificate.pem();
+        let (name, proof) = if self.witness == Witness::Log {
+            let content = json!({ "hash": hash(&envelope), "payloadHash": hash(&payload) });
+            let spec = json!({ "content": content, "publicKey": encoded(pem.as_bytes()) });
+            let body = json!({ "apiVersion": "0.0.1", "kind": "intoto", "spec": spec });
+            ("bundle", self.annotated_entry(&body))
+        } else {
+            let stamp = encoded(&self.stamps.stamp(&envelope, SystemTime::now()));
+            ("rfc3161timestamp", json!({ "SignedRFC3161Timestamp": stamp }))
+        };
+        let annotations = BTreeMap::from([
+            ("dev.cosignproject.cosign/signature".to_owned(), String::new()),
+            ("dev.sigstore.cosign/certificate".to_owned(), pem),
+            (format!("dev.sigstore.cosign/{name}"), proof.to_string()),
+        ]);
+        (envelope, annotations)
     }
 
     /// Signs a payload as cosign before release 3 does, and returns the annotations of its layer.
@@ -157,10 +194,7 @@ impl Sigstore {
         let signed = json!({ "content": encoded(&signature), "publicKey": { "content": encoded(pem.as_bytes()) } });
         let spec = json!({ "data": { "hash": hash(payload) }, "signature": signed });
         let body = json!({ "apiVersion": "0.0.1", "kind": "hashedrekord", "spec": spec });
-        let (body, time) = (encoded(body.to_string().as_bytes()), seconds());
-        let (id, promise) = (hex(&id(&self.log)), self.promise(&body, time, 7));
-        let logged = json!({ "body": body, "integratedTime": time, "logIndex": 7, "logID": id });
-        let entry = json!({ "SignedEntryTimestamp": encoded(&promise), "Payload": logged });
+        let entry = self.annotated_entry(&body);
         BTreeMap::from([
             ("dev.cosignproject.cosign/signature".to_owned(), encoded(&signature)),
             ("dev.sigstore.cosign/certificate".to_owned(), pem),
@@ -168,8 +202,17 @@ impl Sigstore {
         ])
     }
 
+    /// Logs an entry, and returns it as cosign's annotations have it.
+    fn annotated_entry(&self, body: &Value) -> Value {
+        let (body, time) = (encoded(body.to_string().as_bytes()), seconds());
+        let (id, promise) = (hex(&id(&self.log)), self.promise(&body, time, 7));
+        let logged = json!({ "body": body, "integratedTime": time, "logIndex": 7, "logID": id });
+        json!({ "SignedEntryTimestamp": encoded(&promise), "Payload": logged })
+    }
+
     /// Issues a certificate, which the log of certificates has signed before it was complete.
-    fn certify(&self, Signer { issuer, identity }: Signer<'_>) -> SigningCertificate {
+    fn certify(&self, signer: Signer<'_>) -> SigningCertificate {
+        let identity = signer.identity;
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -182,12 +225,9 @@ impl Sigstore {
         let is_address = identity.contains("://");
         params.subject_alt_names =
             vec![if is_address { SanType::URI(name) } else { SanType::Rfc822Name(name) }];
-        let extension = |last: u64, content: Vec<u8>| {
-            CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 57264, 1, last], content)
-        };
-        params.custom_extensions = vec![extension(8, written(UTF8, &[issuer.as_bytes()]))];
+        params.custom_extensions = signer.extensions();
         let incomplete = params.signed_by(&key, &self.issuer.issuer).expect("a certificate");
-        let signed = self.certificate_signature(first_inside(incomplete.der()));
+        let signed = self.certificate_signature(inside(incomplete.der())[0]);
         let place = [1, 3, 6, 1, 4, 1, 11129, 2, 4, 2];
         params.custom_extensions.push(CustomExtension::from_oid_content(&place, signed));
         let certificate = params.signed_by(&key, &self.issuer.issuer).expect("a certificate");
@@ -215,22 +255,23 @@ impl Sigstore {
     }
 
     /// Notes an entry in the log, as the second of three.
-    fn logged(&self, body: &[u8]) -> Value {
+    fn logged(&self, body: &Value) -> Value {
+        let kind = json!({ "kind": body["kind"], "version": body["apiVersion"] });
+        let body = &body.to_string().into_bytes()[..];
+        let origin = if self.witness == Witness::Log { "log.test - 1" } else { "log.test" };
         let node = |parts: &[&[u8]]| digest(&SHA256, &parts.concat()).as_ref().to_vec();
         let leaf = |entry: &[u8]| node(&[&[0], entry]);
         let (before, after) = (leaf(b"before"), leaf(b"after"));
         let root = node(&[&[1], &node(&[&[1], &before, &leaf(body)]), &after]);
-        let text = format!("log.test - 1\n3\n{}\n", encoded(&root));
+        let text = format!("{origin}\n3\n{}\n", encoded(&root));
         let signature = self.log.sign(text.as_bytes()).expect("a signature");
         let signature = [&id(&self.log)[..4], &signature].concat();
         let checkpoint = format!("{text}\n\u{2014} log.test {}\n", encoded(&signature));
         let (encoded_body, time) = (encoded(body), seconds());
-        json!({
-            "logIndex": "1001",
+        let mut entry = json!({
+            "logIndex": "1",
             "logId": { "keyId": encoded(&id(&self.log)) },
-            "kindVersion": { "kind": "dsse", "version": "0.0.1" },
-            "integratedTime": time.to_string(),
-            "inclusionPromise": { "signedEntryTimestamp": encoded(&self.promise(&encoded_body, time, 1001)) },
+            "kindVersion": kind,
             "inclusionProof": {
                 "logIndex": "1",
                 "rootHash": encoded(&root),
@@ -239,7 +280,15 @@ impl Sigstore {
                 "checkpoint": { "envelope": checkpoint },
             },
             "canonicalizedBody": encoded_body,
-        })
+        });
+        if self.witness == Witness::Log {
+            // Rekor v1 counts the entries of its earlier trees too.
+            let promise = encoded(&self.promise(&encoded_body, time, 1001));
+            entry["logIndex"] = json!("1001");
+            entry["integratedTime"] = json!(time.to_string());
+            entry["inclusionPromise"] = json!({ "signedEntryTimestamp": promise });
+        }
+        entry
     }
 
     /// The log's signature of an entry with its time.
@@ -256,6 +305,14 @@ fn authority(name: &str) -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params
+}
+
+fn envelope(payload: &[u8], signature: &[u8]) -> Value {
+    json!({
+        "payload": encoded(payload),
+        "payloadType": STATEMENT,
+        "signatures": [{ "sig": encoded(signature) }],
+    })
 }
 
 /// The bytes that the signature of a statement covers.

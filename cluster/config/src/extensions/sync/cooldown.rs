@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{SyncConfig, SyncContent};
-use crate::http::pull_rules::{KeylessSignerConfig, ProvenanceConfig, PullRules};
+use crate::http::keyless_signer::KeylessSignerConfig;
+use crate::http::pull_rules::{ProvenanceConfig, PullRules};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::repository_pattern::{InvalidRepositoryPattern, PatternUse, RepositoryPattern};
