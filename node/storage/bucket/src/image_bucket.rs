@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use uuid::Uuid;
 use zot_contract::UploadId;
 use zot_storage::{
     ListedBytes, Result,
@@ -58,8 +59,8 @@ impl HeartbeatBucket for BucketBlobs {
         let prefix = self.store().keys.of(WRITERS);
         let listed = self.store().bucket.list(&prefix).await?;
         let names = listed.iter().filter_map(|object| object.what.strip_prefix(&prefix));
-        // Some tools that copy buckets create an object for the folder itself.
-        Ok(names.filter(|name| !name.is_empty()).map(str::to_owned).collect())
+        // Tools that copy buckets leave objects of their own, such as one for the folder itself.
+        Ok(names.filter(|name| Uuid::try_parse(name).is_ok()).map(str::to_owned).collect())
     }
 
     async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>> {

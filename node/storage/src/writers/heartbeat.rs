@@ -163,7 +163,9 @@ impl HeartbeatStores {
 
     pub(super) async fn get_object(&self, process: &str) -> Result<Option<Heartbeat>> {
         let bytes = self.bucket.get_heartbeat(process).await?;
-        bytes.map(|bytes| Heartbeat::decode(&bytes, format_args!("object `{process}`"))).transpose()
+        bytes
+            .map(|bytes| Heartbeat::decode(&bytes, format_args!("object `_zot/writers/{process}`")))
+            .transpose()
     }
 
     pub(super) async fn put_row(&self, heartbeat: &Heartbeat) -> Result<()> {
