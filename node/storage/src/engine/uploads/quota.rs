@@ -172,7 +172,12 @@ impl Engine {
                 self.release_quota(id);
                 return Ok(true);
             };
-            if !is_abandoned || self.uploads.get(id).is_some() || !self.forget(id, &saved).await? {
+            if !is_abandoned || self.uploads.get(id).is_some() {
+                return Ok(false);
+            }
+            // A copy of a database has the sessions of the original's uploads.
+            self.content.expect_sole_writer().await?;
+            if !self.forget(id, &saved).await? {
                 return Ok(false);
             }
         }
