@@ -203,6 +203,8 @@ async fn a_key_ends_when_it_expires() {
         let client = registry.client();
         let past = json!({"expirationDate": "2020-01-02T03:04:05Z"});
         client.post(PATH).basic("alice", "pw-alice").body(past.to_string()).await.expect(400);
+        let misspelt = client.post(PATH).basic("alice", "pw-alice").body(r#"{"expires": "2100"}"#);
+        assert!(misspelt.await.expect(400).text().contains("unknown field `expires`"));
         // The format in zot's documentation.
         make(&client, "alice", json!({"expirationDate": "Sat, 02 Jan 2100 03:04:05 +0000"})).await;
         let mut key = String::new();

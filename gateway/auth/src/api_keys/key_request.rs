@@ -1,6 +1,9 @@
 //! The JSON for creating and listing keys, as zot has it.
 
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{Error as _, MapAccess, Visitor},
+};
 use zot_config::Secret;
 use zot_contract::ApiKey;
 
@@ -23,9 +26,9 @@ pub struct ApiKeyRequest {
 /// The request is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidApiKeyRequest {
-    /// The JSON is malformed.
-    #[error("body is not a JSON object with `label`, `scopes` and `expirationDate`")]
-    Json(#[source] serde_json::Error),
+    /// The JSON is malformed, or has an unknown field.
+    #[error("invalid request body: {0}")]
+    Json(serde_json::Error),
     /// The expiry is malformed.
     #[error("`expirationDate` is a time of neither RFC 3339 nor RFC 1123")]
     Date,
@@ -37,12 +40,50 @@ pub enum InvalidApiKeyRequest {
     Scope(#[from] InvalidScope),
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+/// The fields of a request.
+const FIELDS: &[&str] = &["label", "scopes", "expirationDate"];
+
+/// The body of a request. Field names match in any letter case, as in Go. An unknown or repeated
+/// field is an error, because ignoring it could create a key with fewer limits than intended.
+#[derive(Default)]
 struct ApiKeyRequestBody {
     label: Option<String>,
     scopes: Option<Vec<String>>,
     expiration_date: Option<String>,
+}
+
+struct BodyVisitor;
+
+impl<'de> Deserialize<'de> for ApiKeyRequestBody {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(BodyVisitor)
+    }
+}
+
+impl<'de> Visitor<'de> for BodyVisitor {
+    type Value = ApiKeyRequestBody;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a JSON object with `label`, `scopes` and `expirationDate`")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+        let (mut body, mut seen) = (ApiKeyRequestBody::default(), Vec::new());
+        while let Some(name) = map.next_key::<String>()? {
+            let field = FIELDS.iter().copied().find(|field| field.eq_ignore_ascii_case(&name));
+            match field {
+                Some(field) if seen.contains(&Some(field)) => {
+                    return Err(M::Error::duplicate_field(field));
+                }
+                Some("label") => body.label = map.next_value()?,
+                Some("scopes") => body.scopes = map.next_value()?,
+                Some("expirationDate") => body.expiration_date = map.next_value()?,
+                _ => return Err(M::Error::unknown_field(&name, FIELDS)),
+            }
+            seen.push(field);
+        }
+        Ok(body)
+    }
 }
 
 impl ApiKeyRequest {
@@ -119,11 +160,34 @@ mod tests {
 
     #[test]
     fn a_wish_is_read() {
-        let body = br#"{"label": "ci", "scopes": ["a/**:read"], "expirationDate": "2030-01-02T03:04:05Z", "more": 1}"#;
+        let body = br#"{"label": "ci", "scopes": ["a/**:read"], "expirationDate": "2030-01-02T03:04:05Z"}"#;
         let wish = ApiKeyRequest::read(body, 0).unwrap();
         assert_eq!((wish.label.as_str(), wish.expires_unix_ms), ("ci", Some(1_893_553_445_000)));
         for body in ["{}", r#"{"label": null, "scopes": null, "expirationDate": ""}"#] {
             assert_eq!(ApiKeyRequest::read(body.as_bytes(), 0).unwrap(), ApiKeyRequest::default());
+        }
+    }
+
+    #[test]
+    fn requests_of_zui_and_of_go_clients_are_read() {
+        let of_zui = br#"{"label":"ci","expirationDate":"2030-01-02T04:04:05.000+01:00"}"#;
+        let request = ApiKeyRequest::read(of_zui, 0).unwrap();
+        assert_eq!(request.expires_unix_ms, Some(1_893_553_445_000));
+        let of_go = br#"{"Label":"ci","SCOPES":["a"],"ExpirationDate":"2030-01-02T03:04:05Z"}"#;
+        let expected = ApiKeyRequest { scopes: vec!["a".to_owned()], ..request };
+        assert_eq!(ApiKeyRequest::read(of_go, 0).unwrap(), expected);
+    }
+
+    #[test]
+    fn unknown_and_repeated_fields_are_named() {
+        for (body, message) in [
+            (r#"{"scope": ["a"]}"#, "unknown field `scope`, expected one of `label`, `scopes`"),
+            (r#"{"expiration_date": null}"#, "unknown field `expiration_date`"),
+            (r#"{"scopes": ["a"], "Scopes": null}"#, "duplicate field `scopes`"),
+            ("[null, null, null]", "expected a JSON object"),
+        ] {
+            let error = ApiKeyRequest::read(body.as_bytes(), 0).unwrap_err().to_string();
+            assert!(error.contains(message), "{error}");
         }
     }
 
