@@ -10,7 +10,7 @@ use zot_macros::boxed;
 use zot_runtime::{file_watch::RELOAD_POLL, tasks::BackgroundTasks};
 
 use crate::{
-    accounts::{GroupRecorder, UserRecordStore},
+    accounts::{GroupRecorder, HtpasswdAccounts, UserRecordStore},
     api_keys::{ApiKeyFilter, ApiKeys},
     auth_dependencies::AuthDependencies,
     auth_open_error::AuthOpenError,
@@ -25,7 +25,7 @@ use crate::{
     authz::AccessPolicy,
     browser::{self, BrowserAuthentication},
     challenge::LoginChallenges,
-    identity::{KnownUsers, PasswordSource},
+    identity::PasswordSource,
     own_key::own_key,
 };
 
@@ -127,7 +127,7 @@ struct PasswordSources {
     sources: Vec<Box<dyn PasswordSource>>,
     api_keys: Option<ApiKeys>,
     /// The users of the htpasswd file.
-    users_of_file: Option<Arc<dyn KnownUsers>>,
+    users_of_file: Option<Arc<HtpasswdAccounts>>,
 }
 
 impl PasswordSources {
@@ -162,10 +162,11 @@ impl PasswordSources {
                 }
                 LoginWay::Htpasswd(settings) => {
                     let htpasswd = HtpasswdFile::open(settings.path.clone(), RELOAD_POLL, tasks)?;
-                    let users = users_of_file.insert(htpasswd.known_users());
-                    if knows_all_users(http) {
-                        api_keys = api_keys.map(|keys| keys.of_known_users(Arc::clone(users)));
-                    }
+                    let (roster, records) = (htpasswd.roster(), Arc::clone(accounts));
+                    let users =
+                        HtpasswdAccounts::start(roster, records, knows_all_users(http), tasks);
+                    api_keys = api_keys.map(|keys| keys.with_htpasswd(Arc::clone(&users)));
+                    users_of_file = Some(users);
                     asked.push(noted(Box::new(htpasswd)));
                 }
                 // API keys come first, and the others are no passwords.

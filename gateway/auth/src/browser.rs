@@ -10,10 +10,9 @@ use zot_redis::{RedisConnection, RedisKeyGroup};
 use zot_runtime::telemetry::chain;
 
 use crate::{
-    accounts::UserRecordStore,
+    accounts::{HtpasswdAccounts, UserRecordStore},
     auth_dependencies::AuthDependencies,
     auth_open_error::AuthOpenError,
-    identity::KnownUsers,
     openid::ProviderLogins,
     sessions::{
         BrowserSessions, DirectoryStore, MemoryStore, RecordGroup, RecordStore, RedisStore,
@@ -55,7 +54,7 @@ impl BrowserAuthentication {
         config: &Config,
         surroundings: &AuthDependencies,
         accounts: &Arc<UserRecordStore>,
-        users_of_file: Option<Arc<dyn KnownUsers>>,
+        htpasswd: Option<Arc<HtpasswdAccounts>>,
     ) -> Result<Self, AuthOpenError> {
         let (http, auth) = (&config.http, &config.http.auth);
         if !http.has_sessions() {
@@ -76,7 +75,7 @@ impl BrowserAuthentication {
             secure,
         );
         let sessions =
-            Arc::new(sessions.revocable_in(Arc::clone(accounts)).of_users_in_file(users_of_file));
+            Arc::new(sessions.revocable_in(Arc::clone(accounts)).with_htpasswd(htpasswd));
         let open = |openid| ProviderLogins::open(http, openid, logins, Arc::clone(&sessions));
         let logins = auth.openid.as_ref().map(open).transpose()?;
         Ok(Self { sessions: Some(sessions), logins })

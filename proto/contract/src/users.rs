@@ -93,8 +93,8 @@ pub struct UserRecord {
     pub trusted_keys: Vec<TrustedKey>,
     /// The browser sessions that began lately, the oldest first. Some may have ended.
     pub sessions: Vec<SessionMark>,
-    /// Values that gateways share: browser sessions and unfinished logins. Only the records of
-    /// [`UserName::of_gateway_values`] have any.
+    /// Values that gateways share: browser sessions and unfinished logins. These are in the
+    /// records of [`UserName::of_gateway_values`]; a user's record has the user's htpasswd state.
     pub gateway_values: Vec<GatewayValue>,
 }
 

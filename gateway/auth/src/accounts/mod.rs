@@ -1,16 +1,22 @@
 //! The records of users, with a cache of some seconds. Concurrent changes by several processes do
 //! not overwrite each other.
 
+mod htpasswd_accounts;
 mod logins;
 
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use zot_contract::{CallContext, Registry, RegistryError, Result, UserName, UserRecord};
+use zot_contract::{
+    CallContext, ListPage, PageRequest, Registry, RegistryError, Result, UserName, UserRecord,
+};
 use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
 
+use crate::now::now_unix_ms;
+
+pub(crate) use htpasswd_accounts::HtpasswdAccounts;
 pub use logins::GroupRecorder;
 
 /// Makes the context for the gateway's own requests to the registry.
@@ -28,6 +34,13 @@ const ATTEMPTS_MAX: u32 = 16;
 
 /// The longest pause before the second attempt. Later pauses are longer.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// The names in one page of a listing.
+const NAMES_PER_PAGE: usize = 1000;
+
+/// The largest difference between the clocks of gateways, in milliseconds. Revocations are dated so
+/// far ahead, so that they are later than all existing sessions.
+const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
 /// The records of users.
 pub struct UserRecordStore {
@@ -97,6 +110,15 @@ impl UserRecordStore {
     pub(crate) async fn read(&self, user: &UserName) -> Result<Option<UserRecord>> {
         let found = self.registry.find_user(&(self.internal)(), user).await?;
         Ok(found.map(|found| found.record))
+    }
+
+    /// A page of the names that have a record.
+    async fn list(&self, after: Option<&UserName>) -> Result<ListPage<UserName>> {
+        let page = match after {
+            Some(after) => PageRequest::after(after.as_str(), NAMES_PER_PAGE),
+            None => PageRequest::first(NAMES_PER_PAGE),
+        };
+        self.registry.list_users(&(self.internal)(), &page).await
     }
 
     /// Changes the record of a user. `change` returns a result, or `None` if there is nothing to
@@ -173,6 +195,14 @@ impl UserRecordStore {
         }
         Arc::clone(seen.entry(user.clone()).or_default())
     }
+}
+
+/// Ends all sessions of a user that have begun, including one that began at `begun_unix_ms`.
+pub(crate) fn revoke_sessions(record: &mut UserRecord, begun_unix_ms: u64) {
+    // Sessions may have begun exactly at an earlier revocation. They have to end too.
+    let after_all = record.sessions_valid_from_unix_ms.max(begun_unix_ms).saturating_add(1);
+    record.sessions_valid_from_unix_ms =
+        now_unix_ms().saturating_add(CLOCK_SKEW_MAX_MS).max(after_all);
 }
 
 impl fmt::Debug for UserRecordStore {

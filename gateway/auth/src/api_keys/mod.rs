@@ -22,7 +22,7 @@ use zot_macros::boxed;
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
-    accounts::UserRecordStore,
+    accounts::{HtpasswdAccounts, UserRecordStore},
     identity::{
         AccessScope, AuthenticatedUser, CredentialKind, CredentialRights, CredentialVerdict,
         PasswordSource,
@@ -34,7 +34,7 @@ pub use key_filter::ApiKeyFilter;
 pub use key_request::{ApiKeyRequest, InvalidApiKeyRequest, KeyDescription};
 pub use scope::InvalidScope;
 
-pub use crate::identity::{CanonicalNameLookup, KnownUsers};
+pub use crate::identity::CanonicalNameLookup;
 
 use canonical_names::{CanonicalNameCache, DIRECTORY};
 use last_uses::UnsavedApiKeyUses;
@@ -57,7 +57,7 @@ pub struct ApiKeys {
     uses: Arc<UnsavedApiKeyUses>,
     /// The compiled scopes by key; they never change.
     scopes: Arc<Mutex<HashMap<Uuid, Arc<[AccessScope]>>>>,
-    users: Option<Arc<dyn KnownUsers>>,
+    htpasswd: Option<Arc<HtpasswdAccounts>>,
     spellings: Arc<CanonicalNameCache>,
 }
 
@@ -69,13 +69,13 @@ impl ApiKeys {
             "save-uses-of-api-keys",
             Arc::clone(&uses).keep_saving(Arc::clone(&accounts), tasks.stop()),
         );
-        Self { accounts, uses, scopes: Arc::default(), users: None, spellings: Arc::default() }
+        Self { accounts, uses, scopes: Arc::default(), htpasswd: None, spellings: Arc::default() }
     }
 
-    /// Accepts only keys of users that `users` knows, so that a key ends with its user.
+    /// Ends the keys of users who are removed from the htpasswd file.
     #[must_use]
-    pub fn of_known_users(self, users: Arc<dyn KnownUsers>) -> Self {
-        Self { users: Some(users), ..self }
+    pub(crate) fn with_htpasswd(self, htpasswd: Arc<HtpasswdAccounts>) -> Self {
+        Self { htpasswd: Some(htpasswd), ..self }
     }
 
     /// Accepts the keys of a directory's users under every spelling of their names that the
@@ -126,6 +126,9 @@ impl ApiKeys {
         let add = |record: &mut UserRecord| {
             let is_there = record.api_keys.iter().any(|there| there.id == key.id);
             if !is_there {
+                if let Some(htpasswd) = &self.htpasswd {
+                    htpasswd.claim(user, record);
+                }
                 forget_expired(&mut record.api_keys);
                 record.api_keys.push(key.clone());
             }
@@ -213,7 +216,7 @@ impl ApiKeys {
         hash: KeyHash,
     ) -> Option<AuthenticatedUser> {
         let (key, now) = (hash.find(&record.api_keys)?, now_unix_ms());
-        let is_owned = self.users.as_ref().is_none_or(|users| users.is_known(user.as_str()));
+        let is_owned = self.htpasswd.as_ref().is_none_or(|file| file.accepts_keys(user, record));
         if key_request::is_expired(key, now) || !is_owned {
             return None;
         }

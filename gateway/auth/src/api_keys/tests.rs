@@ -175,25 +175,6 @@ async fn the_last_use_is_saved_later_and_once() {
     assert_eq!(stored(&registry, "alice").await, saved);
 }
 
-#[derive(Debug)]
-struct OnlyAlice;
-
-impl KnownUsers for OnlyAlice {
-    fn is_known(&self, user: &str) -> bool {
-        user == "alice"
-    }
-}
-
-#[tokio::test]
-async fn keys_end_with_their_user() {
-    let registry = Arc::new(MemoryRegistry::default());
-    let keys = keys(&registry).of_known_users(Arc::new(OnlyAlice));
-    for (user, is_known) in [("alice", true), ("bob", false)] {
-        let (_, secret) = made(&keys, user, ApiKeyRequest::default()).await;
-        assert_eq!(proof(&keys, user, &secret).await.is_some(), is_known);
-    }
-}
-
 /// A directory that writes all names in lower case, or one that does not answer.
 struct LowerCase {
     answers: bool,

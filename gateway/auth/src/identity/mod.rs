@@ -1,6 +1,7 @@
 //! The verified sender of a request, and the types that logins and rules share. Nothing here knows
 //! a way to log in.
 
+mod htpasswd_roster;
 mod request;
 mod scope;
 mod source;
@@ -11,11 +12,14 @@ use std::sync::Arc;
 use serde_json::Value;
 use zot_contract::CallSubject;
 
+pub(crate) use self::htpasswd_roster::{
+    HtpasswdRoster, PasswordFingerprint, PasswordFingerprints, RosterEntry,
+};
 pub use self::{
     request::AuthRequestParts,
     scope::{AccessScope, ActionSet, ScopeTarget},
     source::{AuthenticatedUser, CredentialVerdict, PasswordSource, TokenSource},
-    user_directory::{CanonicalNameLookup, KnownUsers},
+    user_directory::CanonicalNameLookup,
 };
 
 /// The verified sender of a request, and what the credentials allow.

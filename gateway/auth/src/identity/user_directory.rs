@@ -1,12 +1,6 @@
-//! Answers API keys and sessions whether a user exists, and how the name is written.
+//! Looks up the canonical spelling of a user name.
 
 use zot_contract::BoxError;
-
-/// Knows all users.
-pub trait KnownUsers: Send + Sync {
-    /// Whether the user exists.
-    fn is_known(&self, user: &str) -> bool;
-}
 
 /// A directory that accepts several spellings of its users' names.
 #[async_trait::async_trait]

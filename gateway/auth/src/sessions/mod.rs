@@ -32,8 +32,8 @@ use zot_contract::CallSubject;
 
 use self::{id::CookieSigner, revocation::SessionRevocations};
 use crate::{
-    accounts::UserRecordStore,
-    identity::{CredentialKind, CredentialRights, Identity, KnownUsers},
+    accounts::{HtpasswdAccounts, UserRecordStore},
+    identity::{CredentialKind, CredentialRights, Identity},
 };
 
 pub(crate) use self::session::IdToken;
@@ -95,7 +95,7 @@ pub struct BrowserSessions {
     secure: bool,
     revocations: Option<SessionRevocations>,
     /// The users of the htpasswd file, if there is one.
-    users_of_file: Option<Arc<dyn KnownUsers>>,
+    htpasswd: Option<Arc<HtpasswdAccounts>>,
 }
 
 impl BrowserSessions {
@@ -107,7 +107,7 @@ impl BrowserSessions {
             signer: key.and_then(CookieSigner::new),
             secure,
             revocations: None,
-            users_of_file: None,
+            htpasswd: None,
         }
     }
 
@@ -120,8 +120,8 @@ impl BrowserSessions {
     /// Ends the sessions of users who logged in by the htpasswd file as soon as they are not in it
     /// any more.
     #[must_use]
-    pub fn of_users_in_file(self, users: Option<Arc<dyn KnownUsers>>) -> Self {
-        Self { users_of_file: users, ..self }
+    pub(crate) fn with_htpasswd(self, htpasswd: Option<Arc<HtpasswdAccounts>>) -> Self {
+        Self { htpasswd, ..self }
     }
 
     /// Whether browsers send cookies over TLS only.
@@ -138,6 +138,10 @@ impl BrowserSessions {
         headers: &HeaderMap,
         session: &Session,
     ) -> Result<Vec<HeaderValue>, StoreError> {
+        if let Some(htpasswd) = &self.htpasswd {
+            let claimed = htpasswd.claim_stored(&session.user).await;
+            claimed.map_err(|error| StoreError::new("update the record of a user", error))?;
+        }
         let mut session = match &self.revocations {
             Some(revocations) => revocations.pass(session).await?,
             None => session.clone(),
@@ -194,11 +198,11 @@ impl BrowserSessions {
         let Some(session) = found.and_then(|value| Session::live(&value)) else {
             return Ok(SessionLookup::Stale);
         };
-        let is_of_file = session.method == LoginMethod::Htpasswd;
-        if is_of_file
-            && self.users_of_file.as_ref().is_some_and(|users| !users.is_known(&session.user))
-        {
-            return Ok(SessionLookup::Stale);
+        if let (Some(htpasswd), LoginMethod::Htpasswd) = (&self.htpasswd, session.method) {
+            let accepted = htpasswd.accepts_sessions(&session.user).await;
+            if !accepted.map_err(|error| StoreError::new("read the record of a user", error))? {
+                return Ok(SessionLookup::Stale);
+            }
         }
         let goes_on = match &self.revocations {
             Some(revocations) => revocations.allow(&session).await?,

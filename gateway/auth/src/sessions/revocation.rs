@@ -1,17 +1,13 @@
 //! Ends all sessions of a user at once. The user's record has the time of the revocation: sessions
 //! that began before it are not valid.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tokio::time::Instant;
 use zot_contract::{UserName, UserRecord};
 
 use super::{Session, StoreError};
-use crate::{accounts::UserRecordStore, now::now_unix_ms};
-
-/// The largest difference between the clocks of gateways. Revocations are dated so far ahead, so
-/// that they are later than all existing sessions.
-const CLOCKS_APART: Duration = Duration::from_secs(60);
+use crate::accounts::{UserRecordStore, revoke_sessions};
 
 /// The revocations in the records of users.
 #[derive(Debug, Clone)]
@@ -60,13 +56,8 @@ impl SessionRevocations {
     pub(super) async fn end_until_now(&self, session: &Session) -> Result<(), StoreError> {
         const ACT: &str = "end all sessions of a user";
         let user = session.user.parse::<UserName>().map_err(|error| StoreError::new(ACT, error))?;
-        let ahead = now_unix_ms()
-            .saturating_add(u64::try_from(CLOCKS_APART.as_millis()).unwrap_or(u64::MAX));
         let raise = |record: &mut UserRecord| {
-            // Sessions may have begun exactly at an earlier revocation. They have to end too.
-            let after_all =
-                record.sessions_valid_from_unix_ms.max(session.begun_unix_ms).saturating_add(1);
-            record.sessions_valid_from_unix_ms = ahead.max(after_all);
+            revoke_sessions(record, session.begun_unix_ms);
             Some(())
         };
         self.0.change(&user, raise).await.map(drop).map_err(|error| StoreError::new(ACT, error))

@@ -69,35 +69,6 @@ async fn who_logged_in_is_known_until_they_log_out() {
     }
 }
 
-/// An htpasswd file with the user alice.
-struct OnlyAlice;
-
-impl KnownUsers for OnlyAlice {
-    fn is_known(&self, user: &str) -> bool {
-        user == "alice"
-    }
-}
-
-#[tokio::test]
-async fn the_session_of_a_user_ends_when_the_file_does_not_have_them_any_more() {
-    let sessions = sessions(None).of_users_in_file(Some(Arc::new(OnlyAlice)));
-    for (user, method, goes_on) in [
-        ("alice", LoginMethod::Htpasswd, true),
-        ("bob", LoginMethod::Htpasswd, false),
-        ("bob", LoginMethod::Ldap, true),
-    ] {
-        let cookies = sessions
-            .begin(&HeaderMap::new(), &Session::new(user, Vec::new(), method, None))
-            .await
-            .unwrap();
-        assert_eq!(
-            matches!(sessions.find(&sending(&cookies)).await.unwrap(), SessionLookup::Session(_)),
-            goes_on,
-            "{user} {method:?}"
-        );
-    }
-}
-
 #[tokio::test]
 async fn cookies_say_what_they_should() {
     let cookies = sessions(None).begin(&HeaderMap::new(), &alice()).await.unwrap();

@@ -21,7 +21,7 @@ use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chai
 use self::users::{HtpasswdUsers, InvalidHtpasswdLine};
 use super::hashing::PasswordHashPool;
 use crate::identity::{
-    AuthenticatedUser, CredentialKind, CredentialVerdict, KnownUsers, PasswordSource,
+    AuthenticatedUser, CredentialKind, CredentialVerdict, HtpasswdRoster, PasswordSource,
 };
 
 /// The largest file, in bytes: tens of thousands of users.
@@ -51,6 +51,7 @@ struct UserFile {
     users: ArcSwap<HtpasswdUsers>,
     /// The number of times that `users` was replaced. It grows after the replacement.
     version: AtomicU64,
+    roster: Arc<HtpasswdRoster>,
     changes: Arc<FileWatch>,
     hashing: PasswordHashPool,
 }
@@ -70,6 +71,7 @@ impl HtpasswdFile {
             changes: Arc::new(FileWatch::new(vec![path.clone()])),
             users: ArcSwap::default(),
             version: AtomicU64::new(0),
+            roster: Arc::default(),
             hashing: PasswordHashPool::new(),
             path,
         });
@@ -81,9 +83,9 @@ impl HtpasswdFile {
         Ok(Self(file))
     }
 
-    /// The users of the file, for API keys that end with their user.
-    pub fn known_users(&self) -> Arc<dyn KnownUsers> {
-        Arc::clone(&self.0) as Arc<dyn KnownUsers>
+    /// The users of the file, for API keys and sessions that end with their user.
+    pub(crate) fn roster(&self) -> Arc<HtpasswdRoster> {
+        Arc::clone(&self.0.roster)
     }
 }
 
@@ -106,8 +108,10 @@ pub(crate) fn check(settings: &HtpasswdConfig) -> Option<ConfigProblem> {
 
 impl UserFile {
     fn read(&self) -> Result<(), HtpasswdError> {
-        let (users, complaints) = HtpasswdUsers::parse(&contents(&self.path)?);
+        let (mut users, complaints) = HtpasswdUsers::parse(&contents(&self.path)?);
         complain(&self.path, &users, &complaints);
+        // First, so that the roster knows of a reused name before its new user can log in.
+        self.roster.update(std::mem::take(&mut users.fingerprints));
         self.users.store(Arc::new(users));
         self.version.fetch_add(1, Ordering::AcqRel);
         Ok(())
@@ -153,12 +157,6 @@ fn contents(path: &Path) -> Result<Vec<u8>, HtpasswdError> {
         io::ErrorKind::FileTooLarge,
         format!("larger than {FILE_BYTES_MAX} bytes"),
     )))
-}
-
-impl KnownUsers for UserFile {
-    fn is_known(&self, user: &str) -> bool {
-        self.users.load().has(user)
-    }
 }
 
 #[async_trait::async_trait]

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::hash::{HtpasswdHash, InvalidHtpasswdHash};
+use crate::identity::{PasswordFingerprint, PasswordFingerprints};
 
 /// The users of one state of the file.
 #[derive(Debug, Default)]
@@ -13,6 +14,8 @@ pub(super) struct HtpasswdUsers {
     /// The index in `hashes` of each user's hash; `None` if the hash cannot be used.
     places: HashMap<Box<str>, Option<usize>>,
     hashes: Vec<HtpasswdHash>,
+    /// All users, also those whose hash cannot be used.
+    pub(super) fingerprints: PasswordFingerprints,
     /// Chooses the hash that stands in for an unknown user's.
     strangers: RandomState,
 }
@@ -46,11 +49,6 @@ enum HtpasswdLine<'a> {
 }
 
 impl HtpasswdUsers {
-    /// Whether the file has the user, even if the hash cannot be used.
-    pub(super) fn has(&self, user: &str) -> bool {
-        self.places.contains_key(user)
-    }
-
     /// Parses a whole file. The last line of a name counts, even if it cannot be used.
     pub(super) fn parse(text: &[u8]) -> (Self, Vec<InvalidHtpasswdLine>) {
         let (mut users, mut complaints) = (Self::default(), Vec::new());
@@ -73,6 +71,7 @@ impl HtpasswdUsers {
                     self.hashes.len() - 1
                 });
                 self.places.insert(name.into(), place);
+                self.fingerprints.insert(name.into(), PasswordFingerprint::of(hash));
                 parsed.map(drop).map_err(HtpasswdLineError::Hash)
             }
         }
