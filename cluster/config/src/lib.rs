@@ -37,7 +37,7 @@ pub use external_service::ExternalService;
 pub use key_path::KeyPath;
 pub use report::{ConfigProblem, ConfigWarning};
 pub use repository_pattern::{
-    InvalidRepositoryPattern, PatternUse, RepositoryPattern, RepositoryPatternList,
+    InvalidRepositoryPattern, PatternUse, Placeholder, RepositoryPattern, RepositoryPatternList,
 };
 pub use setting::duration::{CheckInterval, PeerTimeout, duration};
 pub use setting::secret::Secret;

@@ -1,15 +1,19 @@
 //! Logins and access rules on real ports. Each file has one kind of login or one rule.
 
+mod administrators;
 mod api_keys;
 mod audit;
 mod canary;
 mod certificates;
 mod directory;
 mod matrix;
+mod namespaces;
 mod passwords;
 mod rate;
 mod reload;
+mod removed_users;
 mod secrets;
 mod strangers;
 mod ways;
+mod web_ui;
 mod workloads;

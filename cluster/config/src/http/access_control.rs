@@ -7,7 +7,7 @@ use super::pull_rules::{ProvenanceConfig, PullRule, PullRules, VulnerabilityRule
 use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;
-use crate::repository_pattern::PatternUse;
+use crate::repository_pattern::{PatternUse, placeholder};
 use crate::setting::section::section;
 use crate::setting::word::words;
 
@@ -34,14 +34,19 @@ words! {
 section! {
     /// The rights of users and groups.
     pub struct AccessControl {
-        /// Policies by pattern of repository names; the longest pattern that matches decides.
+        /// Policies by pattern of repository names; the longest pattern that matches decides. A
+        /// component `${username}` stands for the user's name, and `${group}` for any of the
+        /// user's groups.
         "repositories" => repositories: BTreeMap<String, RepositoryPolicies> = BTreeMap::new();
-        /// Rights on all repositories.
+        /// Rights on all repositories. Administrative changes need `update` here.
         "adminPolicy" => admin_policy: AccessPolicyConfig = AccessPolicyConfig::default();
         /// Users by group, in addition to the groups that logins tell.
         "groups" => groups: BTreeMap<String, UserGroupConfig> = BTreeMap::new();
         /// Users who may read the metrics.
         "metrics" => metrics: MetricsPolicy = MetricsPolicy::default();
+        /// Whether the catalog, search and the lists of the web UI need a login, whatever
+        /// `anonymousPolicy` grants.
+        "disableAnonymousCatalog" => disable_anonymous_catalog: bool = false;
     }
 }
 
@@ -128,6 +133,7 @@ impl AccessControl {
         for (glob, policies) in &self.repositories {
             let path = path.key("repositories").entry(glob);
             pattern::check_repositories(glob, PatternUse::AccessRule, &path, report);
+            policies.check_placeholders(glob, &path, report);
             policies.rules_as_written().check(&path, report);
             for (index, policy) in policies.policies.iter().enumerate() {
                 let path = path.key("policies").index(index);
@@ -141,6 +147,15 @@ impl AccessControl {
         let path = path.key("adminPolicy");
         self.admin_policy.check(&path, report);
         self.admin_policy.check_groups(&self.groups, others_tell_groups, &path, report);
+        let AccessPolicyConfig { users, groups, actions, .. } = &self.admin_policy;
+        let has_administrators = !users.is_empty() || !groups.is_empty();
+        if has_administrators && !actions.contains(&RepositoryAction::Update) {
+            report.warning(
+                &path.key("actions"),
+                "has no `update`: administrators cannot change trusted keys, end cooldowns or revoke \
+                 other users' API keys; add `update` unless they are meant to be read-only",
+            );
+        }
     }
 
     /// Warns of `anonymousPolicy` in a configuration with tokens. zot ignores it there, so users
@@ -194,6 +209,33 @@ impl RepositoryPolicies {
         Some(self.rules_as_written()).filter(|rules| rules.set().next().is_some())
     }
 
+    fn check_placeholders(&self, glob: &str, path: &KeyPath, report: &ConfigReport) {
+        let glob = glob.to_lowercase();
+        let literal = placeholder::strip(&glob);
+        if literal.contains('$') {
+            report.warning(
+                path,
+                "`$` matches no repository name: the placeholders are `${username}` and `${group}`",
+            );
+        }
+        if literal == glob {
+            return;
+        }
+        if !self.anonymous_policy.is_empty() {
+            report.warning(
+                &path.key("anonymousPolicy"),
+                "has no effect: a pattern with a placeholder never matches for anonymous clients",
+            );
+        }
+        if self.pull_rules().is_some() {
+            report.problem(
+                path,
+                "a pull policy applies to all clients, so its pattern cannot have a placeholder: \
+                 move it to a pattern without one, such as `home/**`",
+            );
+        }
+    }
+
     fn rules_as_written(&self) -> PullRules {
         PullRules {
             require_signature: self.require_signature,
@@ -245,6 +287,16 @@ impl AccessPolicyConfig {
                 &path.key("users").index(index),
                 "has no effect: a user name cannot be empty; use `anonymousPolicy` for requests without a login",
             );
+        }
+        for (key, names) in [("users", &self.users), ("groups", &self.groups)] {
+            for (index, _) in
+                names.iter().enumerate().filter(|(_, name)| placeholder::strip(name) != **name)
+            {
+                report.warning(
+                    &path.key(key).index(index),
+                    "has no effect: placeholders work only in patterns; use `defaultPolicy` of a pattern with one",
+                );
+            }
         }
         for (index, condition) in self.conditions.iter().enumerate() {
             if condition.expression.is_empty() {

@@ -1,7 +1,7 @@
 //! The part of a pattern between two slashes.
 
-use super::InvalidRepositoryPattern;
 use super::braces::class_end;
+use super::{InvalidRepositoryPattern, Placeholder};
 
 /// A component of a pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,6 +10,8 @@ pub(super) enum PatternComponent {
     AnyDepth,
     /// One component.
     Of(Vec<PatternToken>),
+    /// One component that equals a name of the client.
+    Placeholder(Placeholder),
 }
 
 /// A part of a component.
@@ -29,6 +31,11 @@ impl PatternComponent {
     pub(super) fn parse(characters: &[char]) -> Result<Self, InvalidRepositoryPattern> {
         if characters == ['*', '*'] {
             return Ok(Self::AnyDepth);
+        }
+        match characters.iter().copied().find_map(Placeholder::of_marker) {
+            Some(found) if characters.len() == 1 => return Ok(Self::Placeholder(found)),
+            Some(found) => return Err(InvalidRepositoryPattern::Placeholder(found.as_str())),
+            None => {}
         }
         let (mut tokens, mut at) = (Vec::new(), 0);
         while let Some(character) = characters.get(at) {

@@ -8,14 +8,17 @@
 //! | `{a,b}` | either alternative |
 //! | `**` as a whole component | any number of components, also none: `a/**` matches `a` too |
 //! | `\` before a character | that character itself |
+//! | `${username}`, `${group}` as a whole component | in access rules: the user's name, or one of the user's groups |
 //!
 //! [`PatternUse`] says where keys of the configuration differ.
 
 mod braces;
 mod component;
 mod list_style;
+pub(crate) mod placeholder;
 
 use self::component::PatternComponent;
+pub use self::placeholder::Placeholder;
 
 /// The key that a pattern is for, which decides how it is read. The differences are those that
 /// users' files rely on.
@@ -34,6 +37,8 @@ pub enum PatternUse {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RepositoryPattern {
     text: Box<str>,
+    /// The bytes of the text without its placeholders.
+    literal_bytes: usize,
     /// The pattern without braces: a name matches if it matches one of these.
     alternatives: Vec<PatternAlternative>,
 }
@@ -66,6 +71,10 @@ pub enum InvalidRepositoryPattern {
     /// The pattern is too long.
     #[error("it has more than {0} characters")]
     TooLong(usize),
+    /// A placeholder is only a part of a component. With `${username}-*`, the user `a` would get
+    /// the repositories of the user `a-b`.
+    #[error("`{0}` must be a whole path component, as in `home/{0}/**`")]
+    Placeholder(&'static str),
 }
 
 /// A pattern without braces, as components.
@@ -108,13 +117,18 @@ impl RepositoryPattern {
         }
         let characters = match pattern_use {
             PatternUse::List => list_style::rewrite(&characters),
-            PatternUse::AccessRule | PatternUse::KeyScope => characters,
+            PatternUse::AccessRule => placeholder::mark(&text).chars().collect(),
+            PatternUse::KeyScope => characters,
+        };
+        let literal_bytes = match pattern_use {
+            PatternUse::AccessRule => placeholder::strip(&text).len(),
+            PatternUse::KeyScope | PatternUse::List => text.len(),
         };
         let alternatives = braces::expand(&characters, pattern_use.alternatives_max())?
             .iter()
             .map(|characters| PatternAlternative::parse(characters))
             .collect::<Result<_, _>>()?;
-        Ok(Self { text: text.into(), alternatives })
+        Ok(Self { text: text.into(), literal_bytes, alternatives })
     }
 
     /// The pattern as it was written; a rule of `http.accessControl` in lower case.
@@ -126,7 +140,28 @@ impl RepositoryPattern {
     /// Whether the pattern matches a name.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        self.alternatives.iter().any(|alternative| alternative.matches(name))
+        self.expanded_match(name, &|_, _| false).is_some()
+    }
+
+    /// Whether the pattern depends on the client.
+    #[must_use]
+    pub fn has_placeholders(&self) -> bool {
+        self.literal_bytes < self.text.len()
+    }
+
+    /// If the pattern matches a name, returns its length in bytes with the placeholders replaced.
+    /// `stands_for` says whether a placeholder stands for a component of the name.
+    #[must_use]
+    pub fn expanded_match(
+        &self,
+        name: &str,
+        stands_for: &impl Fn(Placeholder, &str) -> bool,
+    ) -> Option<usize> {
+        let replaced = self
+            .alternatives
+            .iter()
+            .find_map(|alternative| alternative.matches(name, stands_for))?;
+        Some(self.literal_bytes + replaced)
     }
 
     /// Whether the pattern matches every name.
@@ -190,15 +225,21 @@ impl PatternAlternative {
         prefix
     }
 
+    /// If the name matches, returns the bytes of it that placeholders stand for.
+    ///
     /// When a component does not match, only the last `**` takes one more component: trying the
     /// earlier ones again cannot find more matches.
-    fn matches(&self, name: &str) -> bool {
+    fn matches(
+        &self,
+        name: &str,
+        stands_for: &impl Fn(Placeholder, &str) -> bool,
+    ) -> Option<usize> {
         let parts: Vec<&str> = name.split('/').collect();
-        let (mut component, mut part, mut again) = (0, 0, None);
+        let (mut component, mut part, mut replaced, mut again) = (0, 0, 0, None);
         while part < parts.len() {
             match self.components.get(component) {
                 Some(PatternComponent::AnyDepth) => {
-                    again = Some((component + 1, part));
+                    again = Some((component + 1, part, replaced));
                     component += 1;
                     continue;
                 }
@@ -206,13 +247,19 @@ impl PatternAlternative {
                     (component, part) = (component + 1, part + 1);
                     continue;
                 }
+                Some(PatternComponent::Placeholder(kind)) if stands_for(*kind, parts[part]) => {
+                    replaced += parts[part].len();
+                    (component, part) = (component + 1, part + 1);
+                    continue;
+                }
                 _ => {}
             }
-            let Some((after, from)) = again else { return false };
-            again = Some((after, from + 1));
-            (component, part) = (after, from + 1);
+            let (after, from, before) = again?;
+            again = Some((after, from + 1, before));
+            (component, part, replaced) = (after, from + 1, before);
         }
-        self.components[component..].iter().all(|rest| *rest == PatternComponent::AnyDepth)
+        let rest = &self.components[component..];
+        rest.iter().all(|rest| *rest == PatternComponent::AnyDepth).then_some(replaced)
     }
 }
 

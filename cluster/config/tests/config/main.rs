@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod access_control;
 mod azure;
 mod cluster;
 mod environment;

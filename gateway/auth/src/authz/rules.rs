@@ -7,7 +7,7 @@ use std::{
 };
 
 use zot_config::{
-    ConfigProblem, KeyPath, PatternUse, RepositoryPattern,
+    ConfigProblem, KeyPath, PatternUse, Placeholder, RepositoryPattern,
     http::{
         AccessControl,
         access_control::{self as written, RepositoryAction},
@@ -24,9 +24,14 @@ use crate::identity::{ActionSet, CredentialRights, Identity};
 /// The rules of a configuration.
 #[derive(Debug)]
 pub(super) struct AccessRules {
-    /// Sorted by precedence: the longest pattern first, equally long ones in bytewise order.
+    /// The rules whose patterns have no placeholder, sorted by precedence: the longest pattern
+    /// first, equally long ones in bytewise order.
     repositories: Vec<RepositoryRules>,
     places: RulePrefixIndex,
+    /// The rules whose patterns have placeholders, in bytewise order.
+    templates: Vec<RepositoryRules>,
+    /// Whether only clients with a user name may list repositories.
+    pub(super) is_catalog_private: bool,
     /// The rights of administrators.
     pub(super) admin: AccessGrant,
     /// The readers of the metrics.
@@ -80,7 +85,7 @@ impl AccessRules {
             Ok(language) => language,
             Err(message) => return Err(vec![ConfigProblem { path: path.clone(), message }]),
         };
-        let mut repositories = Vec::new();
+        let (mut repositories, mut templates) = (Vec::new(), Vec::new());
         for (text, policies) in &written.repositories {
             let path = path.key("repositories").entry(text);
             let pattern = RepositoryPattern::new(text, PatternUse::AccessRule);
@@ -96,13 +101,12 @@ impl AccessRules {
                 let (default, anonymous) =
                     (set(&policies.default_policy), set(&policies.anonymous_policy));
                 let pull_rules = policies.pull_rules().map(Arc::new);
-                repositories.push(RepositoryRules {
-                    pattern,
-                    grants,
-                    default,
-                    anonymous,
-                    pull_rules,
-                });
+                let rules = RepositoryRules { pattern, grants, default, anonymous, pull_rules };
+                if rules.pattern.has_placeholders() {
+                    templates.push(RepositoryRules { anonymous: ActionSet::default(), ..rules });
+                } else {
+                    repositories.push(rules);
+                }
             }
         }
         let admin =
@@ -117,19 +121,48 @@ impl AccessRules {
             users: written.metrics.users.iter().map(|name| name.as_str().into()).collect(),
             everyone: written.metrics.admits_anonymous(),
         };
-        Ok(Self { repositories, places, admin, metrics, groups: groups(&written.groups), language })
+        Ok(Self {
+            repositories,
+            places,
+            templates,
+            is_catalog_private: written.disable_anonymous_catalog,
+            admin,
+            metrics,
+            groups: groups(&written.groups),
+            language,
+        })
     }
 
-    /// The rules for a repository.
+    /// The rules for a repository that do not depend on the client.
     pub(super) fn of(&self, repository: &str) -> Option<&RepositoryRules> {
         self.places
             .first(repository, |place| self.repositories[place].pattern.matches(repository))
             .map(|place| &self.repositories[place])
     }
 
-    /// The rules of all repositories.
-    pub(super) fn all(&self) -> &[RepositoryRules] {
-        &self.repositories
+    /// The rules that decide about `who` in a repository. A pattern with placeholders has to be
+    /// longer than all others once they are replaced, so a user named `prod` does not take over
+    /// `prod/**`.
+    fn for_client(&self, who: &Identity, repository: &str) -> Option<&RepositoryRules> {
+        let mut best = self.of(repository).map(|rules| (rules.pattern.as_str().len(), rules));
+        let Some(user) = who.user() else { return best.map(|(_, rules)| rules) };
+        let stands_for = |placeholder: Placeholder, component: &str| match placeholder {
+            Placeholder::Username => user == component,
+            Placeholder::Group => who.groups.iter().any(|group| **group == *component),
+        };
+        for rules in &self.templates {
+            if let Some(length) = rules.pattern.expanded_match(repository, &stands_for)
+                && best.is_none_or(|(longest, _)| length > longest)
+            {
+                best = Some((length, rules));
+            }
+        }
+        best.map(|(_, rules)| rules)
+    }
+
+    /// The rules of all patterns.
+    pub(super) fn all(&self) -> impl Iterator<Item = &RepositoryRules> {
+        self.repositories.iter().chain(&self.templates)
     }
 
     /// Whether every repository has rules.
@@ -144,7 +177,8 @@ impl AccessRules {
         wish: &RequestedAction<'_>,
         mut holds: impl FnMut(&[CompiledCondition]) -> bool,
     ) -> bool {
-        self.of(wish.repository).is_some_and(|rules| rules.grant(who, wish.action, &mut holds))
+        self.for_client(who, wish.repository)
+            .is_some_and(|rules| rules.grant(who, wish.action, &mut holds))
             || self.admin.grants(who, wish.action, &mut holds)
     }
 
@@ -196,6 +230,11 @@ impl AccessGrant {
         who.user().is_some_and(|user| self.users.contains(user))
             || (!self.groups.is_empty()
                 && who.groups.iter().any(|group| self.groups.contains(&**group)))
+    }
+
+    /// Whether the actions include `action`.
+    pub(super) fn has_action(&self, action: RepositoryAction) -> bool {
+        self.actions.contains(action)
     }
 
     /// Whether `who` is one of them and meets the conditions, whatever the actions are.

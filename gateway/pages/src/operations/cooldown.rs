@@ -10,7 +10,7 @@ use crate::storage_overview::StorageOverview;
 const DIGEST_SHOWN: usize = 19;
 
 /// The images that wait, each with a button that lets it in.
-pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
+pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64, may_accept: bool) -> Markup {
     let (held, is_cut) = overview.held_back();
     html! {
         @if !held.is_empty() || is_cut { h2 id="waiting" { "New images that wait" } }
@@ -18,7 +18,7 @@ pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64) -> Markup 
             div.wide {
                 table.stack {
                     thead { tr { th { "Tag" } th { "New image" } th { "Clients get it" } th { span.unseen { "Actions" } } } }
-                    tbody { @for held in held { (row(held, now_unix_ms)) } }
+                    tbody { @for held in held { (row(held, now_unix_ms, may_accept)) } }
                 }
             }
         }
@@ -26,7 +26,7 @@ pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64) -> Markup 
     }
 }
 
-fn row(held: &HeldBackTag, now_unix_ms: i64) -> Markup {
+fn row(held: &HeldBackTag, now_unix_ms: i64, may_accept: bool) -> Markup {
     let HeldBackTag { repository, tag, digest, until_unix_ms } = held;
     let name = format!("{repository}:{tag}");
     html! {
@@ -34,7 +34,7 @@ fn row(held: &HeldBackTag, now_unix_ms: i64) -> Markup {
             td.name { (name) }
             td { code title=(digest) { (digest.get(..DIGEST_SHOWN).unwrap_or(digest)) } }
             td { @match until_unix_ms { Some(until) => (time_left(*until, now_unix_ms)), None => "when it is accepted" } }
-            td { button data-accept={ "/v2/" (repository) "/_zot/accepted/" (digest) } data-name=(name) aria-label={ "Accept the new image of " (name) } hidden { "Accept now" } }
+            td { @if may_accept { button data-accept={ "/v2/" (repository) "/_zot/accepted/" (digest) } data-name=(name) aria-label={ "Accept the new image of " (name) } hidden { "Accept now" } } }
         }
     }
 }

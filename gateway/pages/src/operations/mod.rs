@@ -27,11 +27,13 @@ pub struct OperationsPage {
     /// The last changes in the audit logs of all gateways, the last one first; nothing if there is
     /// no such log.
     pub changes: Option<Vec<AuditedChange>>,
+    /// Whether the administrator may make changes. Otherwise the page has no buttons or forms.
+    pub may_change: bool,
 }
 
 /// The page for administrators.
 pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
-    let OperationsPage { overview, keys, changes } = page;
+    let OperationsPage { overview, keys, changes, may_change } = page;
     let content = html! {
         h1 { "Operations" }
         div data-live="10" {
@@ -41,11 +43,11 @@ pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
             (replication::sites(&overview.replication(), frame.now_unix_ms))
             (jobs(overview, frame.now_unix_ms))
             (plans::removals(overview.forecast().as_ref(), frame.now_unix_ms))
-            (cooldown::held_back(overview, frame.now_unix_ms))
+            (cooldown::held_back(overview, frame.now_unix_ms, *may_change))
             (plans::copies(&overview.upstreams(), frame.now_unix_ms))
             @if let Some(changes) = changes { (changes::last_changes(changes, frame.now_unix_ms)) }
         }
-        @if let Some(keys) = keys { (trust::trusted_keys(frame, keys)) }
+        @if let Some(keys) = keys { (trust::trusted_keys(frame, keys, *may_change)) }
     };
     frame.page("Operations", &content)
 }

@@ -20,7 +20,7 @@ pub struct TrustedKeyView {
 }
 
 /// The trusted keys, with a form that adds one.
-pub(super) fn trusted_keys(frame: &PageFrame, keys: &[TrustedKeyView]) -> Markup {
+pub(super) fn trusted_keys(frame: &PageFrame, keys: &[TrustedKeyView], may_change: bool) -> Markup {
     html! {
         h2 id="keys" { "Trusted signers" }
         @if keys.is_empty() { p { "No key is trusted yet, so every signer is unknown." } }
@@ -34,13 +34,19 @@ pub(super) fn trusted_keys(frame: &PageFrame, keys: &[TrustedKeyView]) -> Markup
                                 td.name { (key.name) }
                                 td { (key.tool) }
                                 td { (format::ago(key.added_unix_ms, frame.now_unix_ms)) @if !key.added_by.is_empty() { " by " (key.added_by) } }
-                                td { button.danger data-delete=(key.path) data-name={ "the key " (key.name) } aria-label={ "Remove the key " (key.name) } hidden { "Remove" } }
+                                td { @if may_change { button.danger data-delete=(key.path) data-name={ "the key " (key.name) } aria-label={ "Remove the key " (key.name) } hidden { "Remove" } } }
                             }
                         }
                     }
                 }
             }
         }
+        @if may_change { (form()) }
+    }
+}
+
+fn form() -> Markup {
+    html! {
         form.narrow data-trust {
             h3 { "Trust a key of cosign" }
             label { "Name, as it is shown beside images" input name="name" required maxlength="60"; }

@@ -20,6 +20,10 @@ const FORWARDED_HOST: &str = "x-forwarded-host";
 /// The reason for refusing the metrics to a user.
 const NO_METRICS: &str = "users read the metrics if `http.accessControl.metrics.users` names them, and not with a key that has scopes";
 
+/// The reason for refusing a change to an administrator.
+const READ_ONLY_ADMIN: &str =
+    "administrative changes need the action `update` in `http.accessControl.adminPolicy`";
+
 /// The rights of the client of one request.
 pub(crate) struct ClientRights<'a> {
     pub(crate) access: &'a AuthService,
@@ -106,10 +110,12 @@ impl ClientRights<'_> {
             AccessRequirement::Guest => let_in,
             AccessRequirement::Ping => let_in && !self.waits_for_401(),
             AccessRequirement::Known => !self.who.is_anonymous() || !policy.tells_users_apart(),
+            AccessRequirement::Search => let_in && self.may_enumerate(),
             // A token without the catalog's scope gets a 401, so that its client asks for another
             // token.
             AccessRequirement::Listing => {
                 let_in
+                    && self.may_enumerate()
                     && (!matches!(self.who.rights, CredentialRights::Granted(_))
                         || policy.lists_everything(self.who))
             }
@@ -117,7 +123,11 @@ impl ClientRights<'_> {
             AccessRequirement::Metrics => {
                 return Err(self.denied(self.who.user().map(|_| NO_METRICS)));
             }
-            AccessRequirement::Administrator => policy.is_admin(self.who, &self.asked),
+            AccessRequirement::Administrator => self.is_admin(),
+            AccessRequirement::AdministrativeChange if self.may_administer() => true,
+            AccessRequirement::AdministrativeChange => {
+                return Err(self.denied(self.is_admin().then_some(READ_ONLY_ADMIN)));
+            }
             AccessRequirement::Repository { repository, reference, any_of } => {
                 return self.require_any(repository, *reference, any_of);
             }
@@ -176,6 +186,21 @@ impl ClientRights<'_> {
         reference: Option<&ManifestReference>,
     ) -> bool {
         self.decide(action, repository, reference).is_granted()
+    }
+
+    /// Whether the client may see what only administrators see.
+    pub(crate) fn is_admin(&self) -> bool {
+        self.access.policy().is_admin(self.who, &self.asked)
+    }
+
+    /// Whether the client may make administrative changes.
+    pub(crate) fn may_administer(&self) -> bool {
+        self.access.policy().may_administer(self.who, &self.asked)
+    }
+
+    /// Whether the client may find repositories without knowing their names.
+    pub(crate) fn may_enumerate(&self) -> bool {
+        self.access.policy().may_enumerate(self.who)
     }
 
     /// Whether the client may read a repository.

@@ -37,7 +37,7 @@ pub(crate) fn claim(
                 from: mount_source(permit, head),
             }
         }
-        AccessRequirement::Administrator => GrantedRights::Repository {
+        AccessRequirement::AdministrativeChange => GrantedRights::Repository {
             name: route.repository()?.to_string(),
             acts: GrantedActions { update: true, ..GrantedActions::default() },
             from: None,
@@ -47,6 +47,8 @@ pub(crate) fn claim(
         | AccessRequirement::Guest
         | AccessRequirement::Ping
         | AccessRequirement::Known
+        | AccessRequirement::Search
+        | AccessRequirement::Administrator
         | AccessRequirement::Metrics
         | AccessRequirement::NoSuchMethod => return None,
     };

@@ -20,7 +20,7 @@ use crate::http::{
     header::JSON,
     request::body::RequestBody,
     response::render::{empty, response},
-    route::RouteError,
+    route::{AccessRequirement, Route, RouteError},
 };
 
 /// The largest body of a request for a key, in bytes; zot's limit.
@@ -99,12 +99,14 @@ async fn keys_of_named_user<'a>(
     let named = keys.owner(named).await?;
     let policy = call.permit.access.policy();
     // Without rules everybody is an administrator, but the keys of a user are nobody else's.
-    if named != own && !(policy.has_rules() && policy.is_admin(call.permit.who, &call.permit.asked))
-    {
+    if named != own && !(policy.has_rules() && call.permit.is_admin()) {
         let reason = "only users of `adminPolicy` may list and revoke the API keys of other users";
         return Err(
             HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied).detail("reason", reason)
         );
+    }
+    if named != own && !call.method().is_safe() {
+        call.permit.require(&AccessRequirement::AdministrativeChange, &Route::ApiKeys)?;
     }
     Ok((keys, named))
 }

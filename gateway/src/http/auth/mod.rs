@@ -11,3 +11,4 @@ pub(super) mod sessions;
 pub(super) mod token;
 
 pub(super) use cookies::with_cookies;
+pub(super) use person::user_in_person;

@@ -9,7 +9,7 @@ use crate::http::{context::HandlerContext, error::HttpRefusal};
 
 /// Returns the user who sent a request with a password, a session or a certificate. `what` they
 /// want to manage is for the refusal: a key or a token must not change what outlives it.
-pub(super) fn user_in_person(
+pub(crate) fn user_in_person(
     call: &HandlerContext<'_>,
     what: &str,
 ) -> Result<UserName, HttpRefusal> {

@@ -42,22 +42,16 @@ impl BrowserRequest<'_> {
             })
             .await;
         let (image, other) = match found {
-            Ok((Some(image), other)) => (image, other),
-            Ok((None, _)) => return Ok(self.absent("image")),
+            Ok((image, other)) => (
+                image.and_then(|image| self.pullable(image)),
+                other.and_then(|other| self.pullable(other)),
+            ),
             Err(response) => return Ok(response),
         };
-        let repository = &image.image.repository;
-        // Lists assume that the conditions of rules hold, but this page shows as much as a pull.
-        let may = |tag: &str| {
-            tag.parse().is_ok_and(|tag: Tag| {
-                let reference = ManifestReference::Tag(tag);
-                self.call.permit.may(RepositoryAction::Read, repository, Some(&reference))
-            })
-        };
-        if !may(tag) || (other.is_some() && !may(&with)) || (other.is_none() && !with.is_empty()) {
+        let Some(image) = image.filter(|_| other.is_some() || with.is_empty()) else {
             return Ok(self.absent("image"));
-        }
-        let search = &self.finder.search;
+        };
+        let (repository, search) = (&image.image.repository, &self.finder.search);
         let details = search.details(repository, &image.manifests).await?;
         if let Some(other) = other {
             let others = search.details(repository, &other.manifests).await?;
@@ -72,6 +66,34 @@ impl BrowserRequest<'_> {
             return self.download(repository, files.unwrap_or_default()).await;
         }
         self.details(&image, &details, shown).await
+    }
+
+    /// Reduces an image to what the client could pull. The index assumes that conditions hold, but
+    /// this page shows manifests and blobs.
+    fn pullable(&self, mut image: ImageAround) -> Option<ImageAround> {
+        let (repository, own) = (&image.image.repository, image.image.digest);
+        if !self.may_pull_tag(repository, &image.image.tag) {
+            return None;
+        }
+        let may_pull = |digest| self.may_pull(repository, &ManifestReference::Digest(digest));
+        image.manifests.retain(|digest| *digest == own || may_pull(*digest));
+        image.referrers.retain(|referrer| may_pull(referrer.digest));
+        Some(image)
+    }
+
+    pub(super) fn may_pull_tag(&self, repository: &RepositoryName, tag: &str) -> bool {
+        tag.parse().is_ok_and(|tag: Tag| self.may_pull(repository, &ManifestReference::Tag(tag)))
+    }
+
+    /// Whether the client may get a manifest and its blobs. Requests for blobs have no reference.
+    pub(super) fn may_pull(
+        &self,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+    ) -> bool {
+        let permit = self.call.permit;
+        permit.may(RepositoryAction::Read, repository, Some(reference))
+            && permit.may_read(repository)
     }
 
     async fn details(

@@ -6,6 +6,7 @@ mod compression;
 mod image_page;
 mod operations_page;
 mod parameters;
+mod reader;
 mod repository_page;
 mod show;
 mod web_ui_directory;
@@ -69,6 +70,10 @@ pub(crate) fn refused(
         _ if is_denial && head.uri.path().starts_with("/operations") => {
             ("Not for you", "Operations is for administrators.")
         }
+        StatusCode::FORBIDDEN if head.uri.path().starts_with("/user") => (
+            "Access denied",
+            "Log in with a password, a provider or a certificate to see your account, not with an API key or a token.",
+        ),
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             ("Not for you", "You may not see this page.")
         }

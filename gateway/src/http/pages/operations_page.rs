@@ -35,7 +35,12 @@ impl BrowserRequest<'_> {
             changes.extend(read_last_changes(log).await);
         }
         let changes = has_log.then(|| AuditedChange::last_of(changes));
-        let shown = OperationsPage { overview, keys, changes };
+        let shown = OperationsPage {
+            overview,
+            keys,
+            changes,
+            may_change: self.call.permit.may_administer(),
+        };
         Ok(page(StatusCode::OK, zot_pages::operations(&self.frame(), &shown)))
     }
 }

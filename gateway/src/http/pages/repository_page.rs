@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::{http::StatusCode, response::Response};
 use zot_auth::authz::RepositoryAction;
 use zot_contract::PastTag;
-use zot_oci::{RepositoryName, Tag};
+use zot_oci::{ManifestReference, RepositoryName, Tag};
 use zot_pages::{PageFrame, RepositoryPage, TagHistory};
 use zot_search::RepositoryTags;
 
@@ -32,8 +32,14 @@ impl BrowserRequest<'_> {
         };
         let repository = found.repository.name.clone();
         let history = self.history(&repository, &wanted.text).await?;
+        // Lists assume that conditions hold, but a README is a blob of the main image.
+        let main = found.repository.main.as_deref().unwrap_or_default();
+        let readme = found.readme.filter(|manifest| {
+            self.may_pull_tag(&repository, main)
+                && self.may_pull(&repository, &ManifestReference::Digest(*manifest))
+        });
         hide_deleted(&mut found, &history.just_deleted);
-        let readme = match found.readme.filter(|_| wanted.offset == 0 && wanted.text.is_empty()) {
+        let readme = match readme.filter(|_| wanted.offset == 0 && wanted.text.is_empty()) {
             Some(manifest) => self.finder.search.readme(&repository, manifest).await?,
             None => None,
         };

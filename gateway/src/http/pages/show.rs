@@ -10,15 +10,15 @@ use tokio::time::Instant;
 use zot_contract::RegistryError;
 use zot_pages::{AccountPage, ApiKeyView, LoginPage, PageAsset, PageFrame, SessionView};
 use zot_search::{
-    BrowseResults, ImageView, NameGroups, ReaderIndex, ReaderRights, SearchTarget,
-    SearchUnavailable, pasted,
+    BrowseResults, ImageView, NameGroups, ReaderIndex, SearchTarget, SearchUnavailable, pasted,
 };
 
 use super::{
     NO_STORE, brand::show_logo, compression::compressed, frame, page, parameters::PageParameters,
-    web_ui_directory::WebUiDirectory,
+    reader::page_reader, web_ui_directory::WebUiDirectory,
 };
 use crate::http::{
+    auth::user_in_person,
     context::{HandlerContext, PageSettings, SearchExtension},
     error::{HttpRefusal, sessions_unavailable},
     header::value,
@@ -41,7 +41,7 @@ pub(crate) async fn show(
     let unknown = || HttpRefusal::unroutable(RouteError::Unknown, call.method());
     let (pages, finder) =
         (call.options.pages.as_ref().ok_or_else(unknown)?, call.finder.ok_or_else(unknown)?);
-    let visit = BrowserRequest { call, pages, finder, parameters: PageParameters::of(call) };
+    let visit = BrowserRequest { call, route, pages, finder, parameters: PageParameters::of(call) };
     let answer = match route {
         PageRoute::Asset(asset) => Ok(asset_file(*asset)),
         PageRoute::Logo => pages.logo.as_ref().map(show_logo).ok_or_else(unknown),
@@ -75,6 +75,7 @@ fn asset_file(asset: PageAsset) -> Response {
 /// A request for a page.
 pub(super) struct BrowserRequest<'a> {
     pub(super) call: &'a HandlerContext<'a>,
+    route: &'a PageRoute,
     pub(super) pages: &'a PageSettings,
     pub(super) finder: &'a SearchExtension,
     pub(super) parameters: PageParameters,
@@ -84,11 +85,7 @@ impl BrowserRequest<'_> {
     pub(super) fn frame(&self) -> PageFrame {
         PageFrame {
             user: self.call.permit.who.user().map(str::to_owned),
-            is_admin: self
-                .call
-                .access
-                .policy()
-                .is_admin(self.call.permit.who, &self.call.permit.asked),
+            is_admin: self.call.permit.is_admin(),
             search: self.parameters.get("search").to_owned(),
             ..frame(self.pages, self.call.head, self.call.permit.asked.peer)
         }
@@ -100,7 +97,7 @@ impl BrowserRequest<'_> {
         look: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
     ) -> Result<T, Response> {
         self.finder.meet(self.call.permit.who).await;
-        let reader: Arc<dyn ReaderRights> = Arc::new(SearcherRights::of(self.call));
+        let reader = page_reader(self.call, self.route);
         self.finder.search.look(reader, look).await.map_err(|unfinished: SearchUnavailable| {
             let text = format!("Sorry, {unfinished}.");
             page(
@@ -164,11 +161,14 @@ impl BrowserRequest<'_> {
                 && !back.starts_with("//")
                 && !back.contains(|letter: char| letter == '\\' || letter.is_control())
         });
+        let (permit, back) = (self.call.permit, back.unwrap_or("/home"));
+        let is_list = !back.starts_with("/image/");
         let login = LoginPage {
             has_passwords: self.pages.has_passwords,
             providers: self.pages.providers.clone(),
-            admits_guests: self.call.access.policy().admits_anonymous(),
-            back: back.unwrap_or("/home").to_owned(),
+            admits_guests: permit.access.policy().admits_anonymous()
+                && (permit.may_enumerate() || !is_list),
+            back: back.to_owned(),
             has_ended: self.parameters.has("ended"),
             needs_https: self.call.access.sessions_need_https(),
         };
@@ -176,13 +176,7 @@ impl BrowserRequest<'_> {
     }
 
     async fn account(&self) -> Result<Response, HttpRefusal> {
-        let user = self.call.permit.who.user().and_then(|name| name.parse().ok());
-        let Some(user) = user else {
-            return Err(HttpRefusal::new(
-                StatusCode::UNAUTHORIZED,
-                zot_oci::ErrorCode::Unauthorized,
-            ));
-        };
+        let user = user_in_person(self.call, "API keys and sessions")?;
         let record = self.finder.accounts.find_since(&user, Instant::now()).await?;
         let time = |unix_ms: Option<u64>| unix_ms.unwrap_or_default().cast_signed();
         let keys = record.iter().flat_map(|record| &record.api_keys).map(|key| ApiKeyView {

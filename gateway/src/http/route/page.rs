@@ -45,11 +45,6 @@ impl PageRoute {
         }
     }
 
-    /// Whether anyone may load it.
-    pub(crate) fn is_public(&self) -> bool {
-        matches!(self, Self::Login | Self::Asset(_) | Self::Logo | Self::File(_))
-    }
-
     /// Links escape the slashes in names, but people who type an address do not.
     fn of_image(path: &str) -> Option<Self> {
         let decoded = |text: &str| Some(percent_decode_str(text).decode_utf8().ok()?.into_owned());

@@ -24,12 +24,17 @@ pub(crate) enum AccessRequirement<'r> {
     Ping,
     /// A login, if the registry has any users.
     Known,
-    /// The same as a guest. The list depends on the client's rights.
+    /// The same as a guest, unless `disableAnonymousCatalog` is set. The results depend on the
+    /// client's rights.
+    Search,
+    /// The same as a search, and a token needs the catalog's scope.
     Listing,
     /// The right to read the metrics.
     Metrics,
     /// The rights of an administrator.
     Administrator,
+    /// The rights of an administrator, with the action `update` in `adminPolicy`.
+    AdministrativeChange,
     /// Any of these actions on a repository.
     Repository {
         /// The repository.
@@ -134,7 +139,7 @@ impl<'r> AccessRequirement<'r> {
             Route::Sessions => only(matches!(verb, HttpVerb::Read | HttpVerb::Delete), Self::Known),
             // The search decides about each repository.
             Route::Extension(ExtensionEndpoint::Search) => {
-                only(matches!(verb, HttpVerb::Read | HttpVerb::Post), Self::Guest)
+                only(matches!(verb, HttpVerb::Read | HttpVerb::Post), Self::Search)
             }
             Route::Extension(ExtensionEndpoint::Management) => {
                 only(verb == HttpVerb::Read, Self::Nothing)
@@ -142,20 +147,29 @@ impl<'r> AccessRequirement<'r> {
             Route::Extension(ExtensionEndpoint::Preferences) => {
                 only(verb == HttpVerb::Put, Self::Guest)
             }
-            Route::Page(PageRoute::Operations) => only(verb == HttpVerb::Read, Self::Administrator),
-            Route::Page(page) => only(
-                verb == HttpVerb::Read,
-                if page.is_public() { Self::Nothing } else { Self::Guest },
-            ),
-            Route::AcceptedImage { .. } => only(verb == HttpVerb::Put, Self::Administrator),
+            Route::Page(page) => only(verb == HttpVerb::Read, Self::of_page(page)),
+            Route::AcceptedImage { .. } => only(verb == HttpVerb::Put, Self::AdministrativeChange),
             Route::Metrics => only(verb == HttpVerb::Read, Self::Metrics),
-            Route::TrustedKeys(_) => only(
-                matches!(verb, HttpVerb::Read | HttpVerb::Post | HttpVerb::Delete),
-                Self::Administrator,
-            ),
+            Route::TrustedKeys(_) if verb == HttpVerb::Read => Self::Administrator,
+            Route::TrustedKeys(_) => {
+                only(matches!(verb, HttpVerb::Post | HttpVerb::Delete), Self::AdministrativeChange)
+            }
             Route::Live | Route::Ready | Route::Started => {
                 only(verb == HttpVerb::Read, Self::Nothing)
             }
+        }
+    }
+
+    /// The requirement of a page of the web UI. Those of repositories, images and the account
+    /// check more themselves.
+    fn of_page(page: &PageRoute) -> Self {
+        match page {
+            PageRoute::Login | PageRoute::Asset(_) | PageRoute::Logo | PageRoute::File(_) => {
+                Self::Nothing
+            }
+            PageRoute::Home | PageRoute::Explore => Self::Search,
+            PageRoute::Repository(_) | PageRoute::Image(..) | PageRoute::Account => Self::Guest,
+            PageRoute::Operations => Self::Administrator,
         }
     }
 
@@ -172,7 +186,9 @@ impl<'r> AccessRequirement<'r> {
             | Self::Ping
             | Self::Known
             | Self::Metrics
+            | Self::Search
             | Self::Administrator
+            | Self::AdministrativeChange
             | Self::NoSuchMethod => String::new(),
         }
     }

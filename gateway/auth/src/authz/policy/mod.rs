@@ -153,6 +153,16 @@ impl AccessPolicy {
         if granted { AccessDecision::Granted } else { AccessDecision::Denied(reason) }
     }
 
+    /// Whether `who` may find repositories without knowing their names: in the catalog, by a
+    /// search, or in the lists of the web UI. A token service also issues tokens to clients that it
+    /// does not know, so a token without a user name is no login.
+    pub fn may_enumerate(&self, who: &Identity) -> bool {
+        match &self.basis {
+            AccessPolicyMode::Open | AccessPolicyMode::LoggedIn => true,
+            AccessPolicyMode::Rules(rules) => !rules.is_catalog_private || who.user().is_some(),
+        }
+    }
+
     /// Whether the list of repositories has one for `who`.
     pub fn lists(&self, who: &Identity, repository: &str) -> bool {
         self.lists_everything(who) || self.shows(who, repository)
@@ -211,7 +221,7 @@ impl AccessPolicy {
                 let mut unconditional = |conditions: &[CompiledCondition]| conditions.is_empty();
                 rules.admin.grants(who, RepositoryAction::Read, &mut unconditional)
                     || (rules.are_everywhere()
-                        && rules.all().iter().all(|found| {
+                        && rules.all().all(|found| {
                             found.grant(who, RepositoryAction::Read, &mut unconditional)
                         }))
             }
@@ -252,6 +262,15 @@ impl AccessPolicy {
         named && matches!(who.rights, CredentialRights::OfUser)
     }
 
+    /// Whether `who` may make administrative changes: an administrator with the action `update`.
+    pub fn may_administer(&self, who: &Identity, asked: &AuthRequestParts<'_>) -> bool {
+        let may_update = match &self.basis {
+            AccessPolicyMode::Open | AccessPolicyMode::LoggedIn => true,
+            AccessPolicyMode::Rules(rules) => rules.admin.has_action(RepositoryAction::Update),
+        };
+        may_update && self.is_admin(who, asked)
+    }
+
     /// Whether there are rules, which say who is an administrator. Without them, everyone who may
     /// do everything is one.
     pub fn has_rules(&self) -> bool {
@@ -277,9 +296,7 @@ impl AccessPolicy {
         match &self.basis {
             AccessPolicyMode::Open => true,
             AccessPolicyMode::LoggedIn => false,
-            AccessPolicyMode::Rules(rules) => {
-                rules.all().iter().any(|rules| !rules.anonymous.is_empty())
-            }
+            AccessPolicyMode::Rules(rules) => rules.all().any(|rules| !rules.anonymous.is_empty()),
         }
     }
 
@@ -289,8 +306,7 @@ impl AccessPolicy {
             AccessPolicyMode::Open => false,
             AccessPolicyMode::LoggedIn => true,
             AccessPolicyMode::Rules(rules) => {
-                rules.admin.grants_anything()
-                    || rules.all().iter().any(RepositoryRules::are_for_users)
+                rules.admin.grants_anything() || rules.all().any(RepositoryRules::are_for_users)
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod naive_model;
+mod placeholders;
 mod scoped_credentials;
 
 use std::{net::SocketAddr, time::Instant};
