@@ -157,6 +157,7 @@ async fn nobody_and_no_key_manages_keys() {
 async fn administrators_revoke_the_keys_of_users_who_left() {
     let admins = access_control::AccessPolicyConfig {
         users: vec!["root".to_owned()],
+        actions: vec![access_control::RepositoryAction::Update],
         ..access_control::AccessPolicyConfig::default()
     };
     let rules = AccessControl { admin_policy: admins, ..AccessControl::default() };
