@@ -112,7 +112,7 @@ fn print(arguments: &MirrorArguments, config: &Config) -> anyhow::Result<()> {
     for remark in remarks {
         output::tell(remark);
     }
-    io::Write::write_all(&mut io::stdout(), text.as_bytes()).context("write the result")
+    output::print(&text).context("write the result")
 }
 
 /// Writes a file below a directory. An existing file stays: it may have settings for other

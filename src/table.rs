@@ -2,8 +2,12 @@
 
 use std::fmt::Write;
 
-/// Writes rows with each column as wide as its widest cell.
+use zot_process::escape;
+
+/// Writes rows with each column as wide as its widest cell. Escapes control characters.
 pub(crate) fn align<const COLUMNS: usize>(text: &mut String, rows: &[[String; COLUMNS]]) {
+    let rows: Vec<_> =
+        rows.iter().map(|row| row.each_ref().map(|cell| escape::line(cell))).collect();
     let width = |column: usize| {
         rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default()
     };

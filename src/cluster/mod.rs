@@ -6,7 +6,7 @@ mod json;
 mod newest_status;
 mod table;
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode, time::SystemTime};
+use std::{path::PathBuf, process::ExitCode, time::SystemTime};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -78,6 +78,7 @@ pub(crate) struct ClusterArguments {
 /// Runs a command.
 pub(crate) fn run(command: ClusterCommand) -> ExitCode {
     let Some(_logs) = output::logs() else { return ExitCode::FAILURE };
+    let is_json = matches!(command, ClusterCommand::Status { json: true, .. });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = runtime
         .context("could not start a runtime")
@@ -85,7 +86,7 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
     match done {
         Ok(text) => {
             // If standard output is closed, there is no place to complain.
-            std::io::stdout().write_all(text.as_bytes()).ok();
+            if is_json { output::print_json(&text) } else { output::print(&text) }.ok();
             ExitCode::SUCCESS
         }
         Err(error) => output::failed(&error),

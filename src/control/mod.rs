@@ -16,7 +16,7 @@ pub(crate) mod sync;
 pub(crate) mod tags;
 pub(crate) mod verify_feature;
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::Args;
@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zot_config::Config;
 use zot_node::control::{ControlProgress, ControlRequest, ControlResponse, check_owners};
-use zot_process::output;
+use zot_process::{escape, output};
 use zot_runtime::telemetry::{AuditLog, LogGuard};
 
 use crate::{progress::StepTime, readable};
@@ -72,18 +72,31 @@ fn print<T: DeserializeOwned>(
 ) -> ExitCode {
     let printed = result.and_then(|items| {
         let is_good = is_good(&items);
-        let text = if json {
-            serde_json::to_string_pretty(&items)? + "\n"
+        let written = if json {
+            output::print_json(&(serde_json::to_string_pretty(&items)? + "\n"))
         } else {
-            draw(items.into_iter().map(serde_json::from_value).collect::<Result<_, _>>()?)
+            let items = items.into_iter().map(escaped).map(serde_json::from_value);
+            output::print(&draw(items.collect::<Result<_, _>>()?))
         };
-        std::io::stdout().write_all(text.as_bytes()).context("write the result")?;
+        written.context("write the result")?;
         Ok(is_good)
     });
     match printed {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => output::failed(&error),
+    }
+}
+
+/// Escapes all strings of a result, so that a newline in one cannot forge a line of the output.
+fn escaped(value: Value) -> Value {
+    match value {
+        Value::String(text) => escape::line(&text).into(),
+        Value::Array(items) => items.into_iter().map(escaped).collect(),
+        Value::Object(fields) => {
+            fields.into_iter().map(|(name, value)| (name, escaped(value))).collect()
+        }
+        other => other,
     }
 }
 
@@ -139,7 +152,7 @@ fn watch<T>(
         ControlResponse::Item(item) => take_item(item),
         ControlResponse::Progress(progress) if bar.is_hidden() => tell(&mut step, progress),
         ControlResponse::Progress(progress) => show(&bar, progress),
-        ControlResponse::Remark(remark) => bar.suspend(|| output::tell(remark)),
+        ControlResponse::Remark(remark) => bar.suspend(|| output::tell(escape::line(&remark))),
     };
     let outcome = runtime.block_on(work(&mut take));
     bar.finish_and_clear();
@@ -175,7 +188,7 @@ fn show(bar: &ProgressBar, ControlProgress { doing, done, all }: ControlProgress
     bar.set_style(
         ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_spinner()),
     );
-    bar.set_message(doing);
+    bar.set_message(escape::line(&doing));
     bar.set_length(all);
     bar.set_position(done);
 }

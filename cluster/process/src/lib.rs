@@ -1,6 +1,7 @@
 //! The common part of all programs: configuration, logs, threads, signals, and an orderly shutdown.
 
 mod claim_keys;
+pub mod escape;
 mod log_disks;
 mod metrics;
 pub mod output;

@@ -18,6 +18,8 @@ use zot_runtime::{
     version::{self, VERSION},
 };
 
+use crate::escape;
+
 /// The name of standard error.
 const STANDARD_ERROR: &str = "/dev/stderr";
 
@@ -154,10 +156,21 @@ pub fn warn(warnings: &[ConfigWarning]) {
     }
 }
 
-/// Writes a message for people to standard error.
+/// Writes the result of a command to standard output, with control characters escaped. Newlines
+/// stay, so values that may have one need [`escape::line`] first.
+pub fn print(text: &str) -> std::io::Result<()> {
+    std::io::stdout().write_all(escape::lines(text).as_bytes())
+}
+
+/// Writes JSON to standard output, with control characters escaped.
+pub fn print_json(json: &str) -> std::io::Result<()> {
+    std::io::stdout().write_all(escape::json(json).as_bytes())
+}
+
+/// Writes a message for people to standard error, with control characters escaped.
 pub fn tell(text: impl std::fmt::Display) {
     // If this fails, there is no other output to report it on.
-    writeln!(std::io::stderr(), "{text}").ok();
+    writeln!(std::io::stderr(), "{}", escape::lines(&text.to_string())).ok();
 }
 
 /// Reports an invalid configuration.
