@@ -182,8 +182,9 @@ impl Projector {
         if self.comparison.found.lock().0 > 0 {
             // The copy of the metadata may have been made while clients pushed. Then it knows
             // indexes and lacks their images.
-            self.compare_each(names, IndexComparisonDepth::Thorough, losses).await?;
+            self.compare_each(names.clone(), IndexComparisonDepth::Thorough, losses).await?;
         }
+        self.repair_indexes(&names).await?;
         self.end_comparison(losses, schema).await?;
         tracing::debug!(
             seconds = begun.elapsed().as_secs_f32(),
@@ -244,6 +245,9 @@ impl Projector {
     /// Compares all layouts whenever that is due, until the future is dropped.
     pub(super) async fn keep_comparing(&self) {
         if self.layouts.has_stamps() {
+            if let Err(error) = self.repair_indexes(&[]).await {
+                tracing::warn!(error = %chain(&error), "could not check for missing image layouts; the next scrub checks again");
+            }
             return std::future::pending().await;
         }
         let mut pause = PAUSE_AFTER_ERROR;

@@ -25,6 +25,8 @@ mod blobs;
 mod change;
 mod comparison;
 mod index;
+mod journal;
+mod missing;
 mod round;
 
 use std::{
@@ -47,6 +49,7 @@ use crate::{
 };
 use comparison::LayoutComparison;
 pub(crate) use index::{FoundIndex, LayoutIndex, REFERENCE_NAME, seal};
+use journal::PushJournal;
 use round::{ProjectionRound, RemainingMarks};
 
 /// The shortest pause between two rounds, in which changes accumulate.
@@ -84,6 +87,7 @@ pub(crate) struct Projector {
     /// it.
     finding: Mutex<()>,
     comparison: LayoutComparison,
+    journal: PushJournal,
 }
 
 impl fmt::Debug for Projector {
@@ -118,6 +122,7 @@ impl Projector {
             round: Mutex::new(()),
             finding: Mutex::new(()),
             comparison: LayoutComparison::default(),
+            journal: PushJournal::default(),
         }
     }
 
@@ -223,6 +228,9 @@ impl Projector {
 
     async fn project_some(&self) -> Result<RemainingMarks> {
         let _one = self.round.lock().await;
-        ProjectionRound::new(self).run().await
+        // A replay that fails must not keep other changes out of the layouts.
+        let replayed = self.replay_lost_pushes().await;
+        let remaining = ProjectionRound::new(self).run().await?;
+        replayed.map(|()| remaining)
     }
 }

@@ -232,7 +232,8 @@ impl<'a> ProjectionRound<'a> {
             // Garbage collection has removed the repository. If it is pushed to again, the next
             // round writes its layout.
             self.hide(name, gone).await?;
-            return projector.layouts.remove(name).await.map(|()| true);
+            projector.layouts.remove(name).await?;
+            return projector.forget_projected(name, digests(marks)).await.map(|()| true);
         }
         if let Some(home) = &home {
             // Before the file is written: then a file that the rows do not know is always newer
@@ -245,6 +246,7 @@ impl<'a> ProjectionRound<'a> {
                 return Ok(false);
             }
             projector.note_written(name, as_of_unix_ms);
+            projector.journal.note_index(name, home.as_of_unix_ms(), as_of_unix_ms);
         }
         let encoded = index.encode()?;
         projector.layouts.write_index(name, encoded.clone()).await?;
@@ -255,6 +257,7 @@ impl<'a> ProjectionRound<'a> {
             .await?
             .filter(|stamp| stamp.bytes == encoded.len() as u64);
         self.hide(name, gone).await?;
+        projector.forget_projected(name, digests(marks)).await?;
         if projector.mine.is_some()
             && LayoutIndex::read(projector.metadata.as_ref(), name).await?.seal() != index.seal()
         {
@@ -349,6 +352,10 @@ fn unprojected(mark: &RowKey) -> Option<(&RepositoryName, &Digest)> {
         RowKey::Unprojected(name, digest) => Some((name, digest)),
         _ => None,
     }
+}
+
+fn digests(marks: &[Mark]) -> Vec<Digest> {
+    marks.iter().filter_map(|(key, _)| unprojected(key)).map(|(_, digest)| *digest).collect()
 }
 
 fn name(mark: &RowKey) -> Option<&RepositoryName> {

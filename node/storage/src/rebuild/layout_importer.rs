@@ -182,10 +182,18 @@ impl LayoutImporter {
     /// Makes the projector write a layout again whose index is gone from the bucket. It may also be
     /// about to write the first one.
     async fn show_again(&self, name: &RepositoryName) -> Result<TakenOver> {
-        let held = RecordedContent::read(self.metadata.as_ref(), name).await?;
-        let unshown: Vec<Digest> = held.manifests.difference(&held.marked).copied().collect();
+        let unshown = Vec::from_iter(self.projected_manifests(name).await?);
         self.mark(name, &unshown).await?;
         Ok(TakenOver { any: !unshown.is_empty(), newer: 0 })
+    }
+
+    /// Returns the manifests that the layout should have: those without a projection mark.
+    pub(crate) async fn projected_manifests(
+        &self,
+        name: &RepositoryName,
+    ) -> Result<HashSet<Digest>> {
+        let held = RecordedContent::read(self.metadata.as_ref(), name).await?;
+        Ok(held.manifests.difference(&held.marked).copied().collect())
     }
 
     /// Takes over what the rows lack of an index that this registry wrote into a bucket. Returns

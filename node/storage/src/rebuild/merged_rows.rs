@@ -202,8 +202,8 @@ impl LayoutImporter {
                 .is_empty())
     }
 
-    /// Marks manifests, so that the projector adds them to the layout again.
-    pub(super) async fn mark(&self, name: &RepositoryName, manifests: &[Digest]) -> Result<()> {
+    /// Marks manifests or blobs, so that the projector adds them to the layout again.
+    pub(crate) async fn mark(&self, name: &RepositoryName, manifests: &[Digest]) -> Result<()> {
         for some in manifests.chunks(self.metadata.changes_max().min(1000)) {
             let mut transaction = Transaction::new();
             some.iter().for_each(|digest| {

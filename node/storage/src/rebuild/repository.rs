@@ -331,7 +331,7 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
                 let size = found.size;
                 let expected = said.map(|said| format!(" instead of {said}")).unwrap_or_default();
                 self.damaged(&format!(
-                    "blob {digest} is damaged: it has {size} bytes{expected}, with another digest"
+                    "blob {digest} is missing or damaged: the layout lists it with {size} bytes{expected}, but has no content with this digest"
                 ));
             }
         }
@@ -351,7 +351,11 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
             Some(bytes) if Digest::of(digest.algorithm(), &bytes) == digest => {
                 self.put_blob(found, Some(bytes), image).await
             }
-            _ => {
+            None => {
+                self.damaged(&format!("blob {digest} is missing{}", of_image(image)));
+                Ok(())
+            }
+            Some(_) => {
                 self.damaged(&format!("blob {digest} is damaged: its bytes have another digest"));
                 Ok(())
             }

@@ -126,6 +126,40 @@ async fn a_backup_that_is_restored_while_the_registry_runs_loses_nothing_that_is
 }
 
 #[tokio::test]
+async fn pushes_that_no_layout_has_yet_survive_a_restore_under_the_running_registry() {
+    let scene = Scene::new();
+    let (backup, _) = scene.push_and_back_up().await;
+    let engine = scene.start().await;
+    let app = client(&engine, "app");
+    push_large(&app, 4, &["c", "latest"]).await;
+    let last = app.push_image(5, &["latest", "moved"]).await;
+    let untagged = app.push_image(6, &[]).await;
+    push_large(&client(&engine, "newest"), 7, &["v1"]).await;
+    scene.rows.restore(&backup);
+    let later = push_large(&app, 8, &["moved"]).await;
+    engine.content.project().await.unwrap();
+    assert_eq!(app.resolve("latest").await, Some(last.digest));
+    assert_eq!(app.resolve("moved").await, Some(later), "a replay undoes no later push");
+    app.get(untagged.digest).await.unwrap();
+    pulls(&app, 4, "c").await;
+    pulls(&client(&engine, "newest"), 7, "v1").await;
+    assert_eq!(scene.rebuilt_tags().await, ["a", "b", "c", "latest", "moved"]);
+}
+
+#[tokio::test]
+async fn a_push_that_another_process_has_projected_is_not_replayed() {
+    let scene = Scene::new();
+    let one = scene.start().await;
+    // With this clock, the deletion seems to be older than the push.
+    let other = scene.start().await.with_wall_clock(WallClock::of(|| SystemTime::now() - HOUR));
+    let digest = push_large(&client(&one, "app"), 1, &["v1"]).await;
+    client(&other, "app").delete(digest).await.unwrap();
+    other.content.project().await.unwrap();
+    one.content.project().await.unwrap();
+    assert_eq!(client(&one, "app").resolve("v1").await, None);
+}
+
+#[tokio::test]
 async fn clients_get_newer_images_at_once() {
     let scene = Scene::new();
     let (backup, newer) = scene.push_and_back_up().await;

@@ -228,10 +228,17 @@ impl LayoutStore for BucketLayouts {
     }
 
     async fn index(&self, repository: &RepositoryName) -> Result<Option<Bytes>> {
-        self.get(&keys::index(repository)).await
+        let index = self.get(&keys::index(repository)).await?;
+        if index.is_none() {
+            // If the layout was deleted, its marker file is gone too.
+            self.marked.lock().remove(repository);
+        }
+        Ok(index)
     }
 
     async fn contents(&self, repository: &RepositoryName) -> Result<Vec<LayoutBlob>> {
+        // A repair of the layout may follow, which writes the marker file again too.
+        self.marked.lock().remove(repository);
         let contents = self.list(repository).await?;
         let modified = |shown: &BucketLayoutItem| shown.since.unwrap_or(SystemTime::UNIX_EPOCH);
         Ok(contents

@@ -117,13 +117,21 @@ impl Engine {
         }
         let mark = RowKey::Unprojected(repository.clone(), push.digest);
         let ending = self.ending(cx);
-        if rows.len() + 1 + ending.iter().len() > self.content.metadata.changes_max() {
-            return Ok(self.push_in_steps(rows, &mark, ending, push).await?);
+        let pending =
+            self.content.journal_push(repository, (manifest, push, row), |key| found.get(key))?;
+        let is_large = rows.len() + 1 + ending.iter().len() > self.content.metadata.changes_max();
+        let outcome = if is_large {
+            self.push_in_steps(rows, &mark, ending, push).await?
+        } else {
+            let mut transaction = rows.whole();
+            transaction.changes.extend(ending);
+            transaction.put(mark, RowCondition::Anything, Bytes::new());
+            self.content.metadata.commit(transaction).await?
+        };
+        if let Some(pending) = pending.filter(|_| outcome == CommitOutcome::Committed) {
+            pending.acknowledge();
         }
-        let mut transaction = rows.whole();
-        transaction.changes.extend(ending);
-        transaction.put(mark, RowCondition::Anything, Bytes::new());
-        Ok(self.content.metadata.commit(transaction).await?)
+        Ok(outcome)
     }
 
     /// Reads the rows on which a push depends, in one request: in a remote store, each further

@@ -1,0 +1,330 @@
+//! Keeps acknowledged pushes in memory until an image layout has them, and replays them if the
+//! database loses them before: an operator restores a dump under running nodes, or a failover drops
+//! the last writes.
+//!
+//! A push is *lost* if its projection mark is gone although no projector has processed it:
+//!
+//! - This process has not, because it removes a push from the journal before it removes the mark.
+//! - No other process has, because that first raises the time of the index in the repository's row.
+//!   A push remembers the last such time that does not cover it.
+//!
+//! A replay follows the rules for a layout that is newer than the rows. So it never undoes a later
+//! push or deletion.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use parking_lot::Mutex;
+use zot_contract::ManifestPush;
+use zot_oci::{Descriptor, Digest, Manifest, RepositoryName};
+
+use super::{Projector, REFERENCE_NAME};
+use crate::{
+    ContentStore, Result,
+    layouts::LayoutContent,
+    metadata::{
+        Row, RowKey,
+        rows::{BlobRow, LinkRow, ManifestRow, RepositoryRow},
+    },
+    rebuild::{IndexComparisonDepth, JournaledImage, VersionedRepositoryRow},
+    stores::is_complete,
+    wall::unix_ms,
+};
+
+/// The most memory for the journal, in bytes. Further pushes are not recorded until it has room.
+const JOURNAL_BYTES_MAX: usize = 64 << 20;
+
+/// The memory that a push takes besides its content, and that each of its blobs does, in bytes.
+const PUSH_BYTES: usize = 2048;
+const BLOB_BYTES: usize = 256;
+
+/// Marks read at a time.
+const MARKS_AT_A_TIME: usize = 100;
+
+/// Pushes of this process that no image layout has yet.
+#[derive(Debug, Default)]
+pub(super) struct PushJournal(Mutex<JournaledPushes>);
+
+#[derive(Debug, Default)]
+struct JournaledPushes {
+    /// The pushes of each repository, by sequence number.
+    pushes: BTreeMap<RepositoryName, BTreeMap<u64, JournaledPush>>,
+    next: u64,
+    bytes: usize,
+}
+
+#[derive(Debug, Clone)]
+struct JournaledPush {
+    digest: Digest,
+    image: JournaledImage,
+    bytes: usize,
+    state: JournaledPushState,
+    /// The time of the repository's last index that does not cover this push.
+    index_unix_ms: u64,
+    /// The earliest time at which garbage collection can have removed the image with its repository.
+    collected_from_unix_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum JournaledPushState {
+    Committing,
+    Acknowledged,
+    Lost,
+}
+
+/// A push in the journal whose transaction is in progress. Dropping this removes the push.
+pub(crate) struct PendingPush<'a> {
+    journal: &'a PushJournal,
+    name: &'a RepositoryName,
+    number: u64,
+}
+
+impl PendingPush<'_> {
+    /// Keeps the push in the journal, now that it is committed.
+    pub(crate) fn acknowledge(self) {
+        self.journal.set_state(self.name, self.number, JournaledPushState::Acknowledged);
+    }
+}
+
+impl Drop for PendingPush<'_> {
+    fn drop(&mut self) {
+        let mut journal = self.journal.0.lock();
+        let push = journal.pushes.get(self.name).and_then(|pushes| pushes.get(&self.number));
+        if push.is_some_and(|push| push.state == JournaledPushState::Committing) {
+            journal.remove(self.name, |number, _| number == self.number);
+        }
+    }
+}
+
+impl JournaledPushes {
+    fn remove(&mut self, name: &RepositoryName, is_removed: impl Fn(u64, &JournaledPush) -> bool) {
+        let Some(pushes) = self.pushes.get_mut(name) else { return };
+        pushes.retain(|number, push| {
+            let is_removed = is_removed(*number, push);
+            self.bytes -= if is_removed { push.bytes } else { 0 };
+            !is_removed
+        });
+        if pushes.is_empty() {
+            self.pushes.remove(name);
+        }
+    }
+}
+
+impl PushJournal {
+    /// Notes that this process has raised the time of a repository's index. If another process has
+    /// raised it since a push, the push keeps its time, and counts as projected once its mark is gone.
+    pub(super) fn note_index(&self, name: &RepositoryName, from_unix_ms: u64, to_unix_ms: u64) {
+        let mut journal = self.0.lock();
+        for push in journal.pushes.get_mut(name).into_iter().flat_map(BTreeMap::values_mut) {
+            if from_unix_ms <= push.index_unix_ms {
+                push.index_unix_ms = push.index_unix_ms.max(to_unix_ms);
+            }
+        }
+    }
+
+    fn digests(&self, name: &RepositoryName) -> HashSet<Digest> {
+        let journal = self.0.lock();
+        let pushes = journal.pushes.get(name).into_iter().flat_map(BTreeMap::values);
+        pushes.map(|push| push.digest).collect()
+    }
+
+    fn set_state(&self, name: &RepositoryName, number: u64, state: JournaledPushState) {
+        let mut journal = self.0.lock();
+        if let Some(push) = journal.pushes.get_mut(name).and_then(|all| all.get_mut(&number)) {
+            push.state = state;
+        }
+    }
+
+    /// Returns the numbers and the marks of all acknowledged pushes.
+    fn acknowledged(&self) -> (Vec<u64>, Vec<RowKey>) {
+        let journal = self.0.lock();
+        let all = journal.pushes.iter().flat_map(|(name, pushes)| {
+            let pushes =
+                pushes.iter().filter(|(_, push)| push.state == JournaledPushState::Acknowledged);
+            pushes.map(|(number, push)| (*number, RowKey::Unprojected(name.clone(), push.digest)))
+        });
+        all.unzip()
+    }
+
+    /// Decides about pushes whose marks are gone, by the row of their repository: each is either
+    /// lost, or another process has projected it.
+    fn note_unmarked(
+        &self,
+        name: &RepositoryName,
+        numbers: &HashSet<u64>,
+        home: Option<&VersionedRepositoryRow>,
+    ) {
+        let now = unix_ms(std::time::SystemTime::now());
+        let is_lost = |push: &JournaledPush| match home {
+            Some(home) => home.as_of_unix_ms() <= push.index_unix_ms,
+            None => now < push.collected_from_unix_ms,
+        };
+        self.0.lock().remove(name, |number, push| numbers.contains(&number) && !is_lost(push));
+        numbers.iter().for_each(|number| self.set_state(name, *number, JournaledPushState::Lost));
+    }
+
+    /// Returns the lost pushes of each repository, the oldest first.
+    fn lost(&self) -> Vec<(RepositoryName, Vec<JournaledImage>)> {
+        let journal = self.0.lock();
+        let all = journal.pushes.iter().filter_map(|(name, pushes)| {
+            let lost = pushes.values().filter(|push| push.state == JournaledPushState::Lost);
+            let images: Vec<_> = lost.map(|push| push.image.clone()).collect();
+            (!images.is_empty()).then(|| (name.clone(), images))
+        });
+        all.collect()
+    }
+}
+
+impl ContentStore {
+    /// Records a push before its transaction, if the metadata is in a database. `found` returns the
+    /// rows that the push has read.
+    pub(crate) fn journal_push<'a, 'r>(
+        &'a self,
+        name: &'a RepositoryName,
+        (manifest, push, row): (&Manifest, &ManifestPush, &ManifestRow),
+        found: impl Fn(&RowKey) -> Option<&'r Row>,
+    ) -> Result<Option<PendingPush<'a>>> {
+        let Some(projector) =
+            self.projector.as_ref().filter(|it| it.mine.is_some() && !it.layouts.has_stamps())
+        else {
+            return Ok(None);
+        };
+        let (digest, bytes) = (push.digest, push.bytes.clone());
+        let mut size = PUSH_BYTES + bytes.len();
+        let mut contents = vec![match row.address(name, &digest) {
+            Some(at) => LayoutContent::Stored { digest, at, size: row.size, bytes: Some(bytes) },
+            None => LayoutContent::Inline { digest, bytes },
+        }];
+        for digest in manifest.blobs.iter().map(|blob| blob.digest) {
+            let (key, shared) = (RowKey::Link(name.clone(), digest), RowKey::Blob(digest));
+            let Some(link) = found(&key) else { continue };
+            let link: LinkRow = link.read(&key)?;
+            size += BLOB_BYTES;
+            if let Some(at) = link.address(name, &digest) {
+                contents.push(LayoutContent::Stored { digest, at, size: link.size, bytes: None });
+            } else if let Some(blob) = found(&shared) {
+                let bytes = blob.read::<BlobRow>(&shared)?.inline;
+                size += bytes.len();
+                contents.push(LayoutContent::Inline { digest, bytes });
+            }
+        }
+        let key = RowKey::Repository(name.clone());
+        let home = found(&key).map(|row| row.read::<RepositoryRow>(&key)).transpose()?;
+        let pushed_unix_ms = self.wall.unix_ms();
+        let kept_ms = self.kept_for.map_or(u64::MAX, |kept_for| kept_for.as_millis() as u64);
+        let push = JournaledPush {
+            digest,
+            image: JournaledImage { entries: index_entries(push), contents, pushed_unix_ms },
+            bytes: size,
+            state: JournaledPushState::Committing,
+            index_unix_ms: home.and_then(|home| home.index).map_or(0, |index| index.as_of_unix_ms),
+            collected_from_unix_ms: pushed_unix_ms.saturating_add(kept_ms),
+        };
+        let mut journal = projector.journal.0.lock();
+        if journal.bytes + size > JOURNAL_BYTES_MAX {
+            return Ok(None);
+        }
+        let number = journal.next;
+        (journal.next, journal.bytes) = (number + 1, journal.bytes + size);
+        journal.pushes.entry(name.clone()).or_default().insert(number, push);
+        Ok(Some(PendingPush { journal: &projector.journal, name, number }))
+    }
+}
+
+/// Returns the entries that a push adds to an `index.json`.
+fn index_entries(push: &ManifestPush) -> Vec<Descriptor> {
+    let entry = |tag: Option<String>| Descriptor {
+        media_type: push.media_type.to_string(),
+        digest: push.digest,
+        size: push.bytes.len() as u64,
+        artifact_type: None,
+        annotations: tag.map(|tag| (REFERENCE_NAME.to_owned(), tag)).into_iter().collect(),
+    };
+    if push.tags.is_empty() {
+        return vec![entry(None)];
+    }
+    push.tags.iter().map(|pushed| entry(Some(pushed.tag.to_string()))).collect()
+}
+
+impl Projector {
+    /// Finds acknowledged pushes that the database has lost, and writes them again. Must not run
+    /// during a round.
+    pub(super) async fn replay_lost_pushes(&self) -> Result<()> {
+        self.find_lost_pushes().await?;
+        let lost = self.journal.lost();
+        if lost.is_empty() {
+            return Ok(());
+        }
+        // Rows must not be written into tables that a restore has yet to fill.
+        let schema = self.metadata.get(&RowKey::Schema).await?;
+        if !schema.map_or(Ok(false), |row| is_complete(&row))? {
+            self.wake();
+            return Ok(());
+        }
+        let mut outcome = Ok(());
+        for (name, images) in lost {
+            outcome = outcome.and(self.replay(&name, &images).await);
+        }
+        outcome
+    }
+
+    /// Removes pushes from the journal after a round has written the index for these `marked`
+    /// digests. Keeps those whose marks are gone: the index may be from rows that had lost them.
+    pub(super) async fn forget_projected(
+        &self,
+        name: &RepositoryName,
+        mut marked: Vec<Digest>,
+    ) -> Result<()> {
+        let journaled = self.journal.digests(name);
+        marked.retain(|digest| journaled.contains(digest));
+        for digests in marked.chunks(MARKS_AT_A_TIME) {
+            let marks: Vec<RowKey> =
+                digests.iter().map(|digest| RowKey::Unprojected(name.clone(), *digest)).collect();
+            let rows = digests.iter().zip(self.metadata.get_many(&marks).await?);
+            let projected: HashSet<_> =
+                rows.filter_map(|(digest, row)| row.map(|_| digest)).collect();
+            self.journal.0.lock().remove(name, |_, push| {
+                push.state != JournaledPushState::Lost && projected.contains(&push.digest)
+            });
+        }
+        Ok(())
+    }
+
+    async fn find_lost_pushes(&self) -> Result<()> {
+        let (numbers, marks) = self.journal.acknowledged();
+        let mut unmarked: BTreeMap<&RepositoryName, HashSet<u64>> = BTreeMap::new();
+        for (numbers, marks) in numbers.chunks(MARKS_AT_A_TIME).zip(marks.chunks(MARKS_AT_A_TIME)) {
+            let rows = self.metadata.get_many(marks).await?;
+            for ((number, mark), row) in numbers.iter().zip(marks).zip(rows) {
+                if let (RowKey::Unprojected(name, _), None) = (mark, row) {
+                    unmarked.entry(name).or_default().insert(*number);
+                }
+            }
+        }
+        for (name, numbers) in unmarked {
+            // After the marks: a projector changes this row before it removes them.
+            let home = self.changes.home(name).await?;
+            self.journal.note_unmarked(name, &numbers, home.as_ref());
+        }
+        Ok(())
+    }
+
+    async fn replay(&self, name: &RepositoryName, images: &[JournaledImage]) -> Result<()> {
+        // The layout is older than these pushes, and may be newer than the rows.
+        self.note_taken(self.changes.take_over(name, IndexComparisonDepth::Quick).await?);
+        let (taken, damaged) = self.changes.replay(name, images).await?;
+        self.journal.0.lock().remove(name, |_, push| push.state == JournaledPushState::Lost);
+        if taken.newer + damaged > 0 {
+            let since = images.first().map_or(0, |image| image.pushed_unix_ms);
+            let since = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(since));
+            tracing::warn!(
+                repository = %name, pushes = images.len(), damaged, %since,
+                "the database lost acknowledged pushes; restored them from memory. Deletions since that time may be undone"
+            );
+        }
+        self.note_taken(taken);
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! Finds image layouts that were deleted, entirely or in part, and marks their content so that the
+//! projector writes them again.
+//!
+//! Pulls do not read layouts, so nothing else notices the loss until a rebuild needs them.
+
+use std::collections::HashSet;
+
+use zot_oci::{Digest, RepositoryName};
+
+use super::Projector;
+use crate::{
+    Result,
+    metadata::{
+        RowKey, RowRange,
+        rows::{LinkRow, ManifestRow},
+    },
+};
+
+/// Rows read at a time.
+const PAGE: usize = 1000;
+
+/// The most references of one blob in which to look for a manifest that the layout should have.
+const REFERENCES_MAX: usize = 16;
+
+impl Projector {
+    /// Writes the layouts again that have no index. Skips those that are `listed`, which have one.
+    pub(super) async fn repair_indexes(&self, listed: &[RepositoryName]) -> Result<()> {
+        let listed: HashSet<&RepositoryName> = listed.iter().collect();
+        for name in self.repositories().await? {
+            if !listed.contains(&name) {
+                self.repair_index(&name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes everything again that is missing in any layout.
+    pub(crate) async fn repair_layouts(&self) -> Result<()> {
+        for name in self.repositories().await? {
+            self.repair_layout(&name).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes everything again that is missing in one layout. Lists the layout.
+    pub(crate) async fn repair_layout(&self, name: &RepositoryName) -> Result<()> {
+        if self.repair_index(name).await? {
+            return Ok(());
+        }
+        // Before the listing: the projector adds content before it removes the marks.
+        let projected = self.changes.projected_manifests(name).await?;
+        let listed: HashSet<Digest> =
+            self.layouts.contents(name).await?.into_iter().map(|found| found.digest).collect();
+        let mut missing = Vec::new();
+        for digest in projected.iter().filter(|digest| !listed.contains(digest)) {
+            let key = RowKey::Manifest(name.clone(), *digest);
+            if let Some(row) = self.metadata.get(&key).await?
+                && !row.read::<ManifestRow>(&key)?.damaged
+            {
+                missing.push(*digest);
+            }
+        }
+        missing.extend(self.missing_blobs(name, &listed, &projected).await?);
+        self.project_again(name, &missing).await
+    }
+
+    /// Returns whether the index was missing.
+    async fn repair_index(&self, name: &RepositoryName) -> Result<bool> {
+        if self.has_index(name).await? {
+            return Ok(false);
+        }
+        let projected = Vec::from_iter(self.changes.projected_manifests(name).await?);
+        // The projector may have written the first index meanwhile.
+        if projected.is_empty() || self.has_index(name).await? {
+            return Ok(false);
+        }
+        self.project_again(name, &projected).await.map(|()| true)
+    }
+
+    async fn has_index(&self, name: &RepositoryName) -> Result<bool> {
+        Ok(if self.layouts.has_stamps() {
+            self.layouts.index_stamp(name).await?.is_some()
+        } else {
+            self.layouts.index(name).await?.is_some()
+        })
+    }
+
+    /// Returns the undamaged blobs of `projected` manifests that are not `listed`.
+    async fn missing_blobs(
+        &self,
+        name: &RepositoryName,
+        listed: &HashSet<Digest>,
+        projected: &HashSet<Digest>,
+    ) -> Result<Vec<Digest>> {
+        let (mut missing, mut after) = (Vec::new(), None);
+        loop {
+            let links = self.metadata.scan(&RowRange::Links(name.clone(), after), PAGE).await?;
+            for (key, row) in &links {
+                let RowKey::Link(_, digest) = key else { continue };
+                after = Some(*digest);
+                if listed.contains(digest) || row.read::<LinkRow>(key)?.damaged {
+                    continue;
+                }
+                let references = RowRange::References(name.clone(), *digest, None);
+                let is_projected = |key: &RowKey| matches!(key, RowKey::Reference(_, _, manifest) if projected.contains(manifest));
+                if self.metadata.keys(&references, REFERENCES_MAX).await?.iter().any(is_projected) {
+                    missing.push(*digest);
+                }
+            }
+            if links.len() < PAGE {
+                return Ok(missing);
+            }
+        }
+    }
+
+    async fn project_again(&self, name: &RepositoryName, missing: &[Digest]) -> Result<()> {
+        if !missing.is_empty() {
+            self.changes.mark(name, missing).await?;
+            tracing::warn!(
+                repository = %name,
+                missing = missing.len(),
+                "an image layout is missing or incomplete; writing it again from the metadata. Check what deletes files from the storage, such as a lifecycle rule"
+            );
+            self.wake();
+        }
+        Ok(())
+    }
+
+    async fn repositories(&self) -> Result<Vec<RepositoryName>> {
+        let mut names: Vec<RepositoryName> = Vec::new();
+        loop {
+            let after = names.last().map(ToString::to_string);
+            let keys = self.metadata.keys(&RowRange::Repositories(after), PAGE).await?;
+            let is_full = keys.len() == PAGE;
+            names.extend(keys.into_iter().filter_map(|key| match key {
+                RowKey::Repository(name) => Some(name),
+                _ => None,
+            }));
+            if !is_full {
+                return Ok(names);
+            }
+        }
+    }
+}
