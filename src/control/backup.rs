@@ -28,7 +28,7 @@ pub(crate) struct BackupArguments {
     /// that names a bucket like `storageDriver`.
     #[arg(value_name = "DIRECTORY", required = true)]
     directory: Option<PathBuf>,
-    /// Remove all backups there but the last N, and the content that only they had.
+    /// Remove this registry's backups there but the last N, and the content that only they had.
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
 }
@@ -60,7 +60,7 @@ pub(crate) enum BackupCommand {
     },
 }
 
-/// Runs the command. Fails if an image could not be copied whole, or if a backup is damaged.
+/// Runs the command. Fails if a tagged image could not be copied whole, or if a backup is damaged.
 pub(crate) fn run(arguments: BackupArguments) -> ExitCode {
     match arguments {
         BackupArguments { command: Some(BackupCommand::List { directory, json }), .. } => {
@@ -96,9 +96,8 @@ pub(crate) fn run(arguments: BackupArguments) -> ExitCode {
             })
             .and_then(items);
             let is_complete = |finished: &[Value]| {
-                finished
-                    .iter()
-                    .all(|finished| finished["incomplete"].as_array().is_none_or(Vec::is_empty))
+                let lists = finished.iter().filter_map(|it| it["incomplete"].as_array());
+                lists.flatten().all(|image| image["untagged"] == true)
             };
             print(
                 control.json,
@@ -152,8 +151,16 @@ fn draw(finished: &FinishedBackup) -> String {
             removed.last().map_or("", String::as_str)
         );
     }
-    if !incomplete.is_empty() {
-        text += "\nThe registry could not read a part of these images. All others are in the backup.\n\n";
+    let (untagged, tagged): (Vec<_>, Vec<_>) = incomplete.iter().partition(|image| image.untagged);
+    let lists = [
+        (tagged, "The registry could not read a part of these images."),
+        (
+            untagged,
+            "Note: these untagged images are damaged in the registry. No tag depends on them.",
+        ),
+    ];
+    for (incomplete, heading) in lists.iter().filter(|(images, _)| !images.is_empty()) {
+        text += &format!("\n{heading}\n\n");
         let mut rows = vec![["IMAGE", "LACKS", "REASON"].map(str::to_owned)];
         rows.extend(
             incomplete
@@ -169,10 +176,11 @@ fn draw_list(listed: &[ListedBackup]) -> String {
     if listed.is_empty() {
         return "no complete backup\n".to_owned();
     }
-    let mut rows =
-        vec![["BACKUP", "REPOSITORIES", "TAGS", "SIZE", "INCOMPLETE", "OF"].map(str::to_owned)];
+    let mut rows = vec![
+        ["BACKUP", "REPOSITORIES", "TAGS", "SIZE", "INCOMPLETE", "OF", "ORIGIN"].map(str::to_owned),
+    ];
     rows.extend(listed.iter().map(
-        |ListedBackup { backup, source, repositories, tags, bytes, incomplete }| {
+        |ListedBackup { backup, source, origin, repositories, tags, bytes, incomplete }| {
             [
                 backup.clone(),
                 repositories.to_string(),
@@ -180,6 +188,7 @@ fn draw_list(listed: &[ListedBackup]) -> String {
                 size(*bytes),
                 incomplete.to_string(),
                 source.clone(),
+                origin.clone().unwrap_or_else(|| "-".to_owned()),
             ]
         },
     ));

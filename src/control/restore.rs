@@ -4,11 +4,13 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use serde_json::Value;
-use zot_node::control::{ControlRequest, RestoreRequest, RestoredRepository, TextValue};
+use zot_node::control::{
+    ControlRequest, RegistryOrigin, RestoreRequest, RestoredRepository, TextValue,
+};
 use zot_oci::RepositoryName;
 use zot_process::output;
 
-use super::{ControlArguments, backup::place, run_judged};
+use super::{ControlArguments, ask, backup::place, print, watch};
 use crate::{
     readable::{count, size},
     table::align,
@@ -25,7 +27,7 @@ pub(crate) struct RestoreArguments {
     /// Restore only these repositories, and no users.
     #[arg(value_name = "REPOSITORY")]
     repositories: Vec<RepositoryName>,
-    /// The backup, by its name in `zot backup list`; the last one by default.
+    /// The backup, by its name in `zot backup list`; this registry's last one by default.
     #[arg(long, value_name = "BACKUP")]
     from: Option<String>,
     /// Replace tags that clients have pushed since. Their present images can be brought back with
@@ -37,33 +39,29 @@ pub(crate) struct RestoreArguments {
     dry_run: bool,
 }
 
-/// Runs the command. Fails if an image could not be restored.
+/// Runs the command. Fails if a tagged image could not be restored.
 pub(crate) fn run(arguments: RestoreArguments) -> ExitCode {
     let RestoreArguments { control, directory, repositories, from, replace_tags, dry_run } =
         arguments;
-    let place = match place(&directory) {
-        Ok(place) => place,
-        Err(error) => {
-            output::tell(format_args!("{error:#}"));
-            return ExitCode::FAILURE;
-        }
+    let Some((config, logs)) = output::begin_to_print(&control.config) else {
+        return ExitCode::FAILURE;
     };
-    let request = RestoreRequest {
-        backup: from,
-        repositories: repositories.into_iter().map(TextValue).collect(),
-        replaces_tags: replace_tags,
-        is_dry_run: dry_run,
-        ..RestoreRequest::new(&place)
-    };
+    let restored = place(&directory).and_then(|place| {
+        let registry = watch(async |_| RegistryOrigin::of(&config).await, drop)?;
+        let request = RestoreRequest {
+            backup: from,
+            repositories: repositories.into_iter().map(TextValue).collect(),
+            replaces_tags: replace_tags,
+            is_dry_run: dry_run,
+            registry: Some(registry.map_err(anyhow::Error::from_boxed)?),
+            ..RestoreRequest::new(&place)
+        };
+        ask(&config, &ControlRequest::Restore(request), logs.as_ref())
+    });
     let is_complete = |restored: &[Value]| {
         restored.iter().all(|restored| restored["failures"].as_array().is_none_or(Vec::is_empty))
     };
-    run_judged(
-        &control,
-        &ControlRequest::Restore(request),
-        |restored| draw(restored, dry_run),
-        is_complete,
-    )
+    print(control.json, restored, |restored| draw(restored, dry_run), is_complete)
 }
 
 fn draw(mut restored: Vec<RestoredRepository>, is_dry_run: bool) -> String {
@@ -91,13 +89,27 @@ fn draw(mut restored: Vec<RestoredRepository>, is_dry_run: bool) -> String {
         align(&mut text, &rows);
         text.push('\n');
     }
-    let tags = count(restored.iter().map(|restored| restored.tags.len()).sum(), "tag");
+    let sum = |number: fn(&RestoredRepository) -> usize| restored.iter().map(number).sum::<usize>();
+    let numbers = [
+        (sum(|it| it.tags.len()), "tag"),
+        (sum(|it| it.manifests), "image"),
+        (sum(|it| it.blobs), "blob"),
+    ];
+    let some = numbers.into_iter().filter(|(number, _)| *number > 0);
+    let some: Vec<String> = some.map(|(number, thing)| count(number, thing)).collect();
+    let what = if some.is_empty() { "nothing".to_owned() } else { some.join(", ") };
     let all = restored.len();
     let changed = restored.iter().filter(is_changed).count();
     text += &format!(
-        "{} {tags} in {changed} of {all} repositories\n",
+        "{} {what} in {changed} of {all} repositories\n",
         if is_dry_run { "would restore" } else { "restored" }
     );
+    if let repaired @ 1.. = sum(|it| it.repaired) {
+        text += &format!(
+            "the storage had lost or damaged {}; run `zot scrub` to check images that are not in this backup\n",
+            count(repaired, "file")
+        );
+    }
     if restored.iter().any(|restored| !restored.kept.is_empty()) {
         text += "clients have pushed the tags under TAGS KEPT since; `--replace-tags` restores them too\n";
     }
@@ -105,6 +117,10 @@ fn draw(mut restored: Vec<RestoredRepository>, is_dry_run: bool) -> String {
         restored.failures.iter().for_each(|failure| {
             text += &format!("{}: could not restore {failure}\n", restored.repository)
         });
+        for failure in &restored.untagged_failures {
+            text +=
+                &format!("{}: note: skipped the untagged image {failure}\n", restored.repository);
+        }
     }
     text
 }
@@ -124,6 +140,8 @@ mod tests {
                 blobs: tags.len(),
                 bytes: 1_000_000 * tags.len() as u64,
                 failures: failures.iter().map(ToString::to_string).collect(),
+                untagged_failures: Vec::new(),
+                repaired: 0,
             }
         };
         let expected = "\
@@ -131,7 +149,7 @@ REPOSITORY  TAGS  IMAGES  SIZE    TAGS KEPT
 apps/db     0     0       0 B     latest
 apps/web    2     2       2.0 MB
 
-restored 2 tags in 1 of 3 repositories
+restored 2 tags, 2 images, 2 blobs in 1 of 3 repositories
 clients have pushed the tags under TAGS KEPT since; `--replace-tags` restores them too
 other: could not restore sha256:12: it is missing
 ";

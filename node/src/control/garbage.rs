@@ -215,7 +215,7 @@ async fn reason_to_keep(store: &OpenedStore) -> Result<Option<String>, BoxError>
     store.engine.content.expect_sole_writer().await?;
     let is_held = store.engine.content.is_collection_held().await?;
     Ok(is_held.then(|| {
-        format!("a backup is copying {place}: nothing is removed from there until it has ended")
+        format!("a backup is copying {place}: nothing is removed from there until it has ended, or two minutes after it was killed")
     }))
 }
 

@@ -4,6 +4,7 @@ use std::{
     fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration,
 };
 
+use futures::{FutureExt as _, future::FusedFuture as _};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use zot_config::Config;
@@ -79,15 +80,21 @@ pub(super) async fn execute_during<T>(
     let format = if stores::are_shared(&config) { 0 } else { zot_storage::FORMAT };
     let (mut answers, executing) =
         ControlExecutor::of_command(Arc::clone(&node), format).execute(request.clone());
-    let taking = async {
+    let mut executing = Box::pin(executing.fuse());
+    let taking = async move {
         while let Some(answer) = answers.recv().await {
             take(answer);
         }
     };
     let outcome = tokio::select! {
-        (outcome, ()) = async { tokio::join!(executing, taking) } => outcome.map(|()| None),
+        (outcome, ()) = async { tokio::join!(&mut executing, taking) } => outcome.map(|()| None),
         done = work => Ok(Some(done)),
     };
+    if !executing.is_terminated() {
+        // The request sees that its receiver is gone, and releases what it holds in the stores. Its
+        // result no longer matters.
+        tokio::time::timeout(CLOSE_WITHIN, executing).await.ok();
+    }
     let closed = node.close(CLOSE_WITHIN).await;
     outcome.and_then(|done| closed.map(|()| done).map_err(Into::into)).map_err(ControlError::Failed)
 }

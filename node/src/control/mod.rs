@@ -34,8 +34,8 @@ use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 pub use crate::text_value::TextValue;
 pub use ask::{ControlError, ask};
 pub use backup::{
-    BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RestoreRequest, RestoredRepository,
-    back_up, list_backups, verify_backups,
+    BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RegistryOrigin, RestoreRequest,
+    RestoredRepository, back_up, list_backups, verify_backups,
 };
 pub use copies::{CopiedRepository, CopyResult, WaitingTag};
 pub(crate) use execute::ControlExecutor;

@@ -56,6 +56,11 @@ impl ControlResponseSender {
         self.0.try_send(ControlResponse::Progress(progress)).ok();
     }
 
+    /// Waits until the caller is gone.
+    pub(super) async fn closed(&self) {
+        self.0.closed().await;
+    }
+
     async fn send(&self, answer: ControlResponse) -> Result<(), BoxError> {
         self.0.send(answer).await.map_err(|_| "the command that asked has ended".into())
     }

@@ -101,7 +101,7 @@ impl ControlExecutor {
             (None, Some(last)) => last.digest,
             (None, None) => {
                 return Err(format!(
-                    "{repository}:{tag} has no earlier value that could be restored"
+                    "{repository}:{tag} has no earlier value that could be restored; if garbage collection has removed it, `zot restore` restores it from a backup"
                 )
                 .into());
             }

@@ -72,6 +72,17 @@ impl S3 {
         assert!(answer.starts_with("HTTP/1.1 204"), "cannot delete {key}: {answer}");
     }
 
+    /// Deletes all objects below a prefix, without the registry's knowledge.
+    pub fn delete_prefix(&self, bucket: &str, prefix: &str) {
+        self.delete(bucket, &format!("{prefix}?recursive=true"));
+    }
+
+    /// Returns whether an object exists.
+    pub fn has(&self, bucket: &str, key: &str) -> bool {
+        let response = ask(self.ports[FILER], &format!("HEAD /buckets/{bucket}/{key}"));
+        response.is_some_and(|response| response.starts_with("HTTP/1.1 200"))
+    }
+
     /// Returns its process, to stop and continue it.
     pub fn process(&mut self) -> &mut Process {
         &mut self.process

@@ -1,7 +1,5 @@
 //! Lists the content of the stores for a backup.
 
-use std::{convert::Infallible, future::pending};
-
 use futures::{FutureExt as _, future::try_join_all};
 use tokio::sync::mpsc;
 use zot_oci::RepositoryName;
@@ -50,8 +48,16 @@ impl ControlExecutor {
                 tokio::try_join!(listing, sending)?;
             }
             answers.item(&ContentPart::End).await?;
-            pending::<Result<Infallible, BoxError>>().await
+            answers.closed().await;
+            Ok(())
         };
-        tokio::try_join!(holding, listing).map(drop)
+        let outcome = tokio::select! {
+            failed = holding => failed,
+            listed = listing => listed,
+        };
+        for hold in &mut holds {
+            hold.release().await;
+        }
+        outcome
     }
 }

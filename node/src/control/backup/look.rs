@@ -16,6 +16,8 @@ pub struct ListedBackup {
     pub backup: String,
     /// The stores that were copied.
     pub source: String,
+    /// Identifies the registry. Earlier releases recorded none.
+    pub origin: Option<String>,
     /// The repositories in it.
     pub repositories: usize,
     /// The tags in it.
@@ -50,6 +52,7 @@ fn listed((name, record): (BackupName, BackupRecord)) -> ListedBackup {
     ListedBackup {
         backup: name.to_string(),
         source: record.source,
+        origin: record.origin,
         repositories: record.repositories.len(),
         tags: record.repositories.iter().map(|repository| repository.tags).sum(),
         bytes: record.bytes,

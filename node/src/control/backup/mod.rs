@@ -8,6 +8,7 @@
 
 mod list;
 mod look;
+mod origin;
 mod place;
 mod restore;
 mod spool;
@@ -33,6 +34,7 @@ use super::{
 };
 use crate::{routed_registry::route_of, stores};
 pub use look::{DamagedBackup, ListedBackup, list_backups, verify_backups};
+pub use origin::RegistryOrigin;
 pub use place::BackupPlace;
 pub use restore::{RestoreRequest, RestoredRepository};
 use spool::ContentSpool;
@@ -58,17 +60,17 @@ pub struct FinishedBackup {
     pub removed: Vec<String>,
 }
 
-/// Copies everything to `place`, and removes all backups there but the last `keep`.
+/// Copies everything to `place`, and removes this registry's backups there but the last `keep`.
 pub async fn back_up(
     config: &Config,
     place: &BackupPlace,
     keep: Option<NonZeroUsize>,
     take: &mut (dyn FnMut(ControlResponse) + Send),
 ) -> Result<FinishedBackup, ControlError> {
+    let RegistryOrigin { source, origin } = RegistryOrigin::of(config).await.map_err(failed)?;
     let files = place.open_to_write(config).await.map_err(ControlError::Failed)?;
-    let source =
-        config.storage.stores().map(|(_, store)| store.place()).collect::<Vec<_>>().join(", ");
-    let writer = BackupWriter::begin(Arc::clone(&files), source).await.map_err(failed)?;
+    let writer =
+        BackupWriter::begin(Arc::clone(&files), source, origin.clone()).await.map_err(failed)?;
     let (spool, listed) = ContentSpool::new(&files.scratch()).map_err(failed)?;
     let telling = Mutex::new(take);
     let tell = |answer| telling.lock()(answer);
@@ -87,7 +89,8 @@ pub async fn back_up(
         .and_then(|copied| copied.map_err(failed));
     if let (Some(keep), Ok(finished)) = (keep, &mut finished) {
         let remark = |text: String| tell(ControlResponse::Remark(text));
-        finished.removed = expire(files.as_ref(), keep, finished, &remark).await.map_err(failed)?;
+        finished.removed =
+            expire(files.as_ref(), &origin, keep, finished, &remark).await.map_err(failed)?;
     }
     // If this fails, a bucket refuses other backups for a minute.
     files.close().await.ok();
@@ -146,15 +149,24 @@ fn store_of<'a>(config: &'a Config, repository: &RepositoryName) -> &'a StoreCon
 /// Removes old backups, unless the new one cannot replace them.
 async fn expire(
     files: &dyn BackupFiles,
+    origin: &str,
     keep: NonZeroUsize,
     finished: &FinishedBackup,
     remark: &(dyn Fn(String) + Send + Sync),
 ) -> Result<Vec<String>, BoxError> {
-    if !finished.incomplete.is_empty() {
+    if finished.incomplete.iter().any(|image| !image.untagged) {
         remark("all older backups stay, because this one is incomplete".to_owned());
         return Ok(Vec::new());
     }
-    let ExpiredBackups { removed, kept, .. } = ExpiredBackups::remove(files, keep).await?;
+    let ExpiredBackups { removed, kept, foreign, .. } =
+        ExpiredBackups::remove(files, origin, keep).await?;
+    if let Some((name, backup)) = foreign.last() {
+        let (others, last) = (foreign.len(), origin::describe(name, backup));
+        remark(format!(
+            "{others} backups of another registry stay, up to {last}: give each registry a directory of its own. \
+             If they are from before this registry was moved, remove their files in `backups` when you no longer need them"
+        ));
+    }
     if let Some(name) = kept.last() {
         let (others, tags) = (kept.len(), finished.tags);
         remark(format!(

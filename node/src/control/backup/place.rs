@@ -7,12 +7,14 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zot_config::{Config, storage::StorageDriver};
+use zot_config::{Config, KeyPath, storage::StorageDriver};
+use zot_oci::RepositoryName;
 use zot_storage::{
     Error,
     backup::{BackupDirectory, BackupFiles, has_backups},
 };
 
+use super::origin::addresses;
 use crate::{control::execute::BoxError, stores::bucket_driver};
 
 /// The place of backups: a directory, or a JSON file that names a bucket as `storage.storageDriver`
@@ -30,8 +32,8 @@ impl BackupPlace {
         &self.0
     }
 
-    /// The bucket, if the place is one.
-    fn bucket(&self) -> Result<Option<StorageDriver>, BoxError> {
+    /// The bucket and the address of its service, if the place is a bucket.
+    fn bucket(&self) -> Result<Option<(StorageDriver, Vec<String>)>, BoxError> {
         if !self.0.is_file() {
             return Ok(None);
         }
@@ -42,13 +44,10 @@ impl BackupPlace {
         let driver: Value = serde_json::from_str(&text).map_err(|error| failed(error.into()))?;
         // The keys have the rules of a store, whose other keys do not matter here.
         let section = json!({"storage": {"rootDirectory": "/", "remoteCache": false, "storageDriver": driver}}).to_string();
-        match Config::parse(&self.0.with_extension("json"), &section)?
-            .config
-            .storage
-            .default
-            .storage_driver
-        {
-            Some(driver) => Ok(Some(driver)),
+        let config = Config::parse(&self.0.with_extension("json"), &section)?.config;
+        let service = addresses(&config, &KeyPath::of("storage.storageDriver"));
+        match config.storage.default.storage_driver {
+            Some(driver) => Ok(Some((driver, service))),
             None => Err(failed(
                 "it needs the keys of `storageDriver`, such as `name` and `bucket`".into(),
             )
@@ -58,7 +57,7 @@ impl BackupPlace {
 
     /// Opens the place to read backups.
     pub(super) async fn open(&self) -> Result<Arc<dyn BackupFiles>, BoxError> {
-        let Some(bucket) = self.bucket()? else {
+        let Some((bucket, _)) = self.bucket()? else {
             return Ok(Arc::new(BackupDirectory::open(&self.0).await?));
         };
         let files = bucket_driver(&bucket).open_backups().await?;
@@ -74,7 +73,8 @@ impl BackupPlace {
         &self,
         config: &Config,
     ) -> Result<Arc<dyn BackupFiles>, BoxError> {
-        if let Some(bucket) = self.bucket()? {
+        if let Some((bucket, service)) = self.bucket()? {
+            check_buckets(config, &bucket, &service)?;
             return Ok(bucket_driver(&bucket).open_backups_to_write().await?);
         }
         self.check_stores(config)?;
@@ -99,4 +99,34 @@ impl BackupPlace {
         }
         Ok(())
     }
+}
+
+/// Refuses a prefix that is the name of a repository in one of the stores. Backups are an image
+/// layout, so the registry would serve them as that repository, and collect their files as garbage.
+fn check_buckets(
+    config: &Config,
+    bucket: &StorageDriver,
+    service: &[String],
+) -> Result<(), BoxError> {
+    let place = bucket.place();
+    for (path, store) in config.storage.stores() {
+        let Some(root) = store.storage_driver.as_ref().map(repository_root) else { continue };
+        let below = place.strip_prefix(&format!("{root}/"));
+        if below.is_some_and(|name| name.parse::<RepositoryName>().is_ok())
+            && addresses(config, &path.key("storageDriver")) == service
+        {
+            return Err(format!("{place} is inside the registry's own storage {root}: name another bucket, or a `rootdirectory` outside of it").into());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the URL below which a store has its repositories. The S3 driver repeats `rootdirectory`
+/// in its keys, as zot does. Backups do not.
+fn repository_root(driver: &StorageDriver) -> String {
+    let repeated = match driver {
+        StorageDriver::S3(config) => config.root_directory.trim_matches('/'),
+        _ => "",
+    };
+    format!("{}/{repeated}", driver.place()).trim_end_matches('/').to_owned()
 }

@@ -11,7 +11,7 @@ use zot_storage::backup::{
     read_backups, read_repository,
 };
 
-use super::BackupPlace;
+use super::{BackupPlace, RegistryOrigin, origin};
 use crate::control::{
     ControlProgress, TextValue,
     execute::{BoxError, ControlExecutor},
@@ -26,7 +26,7 @@ const REPOSITORIES_AT_A_TIME: usize = 4;
 pub struct RestoreRequest {
     /// The directory with the backups.
     pub directory: PathBuf,
-    /// The backup; the last one without it.
+    /// The backup; the last one of this registry without it.
     pub backup: Option<String>,
     /// The repositories; all of them, and all users, if there are none.
     pub repositories: Vec<TextValue<RepositoryName>>,
@@ -34,6 +34,9 @@ pub struct RestoreRequest {
     pub replaces_tags: bool,
     /// Whether nothing is changed.
     pub is_dry_run: bool,
+    /// The registry that is restored. Commands of earlier releases send none.
+    #[serde(default)]
+    pub registry: Option<RegistryOrigin>,
 }
 
 /// The restored content of a repository.
@@ -53,6 +56,12 @@ pub struct RestoredRepository {
     pub bytes: u64,
     /// Images that could not be restored, with the reasons.
     pub failures: Vec<String>,
+    /// The same for images that no tag depends on. They do not fail the restore.
+    #[serde(default)]
+    pub untagged_failures: Vec<String>,
+    /// The restored blobs and manifests that the repository had, but whose bytes were lost.
+    #[serde(default)]
+    pub repaired: usize,
 }
 
 impl RestoreRequest {
@@ -65,6 +74,7 @@ impl RestoreRequest {
             repositories: Vec::new(),
             replaces_tags: false,
             is_dry_run: false,
+            registry: None,
         }
     }
 
@@ -77,6 +87,12 @@ impl RestoreRequest {
         &self,
         mut backups: Vec<(BackupName, BackupRecord)>,
     ) -> Result<(BackupName, BackupRecord), BoxError> {
+        let place = self.directory.display();
+        if self.backup.is_none() {
+            backups = origin::default_backups(self.registry.as_ref(), backups).map_err(|last| {
+                format!("`{place}` has backups of several registries, and none of this one: choose one with `--from`. The last ones are {last}")
+            })?;
+        }
         let is_whole =
             |backup: &BackupRecord| self.repositories.iter().all(|name| has(backup, &name.0));
         let with_all =
@@ -85,7 +101,6 @@ impl RestoreRequest {
             Some(wanted) => backups.iter().position(|(name, _)| name.to_string() == *wanted),
             None => backups.len().checked_sub(1),
         };
-        let place = self.directory.display();
         let Some(at) = at else {
             return Err(match &self.backup {
                 Some(wanted) => {
@@ -127,7 +142,22 @@ impl ControlExecutor {
     ) -> Result<(), BoxError> {
         let place = BackupPlace::new(&request.directory)?;
         let files = place.open().await.map_err(|error| self.unreadable(error))?;
-        let (name, backup) = request.chosen(read_backups(files.as_ref()).await?)?;
+        let backups = read_backups(files.as_ref()).await?;
+        let newest =
+            backups.last().map(|(name, backup)| (name.clone(), origin::describe(name, backup)));
+        let (name, backup) = request.chosen(backups)?;
+        let chosen = origin::describe(&name, &backup);
+        if let Some((_, newest)) =
+            newest.filter(|(newest, _)| request.backup.is_none() && *newest != name)
+        {
+            answers.remark(format!("using the backup {chosen}; the newer {newest} is of another registry, and needs `--from`")).await?;
+        } else if let Some((own, other)) = request.registry.as_ref().zip(backup.origin.as_ref())
+            && own.origin != *other
+        {
+            answers
+                .remark(format!("using the backup {chosen}, which another registry made"))
+                .await?;
+        }
         let changes = if request.is_dry_run { "would restore" } else { "restored" };
         let all = backup.repositories.len();
         let restoring = stream::iter(backup.repositories.clone()).map(|repository| {
@@ -189,9 +219,19 @@ impl ControlExecutor {
             )
         };
         let texts = |tags: Vec<zot_oci::Tag>| tags.iter().map(ToString::to_string).collect();
-        let RestoredContent { tags, kept, manifests, blobs, bytes, failures } = restored;
-        let failures =
-            failures.into_iter().map(|(digest, reason)| format!("{digest}: {reason}")).collect();
+        let RestoredContent {
+            tags,
+            kept,
+            manifests,
+            blobs,
+            bytes,
+            repaired,
+            failures,
+            untagged_failures,
+        } = restored;
+        let [failures, untagged_failures] = [failures, untagged_failures].map(|failures| {
+            failures.into_iter().map(|(digest, reason)| format!("{digest}: {reason}")).collect()
+        });
         Ok(RestoredRepository {
             repository: name.to_string(),
             tags: texts(tags),
@@ -200,6 +240,8 @@ impl ControlExecutor {
             blobs,
             bytes,
             failures,
+            untagged_failures,
+            repaired,
         })
     }
 }

@@ -25,6 +25,7 @@ use super::{
         read_content, read_repository,
     },
     shown::{image_name, write_index},
+    tagged::reachable_from_tags,
 };
 use crate::{
     Error, Progress, Result,
@@ -36,7 +37,7 @@ use crate::{
 /// requests as fast as one.
 const COPIES_AT_A_TIME: usize = 16;
 
-/// The most images that a backup names as incomplete.
+/// The most tagged images that a backup names as incomplete, and the most untagged ones.
 const INCOMPLETE_MAX: usize = 1000;
 
 /// Finds the blob store of a repository.
@@ -97,8 +98,12 @@ struct GatheredRepository {
 }
 
 impl BackupWriter {
-    /// Begins a backup. `source` names the registry for people.
-    pub async fn begin(files: Arc<dyn BackupFiles>, source: String) -> Result<Self> {
+    /// Begins a backup. `source` names the registry for people, and `origin` identifies it.
+    pub async fn begin(
+        files: Arc<dyn BackupFiles>,
+        source: String,
+        origin: String,
+    ) -> Result<Self> {
         let taken = names(files.as_ref()).await?;
         let mut begun = SystemTime::now();
         while taken.contains(&BackupName::at(begun)) {
@@ -116,6 +121,7 @@ impl BackupWriter {
         let record = BackupRecord {
             version: FORMAT_WITHOUT_BLAKE3,
             source,
+            origin: Some(origin),
             bytes: 0,
             repositories: Vec::new(),
             users,
@@ -321,15 +327,18 @@ impl BackupWriter {
             self.record.repositories.iter().filter(|repository| {
                 !self.lost.is_empty() || self.doubtful.contains(&repository.name)
             });
-        let mut incomplete = Vec::new();
+        let (mut tagged, mut untagged) = (Vec::new(), Vec::new());
         for repository in doubtful {
             let record = read_repository(self.files.as_ref(), repository).await?;
             let held: HashSet<Digest> = record.contents().map(|content| content.digest).collect();
+            let reachable = reachable_from_tags(self.files.as_ref(), &record).await?;
             for entry in &record.manifests {
                 let lacks = match self.lost.get(&entry.digest) {
                     Some(flaw) => Some((entry.digest, flaw.clone())),
                     None => self.first_lost(&held, entry).await?,
                 };
+                let is_untagged = !reachable.contains(&entry.digest);
+                let incomplete = if is_untagged { &mut untagged } else { &mut tagged };
                 if let Some((lacks, reason)) = lacks
                     && incomplete.len() < INCOMPLETE_MAX
                 {
@@ -337,11 +346,12 @@ impl BackupWriter {
                         image: image_name(&repository.name, entry),
                         lacks: lacks.to_string(),
                         reason,
+                        untagged: is_untagged,
                     });
                 }
             }
         }
-        self.record.incomplete = incomplete;
+        self.record.incomplete = [tagged, untagged].concat();
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm};
 
 use super::{
-    BackupFiles, BackupName, BackupRecord,
+    BackupFiles, BackupName, BackupOwner, BackupRecord, group_by_owner,
     record::{content_file, read_backups, read_repository},
 };
 use crate::{Error, Result};
@@ -18,12 +18,14 @@ pub struct ExpiredBackups {
     pub removed: Vec<BackupName>,
     /// Old backups that stay, because they have more than twice as many tags as the last one.
     pub kept: Vec<BackupName>,
+    /// The backups of other registries, which all stay.
+    pub foreign: Vec<(BackupName, BackupRecord)>,
     /// The bytes that became free.
     pub bytes: u64,
 }
 
 impl ExpiredBackups {
-    /// Removes all backups but the last `keep`.
+    /// Removes all backups of the registry with this `origin` but the last `keep`.
     ///
     /// One that has more than twice as many tags as the last one stays: the registry may have been
     /// emptied by mistake.
@@ -31,8 +33,12 @@ impl ExpiredBackups {
     /// # Errors
     /// Fails, and removes no content, if the description of a backup that stays cannot be read.
     #[boxed]
-    pub async fn remove(files: &dyn BackupFiles, keep: NonZeroUsize) -> Result<Self> {
-        let mut backups = read_backups(files).await?;
+    pub async fn remove(files: &dyn BackupFiles, origin: &str, keep: NonZeroUsize) -> Result<Self> {
+        let mut groups = group_by_owner(read_backups(files).await?);
+        let mut backups =
+            groups.remove(&BackupOwner::Origin(origin.to_owned())).unwrap_or_default();
+        let mut foreign: Vec<_> = groups.into_values().flatten().collect();
+        foreign.sort_by(|(one, _), (other, _)| one.cmp(other));
         let tags = |(_, backup): &(BackupName, BackupRecord)| {
             backup.repositories.iter().map(|repository| repository.tags).sum::<usize>()
         };
@@ -42,11 +48,13 @@ impl ExpiredBackups {
             backups.drain(..old).partition(|backup| tags(backup) > last.saturating_mul(2));
         let name = |(name, _): (BackupName, BackupRecord)| name;
         let mut expired =
-            Self { kept: kept.iter().cloned().map(name).collect(), ..Self::default() };
+            Self { kept: kept.iter().cloned().map(name).collect(), foreign, ..Self::default() };
         if removed.is_empty() {
             return Ok(expired);
         }
-        let needed = needed(files, kept.iter().chain(&backups).map(|(_, backup)| backup)).await?;
+        let staying: Vec<_> =
+            kept.iter().chain(&backups).chain(&expired.foreign).map(|(_, backup)| backup).collect();
+        let needed = needed(files, &staying).await?;
         for (name, _) in removed {
             files.remove(&name.file()).await?;
             expired.removed.push(name);
@@ -69,10 +77,7 @@ impl ExpiredBackups {
 }
 
 /// All content that some backups refer to.
-async fn needed(
-    files: &dyn BackupFiles,
-    backups: impl Iterator<Item = &BackupRecord>,
-) -> Result<HashSet<Digest>> {
+async fn needed(files: &dyn BackupFiles, backups: &[&BackupRecord]) -> Result<HashSet<Digest>> {
     let mut needed = HashSet::new();
     for backup in backups {
         needed.insert(backup.users.digest);

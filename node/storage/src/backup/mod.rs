@@ -17,6 +17,8 @@
 //! | `record.rs` | the files that describe a backup |
 //! | `files.rs` | the port for the files of backups, and `directory.rs` the one for a directory |
 //! | `expire.rs` | removes old backups |
+//! | `origin.rs` | groups backups by the registry that made them |
+//! | `tagged.rs` | separates tagged images from garbage |
 //! | `check.rs` | reads and hashes the content of backups |
 //! | `restore.rs` | brings repositories and users back |
 //!
@@ -30,10 +32,12 @@ mod copy;
 mod directory;
 mod expire;
 mod files;
+mod origin;
 mod part;
 mod record;
 mod restore;
 mod shown;
+mod tagged;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +46,7 @@ pub use copy::{BackupWriter, BlobsOf, CopiedContent};
 pub use directory::BackupDirectory;
 pub use expire::ExpiredBackups;
 pub use files::{BackupFiles, begin_backups, has_backups};
+pub use origin::{BackupOwner, group_by_owner};
 pub use part::{ContentPart, KeptBytes};
 pub use record::{
     BackedUpRepository, BackupName, BackupRecord, IncompleteImage, PushOrigin, RepositoryRecord,

@@ -81,6 +81,9 @@ pub struct BackupRecord {
     pub version: u32,
     /// The stores that were copied, for people.
     pub source: String,
+    /// Distinguishes the registry from others with the same source. Earlier releases recorded none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
     /// The bytes of all content that the backup refers to.
     pub bytes: u64,
     /// Its repositories, by name.
@@ -115,6 +118,9 @@ pub struct IncompleteImage {
     pub lacks: String,
     /// Why it is missing.
     pub reason: String,
+    /// Whether no tag depends on the image. Such damage does not fail the backup.
+    #[serde(default)]
+    pub untagged: bool,
 }
 
 /// The record of a repository: an image index that lists each manifest once for each of its tags,

@@ -1,7 +1,8 @@
 //! Brings repositories and users back from a backup.
 //!
 //! A restore adds what is missing and removes nothing. A tag that a client has pushed since keeps
-//! its manifest, unless the caller wants it replaced. It is safe to repeat, and to run beside
+//! its manifest, unless the caller wants it replaced. Content counts as missing also if the
+//! metadata has it and the store has lost its bytes. A restore is safe to repeat, and to run beside
 //! clients and other processes: every step is an ordinary push.
 
 use std::{
@@ -11,6 +12,7 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
+use tokio::sync::OnceCell;
 use zot_contract::{
     Blobs as _, CallContext, CallSubject, RequestId, UploadChunk, Uploads as _, UserName,
 };
@@ -21,6 +23,7 @@ use super::{
     BackupFiles, BackupRecord, PushOrigin, RepositoryRecord,
     part::decoded,
     record::{UserRows, content_file, decode, media_type, read_content, tag_of},
+    tagged::reachable_from_tags,
 };
 use crate::{
     Engine, Error, Result,
@@ -34,6 +37,7 @@ use crate::{
             user::{UserRow, record},
         },
     },
+    scrub::ContentPresence,
 };
 
 /// The user who restored content, in the history of tags and in logs.
@@ -65,8 +69,12 @@ pub struct RestoredContent {
     pub blobs: usize,
     /// The bytes of these blobs.
     pub bytes: u64,
+    /// The restored blobs and manifests that the repository had, but whose bytes were lost.
+    pub repaired: usize,
     /// Images that could not be restored, with the reasons.
     pub failures: Vec<(Digest, String)>,
+    /// The same for images that no tag depends on.
+    pub untagged_failures: Vec<(Digest, String)>,
 }
 
 impl AddAssign for RestoredContent {
@@ -76,7 +84,9 @@ impl AddAssign for RestoredContent {
         self.manifests += other.manifests;
         self.blobs += other.blobs;
         self.bytes += other.bytes;
+        self.repaired += other.repaired;
         self.failures.extend(other.failures);
+        self.untagged_failures.extend(other.untagged_failures);
     }
 }
 
@@ -87,8 +97,9 @@ struct RepositoryRestore<'a> {
     name: &'a RepositoryName,
     options: RestoreOptions,
     cx: CallContext,
-    /// The blobs of the repository in the backup.
-    blobs: HashMap<Digest, u64>,
+    /// The blobs of the repository in the backup, each with its size and a cell that is set once it
+    /// is restored. Images share blobs.
+    blobs: HashMap<Digest, (u64, OnceCell<()>)>,
     /// The entries of each manifest: one for each of its tags.
     entries: BTreeMap<Digest, Vec<Descriptor>>,
 }
@@ -108,9 +119,20 @@ impl Engine {
             .manifests
             .iter()
             .for_each(|entry| entries.entry(entry.digest).or_default().push(entry.clone()));
-        let blobs = backup.blobs.iter().map(|blob| (blob.digest, blob.size)).collect();
+        let blobs =
+            backup.blobs.iter().map(|blob| (blob.digest, (blob.size, OnceCell::new()))).collect();
         let cx = CallContext::new(CallSubject::of_name(COMMAND_LINE), RequestId::new(COMMAND_LINE));
-        RepositoryRestore { engine: self, files, name, options, cx, blobs, entries }.run().await
+        let restore = RepositoryRestore { engine: self, files, name, options, cx, blobs, entries };
+        let mut restored = restore.run().await?;
+        if !restored.failures.is_empty() {
+            let reachable = reachable_from_tags(files, backup).await?;
+            (restored.failures, restored.untagged_failures) =
+                restored.failures.into_iter().partition(|(digest, _)| reachable.contains(digest));
+        }
+        if let Some(projector) = self.content.projector.as_ref().filter(|_| !options.is_dry_run) {
+            projector.repair_layout(name).await?;
+        }
+        Ok(restored)
     }
 
     /// Restores the records of users who have none. Their browser sessions stay ended. Returns how
@@ -241,32 +263,41 @@ impl RepositoryRestore<'_> {
         if !others.is_empty() && !others_are_there {
             return Ok(ManifestRestoreOutcome::Needs(others));
         }
-        blobs.retain(|blob| self.blobs.contains_key(blob));
+        self.check_blobs_outside_backup(&manifest).await?;
         blobs.sort_unstable();
         blobs.dedup();
         let mut restored = RestoredContent::default();
         let restoring = stream::iter(blobs)
             .map(|blob| self.restore_blob(blob))
             .buffer_unordered(BLOBS_AT_A_TIME);
-        for bytes in restoring.try_collect::<Vec<_>>().await?.into_iter().flatten() {
-            restored.blobs += 1;
-            restored.bytes += bytes;
+        for some in restoring.try_collect::<Vec<_>>().await? {
+            restored += some;
         }
-        let is_there = self
-            .engine
-            .content
-            .manifest_row(self.name, &digest)
-            .await?
-            .is_some_and(|(row, _)| !row.damaged);
+        let presence = self.engine.content.manifest_presence(self.name, &digest).await?;
         let manifest = RestoredManifest { digest, media_type, bytes };
         self.restore_tags(&manifest, entries, &mut restored).await?;
-        if !is_there {
+        if presence != ContentPresence::Stored {
             if restored.tags.is_empty() && !self.options.is_dry_run {
                 self.push(&manifest, entry, None).await?;
             }
             restored.manifests += 1;
+            restored.repaired += usize::from(presence == ContentPresence::Lost);
         }
         Ok(ManifestRestoreOutcome::Done(restored))
+    }
+
+    /// Fails if a manifest needs a blob that neither the backup nor the registry has.
+    async fn check_blobs_outside_backup(&self, manifest: &Manifest) -> Attempt<()> {
+        for digest in manifest.blobs.iter().map(|blob| &blob.digest) {
+            if !self.blobs.contains_key(digest)
+                && !self.entries.contains_key(digest)
+                && self.engine.content.blob_presence(self.name, digest).await?
+                    != ContentPresence::Stored
+            {
+                return Err(not_in_backup(digest).into());
+            }
+        }
+        Ok(())
     }
 
     async fn restore_tags(
@@ -317,21 +348,45 @@ impl RepositoryRestore<'_> {
         Ok(is_pushed)
     }
 
-    /// Restores a blob. Returns its size, or nothing if the repository has it.
-    async fn restore_blob(&self, digest: Digest) -> Attempt<Option<u64>> {
-        let size = self.blobs.get(&digest).copied().unwrap_or_default();
-        if self.engine.has_blob(self.name, &digest).await? {
-            return Ok(None);
+    /// Restores a blob of the backup, unless the repository has it. Only the first image that needs
+    /// a blob counts it.
+    async fn restore_blob(&self, digest: Digest) -> Attempt<RestoredContent> {
+        let mut restored = RestoredContent::default();
+        if let Some((size, done)) = self.blobs.get(&digest) {
+            let result = &mut restored;
+            let restoring = async move {
+                self.restore_blob_once(digest, *size).await.map(|some| *result = some)
+            };
+            done.get_or_try_init(|| restoring).await?;
         }
+        Ok(restored)
+    }
+
+    async fn restore_blob_once(&self, digest: Digest, size: u64) -> Attempt<RestoredContent> {
+        let presence = self.engine.content.blob_presence(self.name, &digest).await?;
+        // `has_blob` also keeps garbage collection from removing it before the manifest is there.
+        if presence == ContentPresence::Stored && self.engine.has_blob(self.name, &digest).await? {
+            return Ok(RestoredContent::default());
+        }
+        let is_lost = presence == ContentPresence::Lost;
+        let repaired = usize::from(is_lost);
+        let restored = RestoredContent { blobs: 1, bytes: size, repaired, ..Default::default() };
         if self.options.is_dry_run {
-            return Ok(Some(size));
+            return Ok(restored);
         }
-        // Another repository may have it.
-        if self.engine.mount_blob(&self.cx, self.name, &digest, None).await? {
-            return Ok(Some(size));
+        if is_lost {
+            self.upload(digest, size).await?;
+            self.engine.content.settle_repaired(self.name, &digest).await?;
+        } else if !self.engine.mount_blob(&self.cx, self.name, &digest, None).await? {
+            self.upload(digest, size).await?;
         }
-        let missing = || Error::damaged(format!("blob {digest}"), "the backup does not have it");
-        let content = self.files.open(&content_file(&digest)).await?.ok_or_else(missing)?;
+        Ok(restored)
+    }
+
+    /// Uploads a blob from the backup.
+    async fn upload(&self, digest: Digest, size: u64) -> Attempt<()> {
+        let content = self.files.open(&content_file(&digest)).await?;
+        let content = content.ok_or_else(|| not_in_backup(&digest))?;
         let upload = self.engine.open_upload(&self.cx, self.name, digest.algorithm()).await?;
         let chunk = UploadChunk {
             at: None,
@@ -345,8 +400,12 @@ impl RepositoryRestore<'_> {
             self.engine.cancel_upload(&self.cx, self.name, upload).await.ok();
             return Err(error.into());
         }
-        Ok(Some(size))
+        Ok(())
     }
+}
+
+fn not_in_backup(digest: &Digest) -> Error {
+    Error::damaged(format!("blob {digest}"), "the backup does not have it")
 }
 
 /// The outcome for one manifest.

@@ -40,14 +40,25 @@ const RENEW_EVERY: Duration = Duration::from_secs(20);
 pub struct CollectionHold {
     content: ContentStore,
     holder: Uuid,
+    is_released: bool,
 }
 
 impl CollectionHold {
     /// Begins a hold.
     #[boxed]
     pub async fn take(content: &ContentStore) -> Result<Self> {
-        let hold = Self { content: content.clone(), holder: Uuid::new_v4() };
+        let hold = Self { content: content.clone(), holder: Uuid::new_v4(), is_released: false };
         content.hold_collection(hold.holder).await.map(|()| hold)
+    }
+
+    /// Ends the hold. Dropping it does so in the background, which is too late for a process that
+    /// is about to exit.
+    #[boxed]
+    pub async fn release(&mut self) {
+        if let Err(error) = self.content.release_collection(self.holder).await {
+            tracing::warn!(error = %chain(&error), "could not record the end of a backup; garbage collection resumes within two minutes");
+        }
+        self.is_released = true;
     }
 
     /// Renews the hold until the future is dropped.
@@ -74,7 +85,9 @@ impl Drop for CollectionHold {
     fn drop(&mut self) {
         // If this fails, the hold ends by itself.
         let (content, holder) = (self.content.clone(), self.holder);
-        if let Ok(runtime) = Handle::try_current() {
+        if !self.is_released
+            && let Ok(runtime) = Handle::try_current()
+        {
             runtime.spawn(async move { content.release_collection(holder).await.ok() });
         }
     }

@@ -12,6 +12,7 @@
 //! | `damage.rs` | marks damaged bytes, so that they are not served |
 //! | `mend.rs` | stores damaged bytes again from another copy |
 //! | `images.rs` | names the images that need damaged content |
+//! | `presence.rs` | checks that the bytes of one blob exist, for a restore |
 //! | `latest.rs` | checks what was stored last, after a power cut |
 //!
 //! # Marks
@@ -32,6 +33,7 @@ mod damage;
 mod images;
 mod latest;
 mod mend;
+mod presence;
 mod reading;
 mod stored_content;
 #[cfg(test)]
@@ -54,6 +56,7 @@ use crate::{
     metadata::{Row, RowCursor, RowKey, RowKind, rows::ProgressRow},
 };
 use mend::RepairSources;
+pub(crate) use presence::ContentPresence;
 pub use reading::ContentDamage;
 use reading::{ScrubFinding, ScrubPace};
 use stored_content::{StoredContent, StoredContentLocation};
@@ -242,6 +245,12 @@ impl<'a> ScrubRound<'a> {
                 None => (position.cursor, position.step) = (Bytes::new(), position.step + 1),
             }
             self.save(&position).await?;
+        }
+        // Last, so that damaged content is marked and stays out of the layouts.
+        if let Some(projector) = &self.content.projector
+            && let Err(error) = projector.repair_layouts().await
+        {
+            tracing::warn!(component = "scrub", error = %chain(&error), "could not check the image layouts; the next round tries again");
         }
         (position.step, position.ended_unix_ms) = (0, self.content.wall.unix_ms());
         self.save(&position).await.map(|()| true)

@@ -105,7 +105,7 @@ async fn back_up(
     files: &Arc<dyn BackupFiles>,
 ) -> crate::Result<(BackupName, BackupRecord, CopiedContent)> {
     let listed = parts(engine).await;
-    let writer = BackupWriter::begin(Arc::clone(files), "a test".to_owned()).await?;
+    let writer = BackupWriter::begin(Arc::clone(files), "a test".into(), "1".into()).await?;
     let missing = writer.check_room(listed.iter().cloned().map(Ok)).await?;
     let blobs = Arc::clone(&engine.content.blobs);
     writer.copy(listed.into_iter().map(Ok), &|_| Arc::clone(&blobs), missing, &|_, _| {}).await
@@ -249,7 +249,7 @@ async fn a_backup_copies_what_is_new_and_old_ones_go_with_what_only_they_had() {
     );
     assert!(source.copy_of(&first.digest).exists());
     let files = source.files().await;
-    let expired = ExpiredBackups::remove(files.as_ref(), NonZeroUsize::MIN).await.unwrap();
+    let expired = ExpiredBackups::remove(files.as_ref(), "1", NonZeroUsize::MIN).await.unwrap();
     assert_eq!((expired.removed.len(), expired.kept.len()), (2, 0));
     assert!(!source.copy_of(&first.digest).exists() && expired.bytes > 1000);
     let left = read_backups(files.as_ref()).await.unwrap();
@@ -268,8 +268,8 @@ async fn backups_of_a_full_registry_stay_when_it_was_emptied() {
         source.client("web").delete(format!("v{seed}")).await.unwrap();
     }
     source.back_up().await;
-    let expired =
-        ExpiredBackups::remove(source.files().await.as_ref(), NonZeroUsize::MIN).await.unwrap();
+    let files = source.files().await;
+    let expired = ExpiredBackups::remove(files.as_ref(), "1", NonZeroUsize::MIN).await.unwrap();
     assert_eq!((expired.removed.len(), expired.kept.len()), (0, 1));
 }
 
@@ -472,6 +472,7 @@ proptest! {
         let backup = BackupRecord {
             version: 1,
             source: String::new(),
+            origin: None,
             bytes: 1,
             repositories: vec![BackedUpRepository { name, tags: 1, record: entry.clone() }],
             users: entry,

@@ -143,7 +143,7 @@ impl Engine {
         if is_whole {
             return Ok((Some(blob), unchanged));
         }
-        tracing::warn!(%digest, "the stored bytes of a blob are missing or damaged; the client sends them again");
+        tracing::warn!(%digest, "the stored bytes of a blob are missing or damaged; the next upload or restore of the blob replaces them");
         Ok((None, unchanged))
     }
 

@@ -1,0 +1,132 @@
+//! Image layouts are the second copy of the metadata, so they must not stay behind it.
+
+use std::fs;
+
+use zot_services::{Postgres, S3, process::Signal};
+use zot_tests::{
+    Cluster, Image, Sandbox,
+    cluster::{BUCKET, Endpoints},
+    digest_of,
+    sandbox::OUTAGE,
+    skip::skip,
+    wait,
+};
+
+use super::{assert_pulls, image, prefix, run_postgres, services};
+
+const WARNING: &str = "an image layout is missing or incomplete";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_start_writes_a_deleted_prefix_again() {
+    let Some(services) = services("the_start_writes_a_deleted_prefix_again").await else { return };
+    let mut sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
+    sandbox.client().push_image("rel/app", "v1", &image(1)).await;
+    sandbox.client().push_image("other", "v1", &image(2)).await;
+    assert!(sandbox.terminate().await.success());
+    assert!(!sandbox.logs().text().contains(WARNING));
+    let deleted = format!("{}/rel", prefix(&sandbox));
+    services.s3.lock().await.delete_prefix(BUCKET, &deleted);
+    sandbox.restart().await;
+    wait::until("the layout is back", async || {
+        services.s3.lock().await.has(BUCKET, &format!("{deleted}/app/index.json"))
+    })
+    .await;
+    assert!(sandbox.terminate().await.success());
+    assert!(sandbox.logs().text().contains(WARNING));
+
+    let tables =
+        sandbox.setting("/storage/cacheDriver/versionTablename").trim_end_matches("version");
+    let dynamodb = services.dynamodb.lock().await;
+    dynamodb.delete_tables(dynamodb.tables(tables).iter().map(String::as_str));
+    drop(dynamodb);
+    sandbox.restart().await;
+    assert_pulls(&sandbox.client(), "rel/app", "v1", &image(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scrub_writes_deleted_objects_of_a_layout_again() {
+    const TEST: &str = "a_scrub_writes_deleted_objects_of_a_layout_again";
+    let Some(services) = services(TEST).await else { return };
+    let sandbox = Sandbox::builder()
+        .set("/storage/storageDriver", services.endpoints().storage_driver())
+        .set("/storage/remoteCache", false)
+        .start()
+        .await;
+    let image = image(1);
+    sandbox.client().push_image("app", "v1", &image).await;
+    let layout = format!("{}/app", prefix(&sandbox));
+    let path = |digest: String| digest.replace(':', "/");
+    let objects = [
+        "index.json".to_owned(),
+        "oci-layout".to_owned(),
+        format!("blobs/{}", path(image.digest())),
+        format!("_pointers/{}.100000", path(digest_of(&image.layers[0]))),
+    ];
+    let is_complete = async || {
+        let s3 = services.s3.lock().await;
+        objects.iter().all(|name| s3.has(BUCKET, &format!("{layout}/{name}")))
+    };
+    wait::until("the layout is written", is_complete).await;
+    for deleted in [format!("{layout}/_pointers"), format!("{layout}/blobs"), layout.clone()] {
+        services.s3.lock().await.delete_prefix(BUCKET, &deleted);
+        assert!(!is_complete().await);
+        wait::until("the layout is complete again", async || {
+            assert_eq!(sandbox.run("scrub").code, Some(0));
+            is_complete().await
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn the_start_writes_a_deleted_directory_again() {
+    let mut sandbox = Sandbox::start().await;
+    sandbox.client().push_image("app", "v1", &image(1)).await;
+    assert!(sandbox.terminate().await.success());
+    let layout = sandbox.root().join("app");
+    fs::remove_dir_all(&layout).unwrap();
+    sandbox.restart().await;
+    wait::until("the layout is back", async || layout.join("index.json").exists()).await;
+    assert!(layout.join("blobs").join(digest_of(&image(1).layers[0]).replace(':', "/")).exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push() {
+    if let Err(reason) = S3::available().and_then(|()| Postgres::available()) {
+        const TEST: &str = "a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push";
+        return skip(&format!("recovery::{TEST}"), &reason);
+    }
+    let (mut s3, database) = tokio::join!(S3::start(), Postgres::start());
+    s3.create_bucket(BUCKET);
+    let url = database.url("postgres");
+    let (dynamodb, redis, postgresql) = (String::new(), String::new(), Some(url.clone()));
+    let endpoints = Endpoints { s3: s3.endpoint(), dynamodb, redis, postgresql };
+    let mut cluster = Cluster::builder().sized(1, 2).shared(&endpoints).start().await;
+    OUTAGE.iter().for_each(|error| cluster.tolerate_errors(error));
+    let client = cluster.gateways()[0].client();
+    client.push_image("app", "latest", &Image::small(0)).await;
+    let dump = cluster.directory().join("dump");
+    let dump = dump.to_str().unwrap();
+    run_postgres("pg_dump", &["--format=custom", "--file", dump, &url]);
+
+    // While the bucket is paused, no layout gets these pushes. Small images are in the rows only.
+    s3.process().signal(Signal::STOP);
+    let pushes = [("app", "v1", 1), ("app", "latest", 2), ("new", "v1", 3)];
+    for (repository, tag, seed) in pushes {
+        client.push_image(repository, tag, &Image::small(seed)).await;
+    }
+    run_postgres("pg_restore", &["--clean", "--dbname", &url, dump]);
+    s3.process().signal(Signal::CONT);
+
+    for (repository, tag, seed) in pushes {
+        let image = Image::small(seed);
+        wait::until("the push is back", async || {
+            let found = client.get_manifest(repository, tag).await;
+            found.status == 200 && found.body == image.manifest.bytes
+        })
+        .await;
+        assert_pulls(&client, repository, tag, &image).await;
+    }
+    let warning = "the database lost acknowledged pushes";
+    wait::until("the log reports it", async || cluster.logs().contains(warning)).await;
+}
