@@ -139,19 +139,20 @@ fn draw(decided: &[DecidedTag], now: SystemTime) -> String {
 
 /// Writes a rule for people: zot has durations in nanoseconds.
 fn rule(reason: &str) -> String {
-    let Some(rule) =
-        reason.strip_prefix("retained by ").and_then(|rule| rule.strip_suffix(" policy"))
+    let Some((rule, note)) =
+        reason.strip_prefix("retained by ").and_then(|rule| rule.split_once(" policy"))
     else {
         return reason.to_owned();
     };
-    match rule.split_once(':') {
+    let rule = match rule.split_once(':') {
         Some((name, value)) if name.ends_with("Within") => value.parse().map_or_else(
             |_| rule.to_owned(),
             |nanoseconds| format!("{name}: {}", duration(Duration::from_nanos(nanoseconds))),
         ),
         Some((name, value)) => format!("{name}: {value}"),
         None => rule.to_owned(),
-    }
+    };
+    rule + note
 }
 
 #[cfg(test)]
@@ -189,6 +190,12 @@ apps/web    sha256:12  goes      deleteUntagged                      3 min ago  
 2 of 4 images go, which frees 41 MB
 ";
         assert_eq!(draw(&decided, UNIX_EPOCH + Duration::from_secs(180)), expected);
+    }
+
+    #[test]
+    fn a_rule_keeps_the_note_about_unknown_times() {
+        let reason = "retained by mostRecentlyPushedCount:12 policy (push time unknown)";
+        assert_eq!(rule(reason), "mostRecentlyPushedCount: 12 (push time unknown)");
     }
 
     #[test]

@@ -17,6 +17,10 @@ use crate::{
     table::align,
 };
 
+/// The advice for tags that cannot be found or restored.
+const COLLECTED: &str = "garbage collection removes deleted tags and their images for good; \
+    `zot restore FILE DIRECTORY REPOSITORY` restores them from a backup\n";
+
 /// The commands on tags.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TagsCommand {
@@ -102,7 +106,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
 
 fn draw_restored(restored: &[RestoredTagCounts]) -> String {
     if restored.is_empty() {
-        return "no tags were lost\n".to_owned();
+        return format!("no deleted tags were found\n{COLLECTED}");
     }
     let mut text = String::new();
     for RestoredTagCounts { repository, tags, present, lost, refused, .. } in restored {
@@ -119,6 +123,9 @@ fn draw_restored(restored: &[RestoredTagCounts]) -> String {
                 .map(|(number, what)| format!("{number} {what}")),
         );
         text += &(parts.join("; ") + "\n");
+    }
+    if restored.iter().any(|it| it.lost > 0 || it.tags + it.present + it.refused == 0) {
+        text += COLLECTED;
     }
     text + &held(restored.iter().filter_map(|restored| restored.held_until_unix_ms).min())
 }
@@ -209,6 +216,7 @@ mod tests {
         };
         let expected = "\
 apps/web: 40 tags restored; 1 exist already and stay as they are; 2 lost, because garbage collection has removed their images
+garbage collection removes deleted tags and their images for good; `zot restore FILE DIRECTORY REPOSITORY` restores them from a backup
 retention had removed them, and removes nothing there until 1970-01-01 00:00 UTC: correct `storage.retention` before
 ";
         assert_eq!(draw_restored(&[restored]), expected);

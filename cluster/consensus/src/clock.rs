@@ -76,6 +76,11 @@ impl MemberLiveness {
         self.left.insert(id);
     }
 
+    /// Returns whether a member has announced that it stops.
+    pub(crate) fn has_left(&self, id: NodeId) -> bool {
+        self.left.contains(&id)
+    }
+
     /// Notes that this node does not lead.
     pub(crate) fn rest(&mut self) {
         self.leading = None;

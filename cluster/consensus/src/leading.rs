@@ -253,10 +253,14 @@ impl ConsensusNode {
                 continue;
             }
             let name = name_of(&self.membership(), member.id).unwrap_or(member.name);
+            let has_left = self.attendance.lock().has_left(member.id);
             match self.write(RaftCommand::Presence { node: member.id, present }).await {
                 Ok(_) if present => tracing::info!(node = %member.id, name, "{name} is up again"),
+                Ok(_) if has_left => {
+                    tracing::info!(node = %member.id, name, "{name} is shutting down")
+                }
                 Ok(_) => {
-                    tracing::warn!(node = %member.id, name, "{name} is down: it sends no signs of life")
+                    tracing::warn!(node = %member.id, name, "{name} is down: it sends no heartbeats")
                 }
                 Err(error) => {
                     tracing::debug!(%error, "could not agree on the state of {name}");

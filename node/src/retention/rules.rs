@@ -89,22 +89,28 @@ impl KeepRules {
             .map(|rule| {
                 rule.map_or_else(
                     || RetentionDecision::removed(unmet),
-                    |rule| RetentionDecision::kept(format!("retained by {rule} policy")),
+                    |(rule, unknown)| {
+                        let note = unknown.map(|time| format!(" ({time} time unknown)"));
+                        let note = note.unwrap_or_default();
+                        RetentionDecision::kept(format!("retained by {rule} policy{note}"))
+                    },
                 )
             })
             .collect()
     }
 
-    /// Returns the first rule that keeps an image, with its value. `pulled` and `pushed` are the
-    /// numbers of images that were pulled and pushed later.
+    /// Returns the first rule that keeps an image, with its value, and the time that it had to
+    /// assume, if any. `pulled` and `pushed` are the numbers of images that were pulled and pushed later.
     fn keeping(
         &self,
         image: &ImageTimes,
         known: &KnownTimes,
         pulled: usize,
         pushed: usize,
-    ) -> Option<String> {
+    ) -> Option<(String, Option<&'static str>)> {
         let Self { pulled_count, pushed_count, pulled_within, pushed_within } = *self;
+        let unknown_pull = (!last_pull(0, image, known).is_known).then_some("pull");
+        let unknown_push = (!last_push(0, image, known).is_known).then_some("push");
         let last_push = image.pushed_unix_ms.max(known.tags_since_unix_ms);
         let last_use =
             image.pulled_unix_ms.unwrap_or_default().max(last_push).max(known.pulls_since_unix_ms);
@@ -112,16 +118,21 @@ impl KeepRules {
             u128::from(known.now_unix_ms.saturating_sub(time)) < within.as_millis()
         };
         if pulled < pulled_count {
-            return Some(format!("mostRecentlyPulledCount:{pulled_count}"));
+            return Some((format!("mostRecentlyPulledCount:{pulled_count}"), unknown_pull));
         }
         if pushed < pushed_count {
-            return Some(format!("mostRecentlyPushedCount:{pushed_count}"));
+            return Some((format!("mostRecentlyPushedCount:{pushed_count}"), unknown_push));
         }
         if let Some(within) = pulled_within.filter(|within| is_within(last_use, *within)) {
-            return Some(format!("pulledWithin:{}", within.as_nanos()));
+            let recorded = image.pulled_unix_ms.unwrap_or_default().max(image.pushed_unix_ms);
+            let unknown = unknown_pull.or(unknown_push).filter(|_| !is_within(recorded, within));
+            return Some((format!("pulledWithin:{}", within.as_nanos()), unknown));
         }
         let within = pushed_within.filter(|within| is_within(last_push, *within));
-        within.map(|within| format!("pushedWithin:{}", within.as_nanos()))
+        within.map(|within| {
+            let unknown = unknown_push.filter(|_| !is_within(image.pushed_unix_ms, within));
+            (format!("pushedWithin:{}", within.as_nanos()), unknown)
+        })
     }
 }
 

@@ -113,6 +113,20 @@ fn the_published_policies_do_what_they_say() {
 }
 
 #[test]
+fn the_reason_says_when_a_time_is_unknown() {
+    let rules = policies(
+        r#"{"policies": [{"repositories": ["**"], "keepTags": [{"mostRecentlyPushedCount": 2}]}]}"#,
+    );
+    let known = KnownTimes { tags_since_unix_ms: NOW - 5 * HOUR, ..KNOWN };
+    let tags = [image("a", 9, None), image("b", 8, None), image("c", 1, None)];
+    let verdicts = rules.judge_tags(&name("app"), &tags, &known);
+    let reasons: Vec<_> = verdicts.iter().map(|verdict| verdict.reason.as_str()).collect();
+    let rule = "retained by mostRecentlyPushedCount:2 policy";
+    let assumed = format!("{rule} (push time unknown)");
+    assert_eq!(reasons, [&assumed, &assumed, rule]);
+}
+
+#[test]
 fn manifests_without_tags_are_left_to_collection_unless_there_are_rules_for_them() {
     let rules = policies(PUBLISHED);
     for (repository, collected, limited, referrers) in

@@ -54,3 +54,16 @@ async fn a_node_is_not_ready_again_before_it_reaches_the_others() {
     cluster.node(1).spawn();
     wait::until("it is ready", async || cluster.is_ready(0).await).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_orderly_shutdown_is_not_logged_as_a_failure() {
+    let mut cluster = Cluster::builder().start().await;
+    let leader =
+        cluster.status_in_which("there is a leader", |it| it.leader.is_some()).await.leader;
+    let number = cluster.nodes().iter().position(|node| Some(node.name()) == leader.as_deref());
+    let follower = (number.unwrap() + 1) % cluster.nodes().len();
+    cluster.all_nodes_up().await;
+    assert!(cluster.node(follower).terminate().await.success());
+    let message = format!("node-{follower} is shutting down");
+    wait::until("the leader logs the shutdown", async || cluster.logs().contains(&message)).await;
+}
