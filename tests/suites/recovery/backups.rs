@@ -5,6 +5,12 @@ use zot_tests::{Image, Manifest, Sandbox, cluster::BUCKET, content, wait};
 
 use super::{assert_pulls, delete_layer, image, prefix, result, services};
 
+fn is_collection_held(sandbox: &Sandbox) -> bool {
+    let collected = sandbox.run("gc run");
+    assert_eq!(collected.code, Some(0), "{collected:?}");
+    collected.stderr.contains("a backup is copying")
+}
+
 #[tokio::test]
 async fn a_restore_repairs_missing_files_without_a_scrub() {
     let target = tempfile::tempdir().unwrap();
@@ -43,14 +49,17 @@ async fn a_restore_repairs_expired_objects_and_garbage_collection_resumes_after_
             sandbox.client().push_image(repository, "v1", &image(1)).await;
         }
         result(&sandbox.run_with("backup", &[at, "--json"]), 0);
-        let collected = sandbox.run("gc run");
-        assert!(collected.code == Some(0) && !collected.stderr.contains("backup"), "{collected:?}");
+        // The running registry ends the hold when it sees that the command has disconnected.
+        wait::until("garbage collection resumes", async || !is_collection_held(&sandbox)).await;
 
         services.s3.lock().await.delete_prefix(BUCKET, &format!("{}/_uploaded", prefix(&sandbox)));
         let restored = result(&sandbox.run_with("restore", &[at, "--json"]), 0);
         assert!(restored.as_array().unwrap().iter().any(|it| it["repaired"] != 0), "{restored}");
         // The layouts point to the new objects too.
         assert!(sandbox.terminate().await.success());
+        // Without a registry, the command ends its own hold before it exits.
+        result(&sandbox.run_with("backup", &[at, "--json"]), 0);
+        assert!(!is_collection_held(&sandbox));
         crate::rebuild::rebuild(&sandbox);
         sandbox.restart().await;
         for repository in ["app", "copy"] {
