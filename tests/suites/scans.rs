@@ -374,3 +374,19 @@ async fn an_image_in_two_stores_is_scanned_in_each() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_stored_image_without_a_tag_is_scanned_and_its_event_names_the_digest() {
+    let (trivy, hook) = (Trivy::install(), Webhook::start(port::free()));
+    let (mut sandbox, pinned) = (Sandbox::start().await, image(1, WEAK));
+    sandbox.client().push_image("app", &pinned.digest(), &pinned).await;
+    assert!(sandbox.terminate().await.success());
+    sandbox.set("/extensions", trivy.extensions_with_events(&hook));
+    sandbox.restart().await;
+    wait::until("the event came", async || !told(&hook).is_empty()).await;
+    let event = told(&hook).remove(0);
+    assert_eq!(
+        (&event["reference"], &event["summary"]["count"]),
+        (&json!(pinned.digest()), &json!(1))
+    );
+}

@@ -1,6 +1,6 @@
 //! Writes an image from any store to a directory, as an OCI image layout with nothing else in it.
 
-use std::{io, path::Path};
+use std::{collections::BTreeSet, io, path::Path};
 
 use futures::TryStreamExt as _;
 use serde_json::json;
@@ -28,7 +28,7 @@ pub enum UnscannableImage {
     #[error("scanning is not supported for given media type: layer media type '{0}'")]
     Type(String),
     /// There is not enough space for it.
-    #[error("a scan needs {needed} bytes of free space, and {free} are left")]
+    #[error("a scan needs at least {needed} bytes of free space, and {free} are left")]
     Space {
         /// The needed bytes.
         needed: u64,
@@ -48,6 +48,16 @@ pub enum UnscannableImage {
 pub fn scannable(image: &DescribedImage) -> Result<Manifest, UnscannableImage> {
     let manifest = Manifest::parse_served(&image.media_type, &image.manifest)
         .map_err(|_| UnscannableImage::Type(image.media_type.to_string()))?;
+    check_layers(&manifest)?;
+    Ok(manifest)
+}
+
+/// Whether a manifest has layers that scanners can unpack.
+pub fn is_scannable(manifest: &Manifest) -> bool {
+    check_layers(manifest).is_ok()
+}
+
+fn check_layers(manifest: &Manifest) -> Result<(), UnscannableImage> {
     let layers = manifest.blobs.iter().skip(usize::from(manifest.has_config));
     let strange = layers
         .clone()
@@ -56,9 +66,9 @@ pub fn scannable(image: &DescribedImage) -> Result<Manifest, UnscannableImage> {
         return Err(UnscannableImage::Type(strange.media_type.clone()));
     }
     if layers.count() == 0 {
-        return Err(UnscannableImage::Type(manifest.artifact_type.unwrap_or_default()));
+        return Err(UnscannableImage::Type(manifest.artifact_type.clone().unwrap_or_default()));
     }
-    Ok(manifest)
+    Ok(())
 }
 
 /// Writes the image `digest` to an empty directory.
@@ -71,17 +81,8 @@ pub async fn write(
     directory: &Path,
 ) -> Result<(), UnscannableImage> {
     let manifest = scannable(image)?;
-    let needed = manifest
-        .blobs
-        .iter()
-        .map(|blob| blob.size)
-        .fold(0, u64::saturating_add)
-        .saturating_mul(SPACE);
     let disk = rustix::fs::statvfs(directory).map_err(io::Error::from)?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if free < needed {
-        return Err(UnscannableImage::Space { needed, free });
-    }
     let file = |digest: &Digest| {
         directory.join("blobs").join(digest.algorithm().as_str()).join(digest.hex())
     };
@@ -90,9 +91,17 @@ pub async fn write(
             fs::create_dir_all(folder).await?;
         }
     }
-    for blob in &manifest.blobs {
-        let mut pieces = registry.read_blob(cx, repository, &blob.digest, None).await?.in_memory();
-        let mut file = File::create(file(&blob.digest)).await?;
+    let blobs: BTreeSet<Digest> = manifest.blobs.iter().map(|blob| blob.digest).collect();
+    let mut needed = 0_u64;
+    for blob in &blobs {
+        let body = registry.read_blob(cx, repository, blob, None).await?;
+        // The stored size counts: the descriptor in an upstream's manifest may state any.
+        needed = needed.saturating_add(body.size.saturating_mul(SPACE));
+        if free < needed {
+            return Err(UnscannableImage::Space { needed, free });
+        }
+        let mut pieces = body.in_memory();
+        let mut file = File::create(file(blob)).await?;
         while let Some(piece) = pieces.try_next().await? {
             file.write_all(&piece).await?;
         }

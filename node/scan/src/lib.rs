@@ -23,7 +23,7 @@ use std::{fmt::Debug, path::Path, sync::Arc};
 use zot_config::extensions::{CveConfig, SbomFormat, ScannerName};
 use zot_findings::{Vulnerability, VulnerablePackage};
 
-pub use layout::{UnscannableImage, scannable, write};
+pub use layout::{UnscannableImage, is_scannable, scannable, write};
 pub use program::{ProgramError, scratch};
 
 /// A scanner, with its database in a directory of its own.

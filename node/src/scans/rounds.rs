@@ -1,7 +1,7 @@
 //! Finds the images that need a scan, and has them scanned one after the other.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -34,6 +34,10 @@ const READ_AGAIN_EVERY: Duration = SCAN_AGAIN;
 /// The pause after the repositories could not be listed.
 const LIST_AGAIN: Duration = Duration::from_secs(10);
 
+/// How long an untagged image waits before it joins the queue. Clients push the images of an index
+/// by digest just before the index, and the events of their scans should name its tag.
+const UNTAGGED_DELAY: Duration = Duration::from_secs(3);
+
 /// Images of a repository whose results are read at a time.
 const IMAGES_AT_A_TIME: usize = 1000;
 
@@ -65,6 +69,13 @@ struct ScanRounds<'n> {
     /// Images with a result, and those that wait, by store.
     known: HashMap<&'n str, HashSet<PushedImage>>,
     read_again_at: Instant,
+    /// The repositories whose manifests were all listed. That costs more than listing tags, so
+    /// afterwards only the `pushed` ones are read.
+    listed: HashSet<RepositoryName>,
+    /// The manifests that changed since their repository was last read.
+    pushed: HashMap<RepositoryName, BTreeSet<Digest>>,
+    /// Untagged images, each with the time at which it joins the queue.
+    delayed: VecDeque<(Instant, WaitingImage)>,
 }
 
 /// The next step of the scans. They need a version of the database.
@@ -90,6 +101,9 @@ impl<'n> ScanRounds<'n> {
             waiting: WaitingImages::default(),
             known: HashMap::new(),
             read_again_at: now + READ_AGAIN_EVERY,
+            listed: HashSet::new(),
+            pushed: HashMap::new(),
+            delayed: VecDeque::new(),
         }
     }
 
@@ -110,9 +124,11 @@ impl<'n> ScanRounds<'n> {
                 }
                 ScanStep::Wait => {
                     self.tell(None);
+                    let delayed_until = self.delayed.front().map(|(until, _)| *until);
                     tokio::select! {
                         Some(changed) = changes.next() => self.hear(changed),
                         () = sleep_until(self.database.next_update) => {}
+                        () = sleep_until(delayed_until.unwrap_or(self.next_look)), if delayed_until.is_some() => {}
                         () = sleep_until(self.next_look) => {
                             (self.next_look, self.is_all_due) = (Instant::now() + LOOK_EVERY, true);
                         }
@@ -132,6 +148,8 @@ impl<'n> ScanRounds<'n> {
         if self.is_all_due {
             return ScanStep::ListRepositories;
         }
+        let due = self.delayed.partition_point(|(until, _)| *until <= Instant::now());
+        self.delayed.drain(..due).for_each(|(_, image)| self.waiting.add(image));
         // The order of scans needs all images, but a new one does not wait until they are known.
         let now = unix_ms(SystemTime::now());
         if !self.waiting.is_new_next(now)
@@ -144,17 +162,23 @@ impl<'n> ScanRounds<'n> {
 
     fn hear(&mut self, changed: RegistryChanges) {
         self.is_all_due |= changed.others;
-        self.due.add_changed(changed.repositories.into_keys());
+        if changed.others {
+            self.listed.clear();
+        }
+        self.due.add_changed(changed.repositories.keys().cloned());
+        for (name, manifests) in changed.repositories {
+            self.pushed.entry(name).or_default().extend(manifests);
+        }
     }
 
     /// Tells administrators how many images wait.
     fn tell(&self, next: Option<&WaitingImage>) {
-        let state = match next {
+        let state = match next.map(WaitingImage::name) {
             None => "no image waits".to_owned(),
-            Some(WaitingImage { repository, tag, .. }) => match self.waiting.count() {
-                0 => format!("scans {repository}:{tag}"),
-                1 => format!("scans {repository}:{tag}, 1 more image waits"),
-                count => format!("scans {repository}:{tag}, {count} more images wait"),
+            Some(image) => match self.waiting.count() {
+                0 => format!("scans {image}"),
+                1 => format!("scans {image}, 1 more image waits"),
+                count => format!("scans {image}, {count} more images wait"),
             },
         };
         self.node.journal().note(NAME, next.is_some(), state);
@@ -173,9 +197,12 @@ impl<'n> ScanRounds<'n> {
         match self.node.repositories().await {
             Ok(all) => {
                 self.is_all_due = false;
+                // Another node hears of the pushes to a repository while it owns it.
+                self.listed.retain(|name| self.node.owns(name));
                 self.due.add_all(all);
                 if Instant::now() >= self.read_again_at {
                     self.known.clear();
+                    self.listed.clear();
                     self.read_again_at = Instant::now() + READ_AGAIN_EVERY;
                 }
             }
@@ -187,26 +214,43 @@ impl<'n> ScanRounds<'n> {
     }
 
     async fn look_at(&mut self, name: &RepositoryName, database: &str) {
+        let (pushed, is_listed) = (self.pushed.remove(name), self.listed.remove(name));
         if !self.node.owns(name) {
             return;
         }
         let store = self.node.store_of(name);
         let known = self.known.entry(store.place()).or_default();
-        match find_unscanned(&store.engine, name, database, known).await {
-            Ok(images) => images.into_iter().for_each(|image| self.waiting.add(image)),
-            Err(error) => not_scanned(name, &*error),
+        let candidates = is_listed.then(|| pushed.unwrap_or_default());
+        let images = match find_unscanned(&store.engine, name, candidates, database, known).await {
+            Ok(images) => images,
+            Err(error) => return not_scanned(name, &*error),
+        };
+        self.listed.insert(name.clone());
+        for image in images {
+            if image.tag.is_empty() {
+                self.delayed.push_back((Instant::now() + UNTAGGED_DELAY, image));
+            } else {
+                self.waiting.add(image);
+            }
         }
     }
 
     async fn scan(&mut self, image: &WaitingImage, database: &str) {
-        let WaitingImage { repository: name, digest, tag, pushed_unix_ms, .. } = image;
+        let WaitingImage { repository: name, digest, pushed_unix_ms, .. } = image;
         if !self.node.owns(name) {
             return;
         }
         let store = self.node.store_of(name);
-        if let Err(error) = scan_all(self.scans, &store.engine, name, *digest, tag, database).await
-        {
+        let scanned = async {
+            // Most untagged images were scanned with their index meanwhile.
+            if store.engine.unscanned(&[*digest], database).await?.is_empty() {
+                return Ok(Vec::new());
+            }
+            scan_all(self.scans, &store.engine, name, *digest, &image.reference(), database).await
+        };
+        if let Err(error) = scanned.await {
             not_scanned(name, &*error);
+            self.listed.remove(name);
             // The others of this repository would probably fail too.
             let forgotten = self.waiting.forget(name);
             let known = self.known.entry(store.place()).or_default();
@@ -222,10 +266,11 @@ fn not_scanned(name: &RepositoryName, error: &(dyn std::error::Error + 'static))
 }
 
 /// Returns the images of a repository that need a scan. Skips those that are `known`, and adds all
-/// others to them.
+/// others to them. Untagged images are searched among the `candidates`, or else among all manifests.
 async fn find_unscanned(
     engine: &Engine,
     name: &RepositoryName,
+    candidates: Option<BTreeSet<Digest>>,
     database: &str,
     known: &mut HashSet<PushedImage>,
 ) -> Result<Vec<WaitingImage>, BoxError> {
@@ -233,6 +278,10 @@ async fn find_unscanned(
     let mut images = engine.content.tag_times(name, &HashMap::new()).await?;
     // Signatures and other attachments are no images.
     engine.content.take_attached(name, &mut images).await?;
+    let tagged: HashSet<Digest> = images.iter().map(|image| image.digest).collect();
+    let untagged =
+        engine.content.untagged_manifests(name, candidates, &tagged, zot_scan::is_scannable);
+    images.extend(untagged.await?);
     images.retain(|image| !known.contains(&(image.digest, image.pushed_unix_ms)));
     let mut waiting = BTreeMap::<Digest, WaitingImage>::new();
     for images in images.chunks(IMAGES_AT_A_TIME) {
@@ -313,7 +362,7 @@ async fn images_of(
         return Ok(Some(Vec::new()));
     };
     let mut images = Vec::new();
-    // Of a larger index, the first images are scanned.
+    // The further images of a larger index are scanned as untagged ones.
     for child in index.children.iter().take(DESCRIBED_MAX) {
         let found = engine.describe_images(&cx, name, &[child.digest]).await?.pop().flatten();
         let found =
@@ -325,7 +374,14 @@ async fn images_of(
 
 #[cfg(test)]
 mod tests {
-    use zot_contract::{Registry, suite::SuiteClient};
+    use zot_contract::{
+        ManifestOrigin, ManifestPush, Registry,
+        suite::{
+            SuiteClient,
+            content::{CONFIG, LAYER, ManifestBuilder, describe},
+        },
+    };
+    use zot_oci::Descriptor;
 
     use super::*;
     use crate::scans::tests::process;
@@ -338,7 +394,8 @@ mod tests {
         let (scans, mut known) = (process(root.path()), HashSet::new());
         // The scanner prints nothing, and a failure is a result too.
         let mut is_scanned = async |database: &str| {
-            let found = find_unscanned(&engine, &client.repository, database, &mut known).await;
+            let found =
+                find_unscanned(&engine, &client.repository, None, database, &mut known).await;
             for WaitingImage { repository, digest, tag, .. } in found.unwrap() {
                 scan_all(&scans, &engine, &repository, digest, &tag, database).await.unwrap();
             }
@@ -348,5 +405,38 @@ mod tests {
         assert!(!is_scanned("2").await, "the result was read, although the image is known");
         client.push_image(1, &["v2"]).await;
         assert!(is_scanned("2").await);
+    }
+
+    #[tokio::test]
+    async fn untagged_images_need_a_scan_and_their_signatures_do_not() {
+        let engine = Engine::in_memory();
+        let client = SuiteClient::new(&(Arc::new(engine.clone()) as Arc<dyn Registry>), "app");
+        let (first, second) = (client.push_image(1, &[]).await, client.push_image(2, &[]).await);
+        let signature = ManifestBuilder::index(&[]).subject(&client.image(1).await.descriptor());
+        client.put(signature.push(&[])).await.unwrap();
+        let find = async |candidates| {
+            let known = &mut HashSet::new();
+            let found = find_unscanned(&engine, &client.repository, candidates, "1", known).await;
+            found.unwrap().iter().map(|image| image.digest).collect::<BTreeSet<_>>()
+        };
+        assert_eq!(find(None).await, [first.digest, second.digest].into());
+        let candidates = [second.digest, signature.descriptor().digest, Digest::sha256(b"absent")];
+        assert_eq!(find(Some(candidates.into())).await, [second.digest].into());
+    }
+
+    #[tokio::test]
+    async fn a_descriptor_with_a_huge_size_does_not_prevent_a_scan() {
+        let (directory, engine) = (tempfile::tempdir().unwrap(), Engine::in_memory());
+        let client = SuiteClient::new(&(Arc::new(engine.clone()) as Arc<dyn Registry>), "app");
+        client.push_blob(&b"{}"[..]).await;
+        client.push_blob(&b"layer"[..]).await;
+        let layer = Descriptor { size: 1 << 60, ..describe(LAYER, b"layer") };
+        let push = ManifestBuilder::image(&describe(CONFIG, b"{}"), &[layer]).push(&[]);
+        let (name, digest) = (&client.repository, push.digest);
+        client.put(ManifestPush { origin: ManifestOrigin::Registry, ..push }).await.unwrap();
+        let (_, image) = images_of(&engine, name, digest).await.unwrap().unwrap().remove(0);
+        zot_scan::write(&engine, &client.cx, name, &digest, &image, directory.path())
+            .await
+            .unwrap();
     }
 }

@@ -15,10 +15,24 @@ type QueuePlace = (Reverse<u64>, RepositoryName, Digest);
 pub(super) struct WaitingImage {
     pub(super) repository: RepositoryName,
     pub(super) digest: Digest,
+    /// Empty if it has none.
     pub(super) tag: String,
     pub(super) pushed_unix_ms: u64,
     /// Whether one of its tags names a release.
     pub(super) is_release: bool,
+}
+
+impl WaitingImage {
+    /// Its tag, or else its digest.
+    pub(super) fn reference(&self) -> String {
+        if self.tag.is_empty() { self.digest.to_string() } else { self.tag.clone() }
+    }
+
+    /// Its name as clients pull it.
+    pub(super) fn name(&self) -> String {
+        let separator = if self.tag.is_empty() { '@' } else { ':' };
+        format!("{}{separator}{}", self.repository, self.reference())
+    }
 }
 
 /// Images in the order in which people want to know about them: what was pushed a moment ago, then

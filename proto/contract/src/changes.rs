@@ -9,7 +9,8 @@ use crate::UserName;
 /// The changes since the last report.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistryChanges {
-    /// The repositories whose tags changed, each with the manifests whose referrers changed.
+    /// The repositories whose tags or manifests changed, each with the manifests that were pushed or
+    /// scanned, or whose referrers changed.
     pub repositories: BTreeMap<RepositoryName, BTreeSet<Digest>>,
     /// The users whose records changed.
     pub users: BTreeSet<UserName>,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `manifests.rs`, `links.rs` | the rows of manifests, tags and blobs |
 //! | `references.rs` | which manifests need some content |
+//! | `untagged.rs` | the manifests that no tag points to |
 //! | `deletions.rs` | what clients deleted, after its rows are gone |
 //! | `image_layouts.rs` | the image layouts that show the same content to other programs |
 //! | `places.rs`, `names.rs` | what keeps pushes and removals of the same bytes apart |
@@ -17,6 +18,7 @@ mod names;
 mod places;
 mod probe;
 mod references;
+mod untagged;
 
 use std::{
     sync::{Arc, atomic::AtomicBool, atomic::Ordering},

@@ -13,7 +13,10 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 use zot_contract::RegistryChanges;
 
-use super::{CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Transaction};
+use super::{
+    CommitOutcome, MetadataStore, Row, RowChange, RowCursor, RowKey, RowKind, RowRange, RowWrite,
+    Transaction,
+};
 use crate::Result;
 
 /// The most repositories and users that a report names. After more changes it says that anything
@@ -93,9 +96,9 @@ impl ChangeWatchers {
 }
 
 /// Returns the report of a committed transaction.
-fn changed<'a>(keys: impl Iterator<Item = &'a RowKey>, tells_pulls: bool) -> RegistryChanges {
+fn changed(rows: &[RowChange], tells_pulls: bool) -> RegistryChanges {
     let mut changes = RegistryChanges::default();
-    for key in keys {
+    for RowChange { key, expect, write } in rows {
         match key {
             RowKey::Pulls(..) if !tells_pulls => {}
             RowKey::Repository(name) | RowKey::Tag(name, _) | RowKey::Pulls(name, _) => {
@@ -103,6 +106,12 @@ fn changed<'a>(keys: impl Iterator<Item = &'a RowKey>, tells_pulls: bool) -> Reg
             }
             RowKey::Referrer(name, subject, _) => {
                 changes.repositories.entry(name.clone()).or_default().insert(*subject);
+            }
+            // Only a push writes the row whether or not it exists.
+            RowKey::Manifest(name, digest)
+                if matches!(write, RowWrite::Put(_)) && expect.holds(None) =>
+            {
+                changes.repositories.entry(name.clone()).or_default().insert(*digest);
             }
             RowKey::User(name) => {
                 changes.users.insert(name.clone());
@@ -158,7 +167,7 @@ impl MetadataStore for WatchedMetadata {
         }
         // Those who follow the changes read the repository again, and a remote store bills that.
         let tells_pulls = self.changes_max() == usize::MAX;
-        let changes = changed(transaction.changes.iter().map(|change| &change.key), tells_pulls);
+        let changes = changed(&transaction.changes, tells_pulls);
         let outcome = self.metadata.commit(transaction).await;
         // After an error it may have been applied all the same.
         if !matches!(outcome, Ok(CommitOutcome::Conflict)) {
@@ -200,6 +209,7 @@ mod tests {
         let written = [
             RowKey::Tag(name("a"), tag),
             RowKey::Referrer(name("b"), digest, digest),
+            RowKey::Manifest(name("c"), digest),
             RowKey::User("alice".parse().unwrap()),
         ];
         put(&metadata, written, RowCondition::Anything).await;
@@ -208,7 +218,8 @@ mod tests {
         let report = reports.next().await.unwrap();
         assert_eq!(
             report.repositories,
-            [(name("a"), [].into()), (name("b"), [digest].into())].into()
+            [(name("a"), [].into()), (name("b"), [digest].into()), (name("c"), [digest].into())]
+                .into()
         );
         assert_eq!((report.users.len(), report.others), (1, false));
         for number in 0..=NAMED_MAX {
