@@ -96,6 +96,78 @@ async fn vulnerable_images_are_refused(shape: Shape) {
 
 in_each_shape!(vulnerabilities, vulnerable_images_are_refused);
 
+/// A registry that refuses images with a vulnerability of high severity.
+fn refusing(trivy: &Trivy) -> Settings {
+    let rules = json!({ "anonymousPolicy": PUSHERS, "defaultPolicy": ["read"], "vulnerabilities": { "refuseFrom": "high" } });
+    let admin = json!({ "users": ["alice"], "actions": ["read", "readVulnerable"] });
+    Settings::default()
+        .set("/http/auth", json!({ "htpasswd": { "path": PASSWORDS } }))
+        .set(
+            "/http/accessControl",
+            json!({ "repositories": { "**": rules }, "adminPolicy": admin }),
+        )
+        .set("/extensions", trivy.extensions())
+}
+
+async fn until_refused(client: &Client, reference: &str) {
+    wait::until(&format!("{reference} is refused"), async || {
+        pull(client, "app", reference).await.status == 403
+    })
+    .await;
+}
+
+async fn untagged_images_are_refused(shape: Shape) {
+    let trivy = Trivy::install();
+    let test = |registry: Registry| async move {
+        let client = registry.client();
+        let [first, pinned, nested] = [1, 2, 3].map(|seed| image(seed, WEAK));
+        client.push_image("app", "v1", &first).await;
+        // The node has listed the repository by now, so it has to hear of the next pushes.
+        until_refused(&client, "v1").await;
+        client.push_image("app", &pinned.digest(), &pinned).await;
+        client.push_image("app", &nested.digest(), &nested).await;
+        let inner = Manifest::index(&[nested.manifest.descriptor()]);
+        client.put_manifest("app", &inner.digest(), &inner).await.expect(201);
+        client
+            .put_manifest("app", "outer", &Manifest::index(&[inner.descriptor()]))
+            .await
+            .expect(201);
+        until_refused(&client, &pinned.digest()).await;
+        until_refused(&client, &nested.digest()).await;
+    };
+    shape.run("pull_rules::untagged_images::cluster", Some(refusing(&trivy)), test).await;
+}
+
+in_each_shape!(untagged_images, untagged_images_are_refused);
+
+async fn only_manifests_and_downloads_are_refused(shape: Shape) {
+    let trivy = Trivy::install();
+    let test = |registry: Registry| async move {
+        let client = registry.client();
+        // The web UI offers the layers of an artifact as files.
+        let mut weak = image(1, WEAK);
+        let mut manifest: Value = serde_json::from_slice(&weak.manifest.bytes).unwrap();
+        manifest["artifactType"] = "application/x-files".into();
+        weak.manifest = Manifest::new(&manifest);
+        client.push_image("app", "v1", &weak).await;
+        until_refused(&client, "v1").await;
+        let download = |user| client.get("/image/app/tag/v1?file=0").basic(user, "secret");
+        wait::until("the download is refused", async || download("bob").await.status == 403).await;
+        wait::until("an exempt user gets the file", async || {
+            download("alice").await.body == WEAK.as_bytes()
+        })
+        .await;
+        // The guide to pull policies lists these.
+        client.head("/v2/app/manifests/v1").basic("bob", "secret").await.expect(200);
+        for digest in [weak.digest(), digest_of(WEAK.as_bytes())] {
+            client.get_blob("app", &digest).basic("bob", "secret").await.expect(200);
+        }
+    };
+    shape.run("pull_rules::downloads::cluster", Some(refusing(&trivy)), test).await;
+}
+
+in_each_shape!(downloads, only_manifests_and_downloads_are_refused);
+
 /// Attaches a bundle to an image, as cosign and GitHub do.
 pub(crate) async fn attach(client: &Client, image: &Manifest, kind: &str, bundle: &Value) {
     const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";

@@ -2,7 +2,12 @@
 
 use serde_json::{Value, json};
 use zot_services::skip::skip;
-use zot_tests::{Client, Cluster, Image, Sandbox, cluster::Services, in_both_shapes, wait};
+use zot_tests::{
+    Client, Cluster, Image, Manifest, Sandbox,
+    cluster::Services,
+    content::{descriptor, media_type},
+    in_both_shapes, wait,
+};
 
 const SEARCH: &str = "/v2/_zot/ext/search";
 
@@ -63,6 +68,59 @@ in_both_shapes!(
             })
             .await;
         }
+    }
+);
+
+in_both_shapes!(
+    small_requests_are_not_multiplied,
+    |settings| settings.set("/extensions/search", json!({})).set("/extensions/ui", json!({})),
+    |registry| async move {
+        let client = registry.client();
+        // One long command, a layer that is listed 1,000 times, and an image that is too.
+        let history = json!([{ "created_by": "x".repeat(500_000) }]);
+        let config = json!({ "os": "linux", "architecture": "amd64", "history": history });
+        let (config, layer) = (config.to_string().into_bytes(), b"layer".to_vec());
+        let manifest = Manifest::new(&json!({
+            "schemaVersion": 2,
+            "mediaType": media_type::MANIFEST,
+            "config": descriptor(media_type::CONFIG, &config),
+            "layers": vec![descriptor(media_type::LAYER, &layer); 1000],
+        }));
+        let index = Manifest::index(&vec![manifest.descriptor(); 1000]);
+        client.push_image("app", "one", &Image { manifest, config, layers: vec![layer] }).await;
+        client.put_manifest("app", "all", &index).await.expect(201);
+        for gateway in registry.gateways() {
+            wait::until("the images are found", async || images(&gateway, "app:").await.len() == 2)
+                .await;
+        }
+        for path in ["/image/app/tag/all", "/image/app/tag/all?with=one"] {
+            let page = client.get(path).header("accept", "text/html").await.expect(200);
+            assert!(page.body.len() < 3 << 20, "{path}: {} bytes", page.body.len());
+        }
+        let doubling: String = (0..30)
+            .map(|n| format!("fragment f{n} on Query {{...f{next} ...f{next}}}", next = n + 1))
+            .collect();
+        let aliases: String = (0..80).map(|n| format!("a{n}: CreatedBy ")).collect();
+        let history = |tag: &str, fields: &str| {
+            format!(
+                "{{Image(image: \"app:{tag}\") {{Manifests {{History {{HistoryDescription {{{fields}}}}}}}}}}}"
+            )
+        };
+        for (query, expected) in [
+            (
+                format!("{{...f0}} {doubling} fragment f30 on Query {{__typename}}"),
+                "query cost exceeds",
+            ),
+            (format!("{{Image(image: {}", "[".repeat(50_000)), "query nesting exceeds"),
+            (history("one", &aliases), "response exceeds 8 MiB"),
+        ] {
+            let refused = client.post(SEARCH).body(json!({ "query": query }).to_string()).await;
+            let message = refused.expect(422).json()["errors"][0]["message"].take();
+            assert!(message.as_str().unwrap().starts_with(expected), "{message}");
+        }
+        ask(&client, &history("one", "CreatedBy")).await;
+        let peak = registry.memory_peak_bytes();
+        assert!(peak < 256 << 20, "{peak} bytes at the peak");
     }
 );
 

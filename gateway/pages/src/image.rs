@@ -14,13 +14,13 @@ use crate::{
     vulnerabilities::{ImageScanState, vulnerabilities},
 };
 
-/// An image with the details of its manifests.
+/// An image with the details of one of its manifests.
 #[derive(Debug)]
 pub struct ImagePage<'a> {
     /// The image.
     pub around: &'a ImageAround,
-    /// The details of its manifests, one for each platform.
-    pub details: &'a [ManifestDetails],
+    /// The details of the manifest that is shown.
+    pub details: Option<&'a ManifestDetails>,
     /// The number of the platform that is shown.
     pub shown: usize,
     /// The earlier values of its tag.
@@ -37,7 +37,7 @@ pub struct ImagePage<'a> {
 pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
     let ImagePage { around, details, shown, history, scan, rules, readme } = page;
     let ImageView { repository, tag, digest, kind, .. } = &around.image;
-    let (name, manifest) = (repository.as_str(), details.get(*shown));
+    let (name, manifest) = (repository.as_str(), *details);
     let content = html! {
         (link::parts_of(name))
         (head(frame, &around.image))
@@ -49,7 +49,7 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
             @if around.image.deletable.contains(tag) { (delete(name, tag)) }
         }
         (compare(around))
-        @if details.len() > 1 { (platforms(name, tag, details, *shown)) }
+        @if around.manifests.len() > 1 { (platforms(name, tag, around, *shown)) }
         @match manifest {
             Some(manifest) => (contents(frame, name, tag, manifest)),
             None => p { "The manifests of this image are not here." },
@@ -145,25 +145,25 @@ fn compare(around: &ImageAround) -> Markup {
     }
 }
 
-fn platforms(name: &str, tag: &str, details: &[ManifestDetails], shown: usize) -> Markup {
+fn platforms(name: &str, tag: &str, around: &ImageAround, shown: usize) -> Markup {
     html! {
         nav.tabs aria-label="Platforms" {
-            @for (number, manifest) in details.iter().enumerate() {
-                a href={ (link::image(name, tag)) "?platform=" (number) } aria-current=[(number == shown).then_some("page")] { (platform(manifest)) }
+            @for (number, manifest) in around.manifests.iter().enumerate() {
+                a href={ (link::image(name, tag)) "?platform=" (number) } aria-current=[(number == shown).then_some("page")] { (platform(around.platform(manifest))) }
             }
         }
     }
 }
 
-fn platform(manifest: &ManifestDetails) -> &str {
-    if manifest.platform.is_empty() { "unknown platform" } else { &manifest.platform }
+fn platform(name: &str) -> &str {
+    if name.is_empty() { "unknown platform" } else { name }
 }
 
 fn contents(frame: &PageFrame, name: &str, tag: &str, manifest: &ManifestDetails) -> Markup {
     html! {
         @if manifest.files.is_empty() {
             h2 id="layers" { "Layers" }
-            p.quiet { (platform(manifest)) ", " (format::size(manifest.size)) }
+            p.quiet { (platform(&manifest.platform)) ", " (format::size(manifest.size)) }
             (layers(frame, manifest))
         } @else {
             (values("About", &manifest.facts, false))

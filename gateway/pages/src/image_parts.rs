@@ -12,6 +12,9 @@ const BAR: f64 = 960.0;
 /// The rows of a table that are shown at first.
 const FIRST: usize = 12;
 
+/// The most rows of a table. A config of 1 MiB can have 300,000 steps or variables.
+const ROWS_MAX: usize = 1000;
+
 /// The longest label that a search finds, in characters.
 const SEARCHED_MAX: usize = 200;
 
@@ -33,11 +36,11 @@ pub(crate) fn layers(frame: &PageFrame, manifest: &ManifestDetails) -> Markup {
 fn bar(manifest: &ManifestDetails) -> Markup {
     let total = manifest.layers.iter().map(|layer| layer.size as f64).sum::<f64>().max(1.0);
     let mut x = 0.0;
-    let parts = manifest.layers.iter().enumerate().map(|(number, layer)| {
+    let parts = manifest.layers_with_commands().enumerate().map(|(number, (layer, command))| {
         let (width, at) = (layer.size as f64 / total * BAR, x);
         x += width;
         html! {
-            rect class={ "tone" (number % 6) } x={ (format!("{at:.1}")) } y="0" width={ (format!("{:.1}", (width - 1.0).max(0.5))) } height="28" { title { (format::size(layer.size)) " " (readable(manifest.command_of(layer))) } }
+            rect class={ "tone" (number % 6) } x={ (format!("{at:.1}")) } y="0" width={ (format!("{:.1}", (width - 1.0).max(0.5))) } height="28" { title { (format::size(layer.size)) " " (readable(command)) } }
         }
     });
     html! { svg.bar viewBox={ "0 0 " (BAR) " 28" } preserveAspectRatio="none" role="img" aria-label="Layers by size" { @for part in parts { (part) } } }
@@ -48,9 +51,16 @@ fn step_table(frame: &PageFrame, steps: &[BuildStep]) -> Markup {
         div.wide {
             table.stack {
                 thead { tr { th { "Command" } th { "Size" } th { "Layer" } th { "When" } } }
-                tbody { @for step in steps { (step_row(frame, step)) } }
+                tbody { @for step in steps.iter().take(ROWS_MAX) { (step_row(frame, step)) } }
             }
         }
+        (rows_left_out(steps.len()))
+    }
+}
+
+fn rows_left_out(rows: usize) -> Markup {
+    html! {
+        @if rows > ROWS_MAX { p { (format::number((rows - ROWS_MAX) as u64)) " more are not shown." } }
     }
 }
 
@@ -100,7 +110,7 @@ pub(crate) fn values(title: &str, values: &[(String, String)], are_labels: bool)
                 div.wide {
                     table.values {
                         tbody {
-                            @for (name, value) in values {
+                            @for (name, value) in values.iter().take(ROWS_MAX) {
                                 tr {
                                     th scope="row" { (name) }
                                     td.long {
@@ -112,6 +122,7 @@ pub(crate) fn values(title: &str, values: &[(String, String)], are_labels: bool)
                         }
                     }
                 }
+                (rows_left_out(values.len()))
             }
         }
     }

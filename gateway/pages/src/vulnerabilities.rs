@@ -2,13 +2,16 @@
 
 use maud::{Markup, html};
 use zot_findings::{ScanReport, Severity, Vulnerability};
-use zot_search::{ManifestDetails, SeverityCounts};
+use zot_search::{BuildStep, ManifestDetails, SeverityCounts};
 
 use crate::{commands::readable, format, frame::PageFrame, link, markdown::is_link};
 
 /// The most vulnerabilities on a page, and those that are shown at first.
 const SHOWN: usize = 200;
 const FIRST: usize = 15;
+
+/// The longest command beside a package, in bytes. Thousands of packages may come from one step.
+const COMMAND_BYTES_MAX: usize = 1000;
 
 /// The known vulnerabilities of an image, if it was scanned.
 #[derive(Debug, Default)]
@@ -97,6 +100,11 @@ pub(crate) fn table(found: &[Vulnerability], details: Option<&ManifestDetails>) 
     }
 }
 
+fn command(step: &BuildStep) -> String {
+    let (shown, rest) = step.command.split_at(step.command.floor_char_boundary(COMMAND_BYTES_MAX));
+    readable(shown) + if rest.is_empty() { "" } else { "…" }
+}
+
 fn row(found: &Vulnerability, details: Option<&ManifestDetails>) -> Markup {
     html! {
         tr {
@@ -112,7 +120,7 @@ fn row(found: &Vulnerability, details: Option<&ManifestDetails>) -> Markup {
             @if let Some(details) = details {
                 td.long {
                     @for package in &found.packages {
-                        @if let Some(step) = details.step_of(&package.layer) { div { code { (readable(&step.command)) } } }
+                        @if let Some(step) = details.step_of(&package.layer) { div { code { (command(step)) } } }
                     }
                 }
             }

@@ -2,14 +2,25 @@
 
 use futures::TryStreamExt as _;
 use serde_json::Value;
-use zot_contract::{BlobBody, Result};
+use zot_contract::{BlobBody, RegistryError, Result};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
-use crate::{ArtifactFile, ImageSearch, ManifestDetails, RegistryCallScope};
+use crate::{
+    ArtifactFile, ImageSearch, ManifestDetails, RegistryCallScope, manifest_facts::cut_to,
+};
 
 /// The largest file whose content is read, in bytes.
 const FILE_BYTES_MAX: u64 = 8 << 20;
+
+/// Files above this size, in bytes, are in memory one at a time.
+const LARGE_FILE_BYTES: u64 = 256 << 10;
+
+/// The most memory for a parsed JSON document, and about what an object and any other value take,
+/// in bytes. An SBOM of the largest size needs about half of it.
+const PARSED_BYTES_MAX: usize = 128 << 20;
+const OBJECT_BYTES: usize = 700;
+const VALUE_BYTES: usize = 100;
 
 /// The longest text that is shown, in bytes. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -60,7 +71,7 @@ impl ImageSearch {
         repository: &RepositoryName,
         manifest: Digest,
     ) -> Result<Option<Attachment>> {
-        let Some(details) = self.details(repository, &[manifest]).await?.pop() else {
+        let Some(details) = self.details(repository, manifest).await? else {
             return Ok(None);
         };
         let text = match details.files.first() {
@@ -80,7 +91,7 @@ impl ImageSearch {
         repository: &RepositoryName,
         manifest: Digest,
     ) -> Result<Option<String>> {
-        let details = self.details(repository, &[manifest]).await?;
+        let details = self.details(repository, manifest).await?;
         let mut files = details.iter().flat_map(|details| &details.files);
         let Some(file) = files.find(|file| file.is_markdown()) else { return Ok(None) };
         match self.read_text(repository, file).await? {
@@ -108,15 +119,28 @@ impl ImageSearch {
         repository: &RepositoryName,
         file: &ArtifactFile,
     ) -> Result<AttachmentText> {
+        // The descriptor may state any size, so the stored one decides. A cache need not fetch a
+        // file that is declared too large, though.
         if file.size > FILE_BYTES_MAX {
             return Ok(AttachmentText::None);
         }
-        let body = self.open_file(repository, &file.digest).await?;
+        let mut body = self.open_file(repository, &file.digest).await?;
+        if body.size > FILE_BYTES_MAX {
+            return Ok(AttachmentText::None);
+        }
+        let mut _turn = None;
+        if body.size > LARGE_FILE_BYTES {
+            // An open blob may hold a connection to the store, which must not wait here.
+            drop(body);
+            _turn = Some(self.previewing.acquire().await.map_err(RegistryError::internal)?);
+            body = self.open_file(repository, &file.digest).await?;
+        }
         let gathered = body.in_memory().try_fold(Vec::new(), |mut bytes, piece| async move {
             bytes.extend_from_slice(&piece);
             Ok(bytes)
         });
-        Ok(AttachmentText::read(file, &gathered.await?))
+        let (file, bytes) = (file.clone(), gathered.await?);
+        self.workers.try_run(move || AttachmentText::read(&file, &bytes)).await
     }
 }
 
@@ -129,17 +153,38 @@ impl AttachmentText {
         if file.is_markdown() {
             return Self::Markdown(cut(text));
         }
-        let Ok(document) = serde_json::from_str::<Value>(text) else {
+        let fits = parsed_bytes(bytes) <= PARSED_BYTES_MAX;
+        let Some(Ok(document)) = fits.then(|| serde_json::from_str::<Value>(text)) else {
             return Self::Plain(cut(text));
         };
         // An attestation has the document inside.
         let packages = [&document, &document["predicate"]].into_iter().find_map(packages);
-        packages.map_or_else(|| Self::Plain(cut(&format!("{document:#}"))), Self::Packages)
+        packages.map_or_else(|| Self::Plain(indented(&document)), Self::Packages)
     }
 }
 
 fn cut(text: &str) -> String {
-    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default().to_owned()
+    cut_to(text, TEXT_BYTES_MAX).to_owned()
+}
+
+/// Estimates the memory of a JSON document after parsing, which can be 100 times its size.
+fn parsed_bytes(json: &[u8]) -> usize {
+    let bytes = json.iter().map(|byte| match byte {
+        b'{' => OBJECT_BYTES,
+        b'[' | b',' => VALUE_BYTES,
+        _ => 1,
+    });
+    bytes.fold(0, usize::saturating_add)
+}
+
+/// The beginning of a document with indentation, which can multiply its size.
+fn indented(document: &Value) -> String {
+    let mut buffer = vec![0; TEXT_BYTES_MAX];
+    let mut unused = &mut buffer[..];
+    // This fails when the buffer is full.
+    let _ = serde_json::to_writer_pretty(&mut unused, document);
+    let length = TEXT_BYTES_MAX - unused.len();
+    buffer[..length].utf8_chunks().next().map_or("", |chunk| chunk.valid()).to_owned()
 }
 
 /// The packages in a document of SPDX or CycloneDX.
@@ -209,5 +254,15 @@ mod tests {
         assert_eq!(read("README.md", "# A"), AttachmentText::Markdown("# A".to_owned()));
         assert_eq!(read("LICENSE", "x"), AttachmentText::Plain("x".to_owned()));
         assert_eq!(read("a.bin", "a\0"), AttachmentText::None);
+    }
+
+    #[test]
+    fn json_is_indented_only_as_far_as_it_is_shown_and_parsed_only_if_it_fits() {
+        assert_eq!(read("a.json", "[1]"), AttachmentText::Plain("[\n  1\n]".to_owned()));
+        let nested = format!("{}{}0{}", "[".repeat(100), "0,".repeat(1000), "]".repeat(100));
+        let AttachmentText::Plain(shown) = read("a.json", &nested) else { panic!("no text") };
+        assert_eq!(shown.len(), TEXT_BYTES_MAX);
+        let objects = format!("[{}0]", r#"{"":0},"#.repeat(PARSED_BYTES_MAX / OBJECT_BYTES));
+        assert_eq!(read("a.json", &objects), AttachmentText::Plain(cut(&objects)));
     }
 }

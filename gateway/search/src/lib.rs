@@ -10,12 +10,15 @@ mod browse;
 mod files;
 mod find;
 mod follow;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 mod image_labels;
 mod index;
 mod manifest_facts;
 mod scans;
 mod schema;
 mod untagged_images;
+mod workers;
 
 use std::{
     fmt,
@@ -38,10 +41,9 @@ use zot_trust::SignatureVerifier;
 use self::{
     index::{SearchIndex, Stars},
     scans::SharedFindings,
+    workers::SearchWorkers,
 };
 
-#[cfg(any(test, fuzzing))]
-pub use self::files::fuzzing;
 pub use self::{
     artifact_kind::ArtifactKind,
     attachments::{Attachment, AttachmentText, ListedPackage},
@@ -54,7 +56,7 @@ pub use self::{
     files::{FileChange, FileChanges, FileComparisonError},
     find::{ReaderRights, pasted},
     scans::SeverityCounts,
-    schema::{GraphqlQuery, GraphqlResponse},
+    schema::{GraphqlOutcome, GraphqlQuery, GraphqlResponse},
     untagged_images::UntaggedImages,
 };
 
@@ -74,9 +76,13 @@ pub struct ImageSearch {
     is_full: AtomicBool,
     progress: watch::Sender<IndexingProgress>,
     schema: schema::Schema,
+    query_memory: schema::QueryMemory,
+    workers: SearchWorkers,
     findings: SharedFindings,
     /// Held while files are compared, which needs memory.
     comparing: Semaphore,
+    /// Held while a large attachment is in memory.
+    previewing: Semaphore,
     /// Held while all repositories are asked for a digest.
     asking: Semaphore,
 }
@@ -154,6 +160,10 @@ impl SearchedRegistry {
 impl ImageSearch {
     /// Creates an empty index of a registry.
     pub fn new(source: SearchedRegistry) -> Arc<Self> {
+        Self::with_limits(source, schema::QueryLimits::default())
+    }
+
+    fn with_limits(source: SearchedRegistry, limits: schema::QueryLimits) -> Arc<Self> {
         let index = SearchIndex::new(MANIFESTS_MAX);
         Arc::new(Self {
             source,
@@ -162,8 +172,11 @@ impl ImageSearch {
             is_full: AtomicBool::new(false),
             progress: watch::Sender::new(IndexingProgress::Beginning),
             schema: schema::schema(),
+            query_memory: schema::QueryMemory::new(limits),
+            workers: SearchWorkers::new(),
             findings: SharedFindings::default(),
             comparing: Semaphore::new(1),
+            previewing: Semaphore::new(1),
             asking: Semaphore::new(1),
         })
     }

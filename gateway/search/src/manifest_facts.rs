@@ -12,6 +12,9 @@ use crate::{artifact_kind::ArtifactKind, image_labels::ImageLabels, scans::Manif
 /// The longest text of an image that is kept, in bytes. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 4 << 10;
 
+/// The longest media type or part of a platform that is kept, in bytes. Valid ones are shorter.
+const WORD_BYTES_MAX: usize = 256;
+
 /// The facts about a manifest that do not depend on its repository.
 #[derive(Debug)]
 pub(crate) struct ManifestFacts {
@@ -21,6 +24,8 @@ pub(crate) struct ManifestFacts {
     pub(crate) artifact_type: Word,
     /// The size of the manifest itself, in bytes.
     pub(crate) bytes: u64,
+    /// The size with its config and layers. An index may list it thousands of times.
+    size: u64,
     pub(crate) config: Option<ContentReference>,
     pub(crate) layers: Vec<ContentReference>,
     /// The manifests that an index lists.
@@ -60,6 +65,7 @@ const WORDS: [&str; 14] = [
 ];
 
 fn word(text: &str) -> Word {
+    let text = cut_to(text, WORD_BYTES_MAX);
     WORDS
         .iter()
         .find(|word| **word == text)
@@ -110,15 +116,19 @@ impl ManifestFacts {
         let artifact_type =
             [text(&manifest, "artifactType"), text(&manifest["config"], "mediaType")];
         let texts = ImageTexts::read(&manifest, &config);
+        let layers: Vec<_> = list(&manifest, "layers").filter_map(content).collect();
+        let bytes = image.manifest.len() as u64;
+        let sizes = described.iter().chain(&layers).map(|content| content.size);
         Self {
             digest,
             media_type: word(&media_type(image)),
             artifact_type: word(
                 artifact_type.into_iter().find(|text| !text.is_empty()).unwrap_or_default(),
             ),
-            bytes: image.manifest.len() as u64,
+            bytes,
+            size: sizes.fold(bytes, u64::saturating_add),
             config: described,
-            layers: list(&manifest, "layers").filter_map(content).collect(),
+            layers,
             children: list(&manifest, "manifests").filter_map(child).collect(),
             is_attachment: is_attachment(&manifest, image),
             built_unix_ms: built(&manifest, &config),
@@ -184,11 +194,7 @@ impl ManifestFacts {
 
     /// The size of the manifest with its config and layers, in bytes.
     pub(crate) fn size(&self) -> u64 {
-        self.config
-            .iter()
-            .chain(&self.layers)
-            .map(|content| content.size)
-            .fold(self.bytes, u64::saturating_add)
+        self.size
     }
 
     /// Whether it is one of these manifests, or names one of these digests.
@@ -252,6 +258,11 @@ impl ImageTexts {
 }
 
 impl IndexedPlatform {
+    /// Its name, like `linux/amd64`; empty if unknown.
+    pub(crate) fn name(&self) -> String {
+        if self.is_empty() { String::new() } else { self.to_string() }
+    }
+
     /// Whether nothing is known of it.
     pub(crate) fn is_empty(&self) -> bool {
         self.os.is_empty() && self.arch.is_empty()
@@ -284,7 +295,12 @@ fn text<'v>(value: &'v Value, key: &str) -> &'v str {
 }
 
 fn cut(text: &str) -> String {
-    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default().to_owned()
+    cut_to(text, TEXT_BYTES_MAX).to_owned()
+}
+
+/// The beginning of a text, cut between characters.
+pub(crate) fn cut_to(text: &str, bytes_max: usize) -> &str {
+    text.get(..text.floor_char_boundary(bytes_max)).unwrap_or_default()
 }
 
 fn content(value: &Value) -> Option<ContentReference> {

@@ -165,9 +165,15 @@ impl ImageSearch {
         if found.len() < manifests.len() {
             return Ok(None);
         }
-        let reports: Vec<ScanReport> =
-            found.into_iter().filter_map(|(_, packed)| ScanReport::unpack(&packed)).collect();
-        Ok((!reports.is_empty()).then(|| ScanReport::of_all(reports)))
+        self.workers
+            .try_run(move || {
+                let reports: Vec<ScanReport> = found
+                    .into_iter()
+                    .filter_map(|(_, packed)| ScanReport::unpack(&packed))
+                    .collect();
+                (!reports.is_empty()).then(|| ScanReport::of_all(reports))
+            })
+            .await
     }
 
     /// Reads the findings in those manifests that were scanned.

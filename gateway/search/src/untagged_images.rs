@@ -16,7 +16,6 @@ use crate::{
     find::{IndexedImage, ReaderRights, WantedDigest},
     index::{IndexedRepository, SearchIndex},
     manifest_facts::ManifestFacts,
-    schema::busy,
 };
 
 /// The most repositories that are asked for one digest: those that changed last.
@@ -72,7 +71,8 @@ impl ImageSearch {
             return Ok(UntaggedImages::default());
         }
         let search = Arc::clone(self);
-        let asked = busy(move || search.index.read().unasked(&*reader, &wanted, &digest)).await;
+        let asked =
+            self.workers.run(move || search.index.read().unasked(&*reader, &wanted, &digest)).await;
         let UntaggedCandidates { names, is_known } = asked.unwrap_or_default();
         if names.is_empty() {
             return Ok(UntaggedImages::default());

@@ -10,6 +10,9 @@ use super::RuledRepository;
 /// The most images that are looked at, the newest first.
 const IMAGES_MAX: usize = 20;
 
+/// A tag whose index has more entries is not suggested, because all of its images would be in memory.
+const INDEX_ENTRIES_MAX: usize = 50;
+
 impl RuledRepository<'_> {
     /// Returns the newest tag whose images all meet the rules that refuse pulls. Of a repository
     /// with very many tags, only the first page is looked at.
@@ -22,7 +25,7 @@ impl RuledRepository<'_> {
         let mut seen = HashSet::new();
         tags.retain(|image| seen.insert(image.digest));
         for image in tags.into_iter().take(IMAGES_MAX) {
-            let images = self.images(image.digest).await?;
+            let images = self.images_of_small_index(image.digest, INDEX_ENTRIES_MAX).await?;
             let mut is_allowed = !images.is_empty();
             for image in &images {
                 is_allowed = is_allowed && self.allows(&image.wanted()).await?;

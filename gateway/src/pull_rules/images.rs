@@ -65,6 +65,15 @@ impl RuledRepository<'_> {
     /// Returns the stored images behind a digest: the image itself, or those that the index lists
     /// and the repository has.
     pub(crate) async fn images(&self, digest: Digest) -> Result<Vec<StoredImage>> {
+        self.images_of_small_index(digest, usize::MAX).await
+    }
+
+    /// Like [`Self::images`], but returns none of an index with more than `entries_max` entries.
+    pub(super) async fn images_of_small_index(
+        &self,
+        digest: Digest,
+        entries_max: usize,
+    ) -> Result<Vec<StoredImage>> {
         let found = self.describe(&[digest]).await?;
         let is_index = |image: &StoredImage| {
             ManifestKind::of(&image.described.media_type) == Some(ManifestKind::Index)
@@ -73,6 +82,9 @@ impl RuledRepository<'_> {
             Some(StoredImage { described, .. }) => {
                 let index = Manifest::parse_served(&described.media_type, &described.manifest);
                 let listed = index.map(|index| index.children).unwrap_or_default();
+                if listed.len() > entries_max {
+                    return Ok(Vec::new());
+                }
                 let listed: Vec<Digest> = listed.iter().map(|child| child.digest).collect();
                 self.describe(&listed).await?
             }

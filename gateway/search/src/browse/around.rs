@@ -1,13 +1,13 @@
 //! An image with everything around it.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::HashMap};
 
 use zot_oci::{Descriptor, Digest};
 
 use super::{BrowseOrder, ImageView, PagedList, ReaderIndex, SHORT, found_images::FoundImage};
 use crate::{
     find::{LOOKED_UP_MAX, PageWindow, is_built_on},
-    index::{IndexedRepository, OrderedImage, TagPlace},
+    index::{IndexedRepository, OrderedImage, RepositoryManifest, TagPlace},
     manifest_facts::{ContentReference, ManifestFacts},
 };
 
@@ -21,6 +21,8 @@ pub struct ImageAround {
     pub image: ImageView,
     /// The digests of its manifests, one for each platform.
     pub manifests: Vec<Digest>,
+    /// The platforms in their configs, like `linux/amd64`; empty if unknown.
+    pub platforms: HashMap<Digest, String>,
     /// The manifests that refer to it.
     pub referrers: Vec<Descriptor>,
     /// Images that the shown platform is built on, the nearest first.
@@ -33,6 +35,13 @@ pub struct ImageAround {
     pub others: Vec<String>,
     /// The tag that people want to compare it with: the release before, or the main image.
     pub before: Option<String>,
+}
+
+impl ImageAround {
+    /// The platform of one of its manifests; empty if unknown.
+    pub fn platform(&self, manifest: &Digest) -> &str {
+        self.platforms.get(manifest).map_or("", String::as_str)
+    }
 }
 
 impl ReaderIndex<'_> {
@@ -58,7 +67,10 @@ impl ReaderIndex<'_> {
         let mut view = self.image_view(&image);
         view.tags = own.tags.iter().map(ToString::to_string).collect();
         let found = repository.manifests.get(&image.tagged.digest);
+        let platform =
+            |found: &RepositoryManifest| (found.summary.digest, found.summary.platform.name());
         Some(ImageAround {
+            platforms: repository.images_of(&digest).map(platform).collect(),
             image: view,
             referrers: found.map(|found| found.referrers.to_vec()).unwrap_or_default(),
             bases,

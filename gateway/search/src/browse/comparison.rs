@@ -47,9 +47,13 @@ impl ImageComparison {
         };
         let (had, has) = (digests(before), digests(after));
         let layers = |details: &ManifestDetails, is_wanted: &dyn Fn(&Layer) -> bool| {
-            let wanted = details.layers.iter().filter(|layer| is_wanted(layer));
-            let command = |layer: &Layer| details.command_of(layer).to_owned();
-            wanted.map(|layer| ComparedLayer { layer: *layer, command: command(layer) }).collect()
+            let wanted = details.layers_with_commands().filter(|(layer, _)| is_wanted(layer));
+            wanted
+                .map(|(layer, command)| ComparedLayer {
+                    layer: *layer,
+                    command: command.to_owned(),
+                })
+                .collect()
         };
         let lists = [
             ("Settings", &before.settings, &after.settings),

@@ -8,7 +8,7 @@ use zot_oci::Digest;
 use super::artifact_facts;
 use crate::{
     artifact_kind::ArtifactKind,
-    manifest_facts::{ManifestFacts, unix_ms},
+    manifest_facts::{ManifestFacts, cut_to, unix_ms},
 };
 
 /// The details of one manifest.
@@ -77,9 +77,13 @@ impl ArtifactFile {
 /// The annotations that name a file.
 const NAMES: [&str; 2] = ["org.opencontainers.image.title", "org.cncf.model.filepath"];
 
+/// The longest part of a file name that comes from the config, which all files share.
+const NAME_BYTES_MAX: usize = 128;
+
 /// The name that a client gives to a file without one.
 fn usual_name(media_type: &str, config: &Value) -> String {
-    let chart = ["name", "version"].map(|key| config[key].as_str().unwrap_or("chart"));
+    let chart = ["name", "version"]
+        .map(|key| cut_to(config[key].as_str().unwrap_or("chart"), NAME_BYTES_MAX));
     match media_type {
         "application/vnd.cncf.helm.chart.content.v1.tar+gzip" => format!("{}.tgz", chart.join("-")),
         "application/vnd.cncf.helm.chart.provenance.v1.prov" => {
@@ -154,11 +158,7 @@ impl ManifestDetails {
         };
         Self {
             digest: Some(digest),
-            platform: if summary.platform.is_empty() {
-                String::new()
-            } else {
-                summary.platform.to_string()
-            },
+            platform: summary.platform.name(),
             size: summary.size(),
             steps: steps(&config, &layers),
             layers,
@@ -186,10 +186,11 @@ impl ManifestDetails {
         self.steps.iter().find(|step| step.layer.as_ref() == Some(layer))
     }
 
-    /// The command that made a layer; empty if unknown.
-    pub fn command_of(&self, layer: &Layer) -> &str {
-        let step = self.steps.iter().find(|step| step.layer.as_ref() == Some(layer));
-        step.map_or("", |step| &step.command)
+    /// Its layers, each with the command that made it; empty if unknown.
+    pub fn layers_with_commands(&self) -> impl Iterator<Item = (&Layer, &str)> {
+        let steps = self.steps.iter().filter(|step| step.layer.is_some());
+        let commands = steps.map(|step| step.command.as_str());
+        self.layers.iter().zip(commands.chain(std::iter::repeat("")))
     }
 }
 

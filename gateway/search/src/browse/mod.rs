@@ -12,7 +12,7 @@ mod views;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use zot_contract::{PastTag, Result};
+use zot_contract::{DescribedImage, PastTag, Result};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
@@ -32,7 +32,6 @@ use crate::{
     find::{ContentFilter, IndexedImage, PageWindow, ReaderRights, RepositoryMatch, contains_text},
     index::{IndexedRepository, OrderedImage, SearchIndex},
     manifest_facts::IndexedPlatform,
-    schema::busy,
 };
 
 /// The entries of a short list.
@@ -56,7 +55,8 @@ impl ImageSearch {
     ) -> std::result::Result<T, SearchUnavailable> {
         self.complete().await?;
         let search = Arc::clone(self);
-        busy(move || look(&ReaderIndex { index: &search.index.read(), reader: &*reader }))
+        self.workers
+            .run(move || look(&ReaderIndex { index: &search.index.read(), reader: &*reader }))
             .await
             .ok_or(SearchUnavailable::Interrupted)
     }
@@ -82,8 +82,8 @@ impl ImageSearch {
             .await
     }
 
-    /// Reads what only the manifests and configs of an image tell. The caller has checked that the
-    /// reader may see them.
+    /// Reads what only a manifest and its config contain. The caller has checked that the reader
+    /// may see them.
     ///
     /// # Errors
     /// The registry cannot read them at the moment.
@@ -91,20 +91,21 @@ impl ImageSearch {
     pub async fn details(
         &self,
         repository: &RepositoryName,
-        manifests: &[Digest],
-    ) -> Result<Vec<ManifestDetails>> {
-        let (mut details, mut left) = (Vec::new(), manifests);
-        while !left.is_empty() {
-            let context = self.source.context(RegistryCallScope::Repository(repository));
-            let described =
-                self.source.registry.describe_images(&context, repository, left).await?;
-            let read = left.iter().zip(&described).filter_map(|(digest, image)| {
-                Some(ManifestDetails::read(*digest, image.as_ref()?))
-            });
-            details.extend(read);
-            left = left.get(described.len().max(1)..).unwrap_or_default();
-        }
-        Ok(details)
+        manifest: Digest,
+    ) -> Result<Option<ManifestDetails>> {
+        let Some(image) = self.describe_one(repository, manifest).await? else { return Ok(None) };
+        self.workers.try_run(move || Some(ManifestDetails::read(manifest, &image))).await
+    }
+
+    pub(crate) async fn describe_one(
+        &self,
+        repository: &RepositoryName,
+        manifest: Digest,
+    ) -> Result<Option<DescribedImage>> {
+        let context = self.reading(repository);
+        let described =
+            self.source.registry.describe_images(&context, repository, &[manifest]).await;
+        Ok(described?.pop().flatten())
     }
 }
 

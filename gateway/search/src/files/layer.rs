@@ -100,6 +100,10 @@ fn entries(
     let (mut files, mut entries) = (archive.entries()?, Vec::new());
     let (mut content_left, mut files_left) = (CONTENT_BYTES_MAX, files_max);
     loop {
+        // Directories count against no limit, and millions of them compress to a few bytes.
+        if stop.is_cancelled() {
+            return Err(InvalidLayer::Unwanted);
+        }
         left.set(HEADERS_BYTES_MAX);
         let Some(file) = files.next() else { return Ok(entries) };
         let mut file = file?;

@@ -2,7 +2,7 @@
 //! and one comparison at a time.
 
 #[cfg(any(test, fuzzing))]
-pub mod fuzzing;
+pub(crate) mod fuzzing;
 mod layer;
 mod tree;
 
@@ -14,7 +14,7 @@ use tokio_util::{
     io::{StreamReader, SyncIoBridge},
     sync::CancellationToken,
 };
-use zot_contract::RegistryError;
+use zot_contract::{BlobBody, RegistryError};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
@@ -22,7 +22,7 @@ use self::{
     layer::{InvalidLayer, LayerEntry},
     tree::ImageFileTree,
 };
-use crate::{ImageSearch, ManifestDetails, RegistryCallScope};
+use crate::{ImageSearch, Layer, ManifestDetails};
 
 /// The most bytes of layers that are read for one comparison, as they are stored.
 const LAYERS_BYTES_MAX: u64 = 1 << 30;
@@ -108,36 +108,42 @@ impl ImageSearch {
         before: &ManifestDetails,
         after: &ManifestDetails,
     ) -> Result<FileChanges, FileComparisonError> {
-        let sizes: HashMap<Digest, u64> = before
-            .layers
-            .iter()
-            .chain(&after.layers)
-            .map(|layer| (layer.digest, layer.size))
-            .collect();
-        if sizes.values().fold(0, |sum: u64, size| sum.saturating_add(*size)) > LAYERS_BYTES_MAX {
+        let [before, after] = [before, after].map(|details| details.layers.clone());
+        let stated: HashMap<Digest, u64> =
+            before.iter().chain(&after).map(|layer| (layer.digest, layer.size)).collect();
+        if stated.values().fold(0, |sum: u64, size| sum.saturating_add(*size)) > LAYERS_BYTES_MAX {
             return Err(FileComparisonError::Large);
         }
-        let (mut layers, mut left) = (HashMap::new(), FILES_MAX);
-        for digest in sizes.into_keys() {
-            let entries = self.read_layer(repository, digest, left).await?;
-            left = left.saturating_sub(entries.iter().map(LayerEntry::count).sum());
+        let (mut layers, mut files_left, mut bytes_left) =
+            (HashMap::new(), FILES_MAX, LAYERS_BYTES_MAX);
+        for digest in stated.into_keys() {
+            let body = self.open_file(repository, &digest).await?;
+            // The descriptors may state less than is stored.
+            bytes_left = bytes_left.checked_sub(body.size).ok_or(FileComparisonError::Large)?;
+            let entries = Self::read_layer(body, digest, files_left).await?;
+            files_left = files_left.saturating_sub(entries.iter().map(LayerEntry::count).sum());
             layers.insert(digest, entries);
         }
-        let tree = |details: &ManifestDetails| {
-            let entries = details.layers.iter().filter_map(|layer| layers.get(&layer.digest));
-            entries.fold(ImageFileTree::default(), |tree, entries| tree.with(entries))
-        };
-        Ok(tree::differences(&tree(before), &tree(after)))
+        self.workers
+            .try_run(move || {
+                let tree = |image: &[Layer]| {
+                    let entries = image.iter().filter_map(|layer| layers.get(&layer.digest));
+                    // A manifest may list one layer thousands of times.
+                    if entries.clone().map(Vec::len).sum::<usize>() > FILES_MAX {
+                        return Err(FileComparisonError::Many);
+                    }
+                    Ok(entries.fold(ImageFileTree::default(), |tree, entries| tree.with(entries)))
+                };
+                Ok(tree::differences(&tree(&before)?, &tree(&after)?))
+            })
+            .await?
     }
 
     async fn read_layer(
-        &self,
-        repository: &RepositoryName,
+        body: BlobBody,
         digest: Digest,
         files_max: usize,
     ) -> Result<Vec<LayerEntry>, FileComparisonError> {
-        let cx = self.source.context(RegistryCallScope::Repository(repository));
-        let body = self.source.registry.read_blob(&cx, repository, &digest, None).await?;
         // Reading ends early if nobody waits for the result any more.
         let stop = CancellationToken::new();
         let _stop = stop.clone().drop_guard();

@@ -142,8 +142,8 @@ impl IndexedRepository {
         children.filter_map(|child| self.manifests.get(&child.digest)).chain(itself)
     }
 
-    /// Those of them that nodes scan: no index in an index, and only the first entries of a large
-    /// one.
+    /// Those of them that nodes scan together with an index: no index in it, and only the first
+    /// entries of a large one.
     pub(crate) fn scanned_of(&self, digest: &Digest) -> impl Iterator<Item = &RepositoryManifest> {
         self.first_images_of(digest, DESCRIBED_MAX).filter(|found| found.summary.config.is_some())
     }

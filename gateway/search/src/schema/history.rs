@@ -1,14 +1,24 @@
 //! The steps that built an image, read from its config when someone asks for them.
 
+use std::sync::Arc;
+
 use async_graphql::Context;
+use zot_contract::DescribedImage;
 use zot_oci::{Digest, RepositoryName};
 
 use super::{
     GraphqlContext,
+    execution::spawned,
     output::{HistoryDescription, LayerHistory, LayerSummary},
     time::Time,
 };
-use crate::{browse::BuildStep, manifest_facts::ContentReference};
+use crate::{
+    browse::{BuildStep, ManifestDetails},
+    manifest_facts::ContentReference,
+};
+
+/// The bytes that a read counts as before its size is known. They limit the reads that wait.
+const READ_BYTES: usize = 4 << 10;
 
 /// Returns the steps that built a manifest. The reader was allowed to see it.
 pub(super) async fn read(
@@ -16,8 +26,19 @@ pub(super) async fn read(
     repository: &RepositoryName,
     manifest: &Digest,
 ) -> async_graphql::Result<Vec<LayerHistory>> {
-    let details =
-        context.data::<GraphqlContext>()?.search.details(repository, &[*manifest]).await?;
+    let GraphqlContext { search, budget, config_reads, .. } = context.data()?;
+    budget.add_loaded(READ_BYTES)?;
+    let (search, budget, reads) =
+        (Arc::clone(search), Arc::clone(budget), Arc::clone(config_reads));
+    let (repository, manifest) = (repository.clone(), *manifest);
+    let described = spawned(async move {
+        let _turn = reads.acquire().await?;
+        budget.check()?;
+        let described = search.describe_one(&repository, manifest).await?;
+        budget.add_loaded(described.as_ref().map_or(0, DescribedImage::bytes))?;
+        Ok(described)
+    });
+    let details = described.await?.map(|image| ManifestDetails::read(manifest, &image));
     Ok(details.into_iter().flat_map(|details| details.steps).map(shown).collect())
 }
 

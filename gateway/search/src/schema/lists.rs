@@ -4,7 +4,9 @@ use async_graphql::Context;
 use zot_oci::Digest;
 
 use super::{
-    GraphqlContext, Result, SearchQueryError, found_image,
+    GraphqlContext, Result, SearchQueryError,
+    budget::QueryBudget,
+    found_image,
     input::PageInput,
     output::{
         GlobalSearchResult, ImageSummary, PaginatedImagesResult, PaginatedReposResult, RepoSummary,
@@ -25,11 +27,12 @@ pub(super) async fn repositories(
     conditions: ImageFilter,
     page: Option<PageInput>,
 ) -> Result<PaginatedReposResult> {
+    let budget = GraphqlContext::budget(context)?;
     GraphqlContext::find(context, move |index, reader| {
         let page = PageInput::read(page, SearchOrder::Updated, "repos")?;
         let mut found = index.repositories_like(reader, "", &conditions);
         found.iter_mut().for_each(|found| found.rank = 0);
-        shown(index, reader, found, page)
+        shown(index, reader, found, page, budget)
     })
     .await
 }
@@ -38,10 +41,10 @@ pub(super) async fn repositories(
 pub(super) fn global_search(
     index: &SearchIndex,
     reader: &dyn ReaderRights,
-    query: &str,
-    conditions: &ImageFilter,
+    (query, conditions): (&str, &ImageFilter),
     page: Option<PageInput>,
     untagged: &UntaggedImages,
+    budget: &QueryBudget,
 ) -> Result<GlobalSearchResult, SearchQueryError> {
     let query = query.trim().trim_matches('/').to_lowercase();
     let wanted = PageInput::read(page, SearchOrder::Relevance, "images")?;
@@ -51,13 +54,16 @@ pub(super) fn global_search(
             reader,
             index.repositories_like(reader, &query, conditions),
             wanted,
+            budget,
         )?
         .into());
     }
     if let Some(digest) = WantedDigest::read(&query) {
         let mut found = index.images_by(reader, &digest, untagged);
         found.retain(|(image, manifests)| conditions.admit_some(image, manifests));
-        return Ok(images(found, |(image, manifests)| (*image, Some(manifests)), wanted)?.into());
+        return Ok(
+            images(found, |(image, manifests)| (*image, Some(manifests)), wanted, budget)?.into()
+        );
     }
     let mut found = match query.split_once(':') {
         Some((name, tag)) if !name.is_empty() && tag.contains(':') => {
@@ -72,7 +78,7 @@ pub(super) fn global_search(
         _ => return Err(SearchQueryError::Query),
     };
     found.retain(|image| conditions.admit(image));
-    Ok(images(found, |image| (*image, None), wanted)?.into())
+    Ok(images(found, |image| (*image, None), wanted, budget)?.into())
 }
 
 /// Lists the images with a digest.
@@ -82,11 +88,12 @@ pub(super) fn images_with_digest(
     id: &str,
     page: Option<PageInput>,
     untagged: &UntaggedImages,
+    budget: &QueryBudget,
 ) -> Result<PaginatedImagesResult, SearchQueryError> {
     let page = PageInput::read(page, SearchOrder::Relevance, "images")?;
     let mut found = index.images_with(reader, id);
     found.extend(untagged.images());
-    images(found, |(image, manifests)| (*image, Some(manifests)), page)
+    images(found, |(image, manifests)| (*image, Some(manifests)), page, budget)
 }
 
 /// Lists the images that are built on an image, or those on which it is built.
@@ -97,6 +104,7 @@ pub(super) async fn related(
     page: Option<PageInput>,
     relation: ImageLineage,
 ) -> Result<PaginatedImagesResult> {
+    let budget = GraphqlContext::budget(context)?;
     GraphqlContext::find(context, move |index, reader| {
         let page = PageInput::read(page, SearchOrder::Updated, "images")?;
         let digest = digest.filter(|digest| !digest.is_empty());
@@ -112,6 +120,7 @@ pub(super) async fn related(
             index.related(reader, &image, only.as_ref(), relation),
             |(image, manifests)| (*image, Some(manifests)),
             page,
+            budget,
         )
     })
     .await
@@ -122,12 +131,16 @@ fn shown(
     reader: &dyn ReaderRights,
     found: Vec<RepositoryMatch<'_>>,
     (part, order): (PageWindow, SearchOrder),
+    budget: &QueryBudget,
 ) -> Result<PaginatedReposResult, SearchQueryError> {
     let total = found.len();
     let shown = index.ordered(found, order, part)?;
     Ok(PaginatedReposResult::of(
         total,
-        shown.iter().map(|found| RepoSummary::new(index, reader, found)).collect(),
+        shown
+            .iter()
+            .map(|found| RepoSummary::new(index, reader, found, budget))
+            .collect::<Result<_, _>>()?,
     ))
 }
 
@@ -137,12 +150,13 @@ pub(super) fn images<'i, T>(
     found: Vec<T>,
     image: impl Fn(&T) -> (IndexedImage<'i>, Option<&Vec<Digest>>),
     (part, order): (PageWindow, SearchOrder),
+    budget: &QueryBudget,
 ) -> Result<PaginatedImagesResult, SearchQueryError> {
     let total = found.len();
     let shown = ordered(found, |entry| image(entry).0, order, part)?;
     let summary = |entry| {
         let (image, only) = image(entry);
-        ImageSummary::new(&image, only.map(Vec::as_slice))
+        ImageSummary::new(&image, only.map(Vec::as_slice), budget)
     };
-    Ok(PaginatedImagesResult::of(total, shown.iter().map(summary).collect()))
+    Ok(PaginatedImagesResult::of(total, shown.iter().map(summary).collect::<Result<_, _>>()?))
 }

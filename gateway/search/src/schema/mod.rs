@@ -1,7 +1,10 @@
 //! zot's GraphQL schema over the index. Names, orders of arguments and error texts are zot's,
 //! because its clients compare them.
 
+mod budget;
+mod cost;
 mod difference;
+mod execution;
 mod history;
 mod input;
 mod lists;
@@ -10,16 +13,20 @@ mod queries;
 mod time;
 mod vulnerabilities;
 
-use std::{
-    sync::{Arc, LazyLock},
-    thread::available_parallelism,
-};
+use std::sync::Arc;
 
-use async_graphql::{Context, EmptyMutation, EmptySubscription, ServerError, Variables};
+use async_graphql::{Context, EmptyMutation, EmptySubscription};
+use bytes::Bytes;
 use tokio::sync::Semaphore;
-use zot_macros::boxed;
 
-use self::{input::InvalidArgument, queries::Root, vulnerabilities::DISABLED};
+pub(crate) use self::budget::{QueryLimits, QueryMemory};
+use self::{
+    budget::{QueryBudget, QueryStopped},
+    execution::{ResponseMeter, spawned},
+    input::InvalidArgument,
+    queries::Root,
+    vulnerabilities::DISABLED,
+};
 use crate::{
     ImageSearch, SearchUnavailable,
     find::{IndexedImage, InvalidPage, ReaderRights, may_see},
@@ -31,37 +38,16 @@ use crate::{
 /// whole schema has 15.
 const DEPTH_MAX: usize = 20;
 
-/// The most that one query may ask for. Each field counts as one, and each search as
-/// [`SEARCH_COST`].
-const COST_MAX: usize = 1000;
-/// The cost of one search.
-const SEARCH_COST: usize = 100;
-
-/// The searches that run at a time. The others wait, so that cores are left for pulls and pushes.
-static SEARCHES: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new((available_parallelism().map_or(1, usize::from) / 2).max(1)));
+/// The configs that one query reads at a time.
+const CONFIGS_AT_A_TIME: usize = 8;
 
 pub(crate) type Schema = async_graphql::Schema<Root, EmptyMutation, EmptySubscription>;
 
 pub(crate) fn schema() -> Schema {
     Schema::build(Root, EmptyMutation, EmptySubscription)
         .limit_depth(DEPTH_MAX)
-        .limit_complexity(COST_MAX)
+        .extension(ResponseMeter)
         .finish()
-}
-
-/// Does work that may keep a thread busy for a while. Nothing is returned if the process ends
-/// meanwhile.
-pub(crate) async fn busy<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    let turn = SEARCHES.acquire().await.ok()?;
-    let done = tokio::task::spawn_blocking(move || {
-        // The work goes on if its client goes away, and counts until it ends.
-        let _turn = turn;
-        work()
-    });
-    done.await.ok()
 }
 
 /// A query as a client sends it.
@@ -82,16 +68,30 @@ pub struct GraphqlQuery {
 /// The answer to a query.
 #[derive(Debug)]
 pub struct GraphqlResponse {
-    /// Whether the query could be executed. Otherwise it has an error in itself.
-    pub is_executed: bool,
-    /// The answer as JSON.
-    pub json: Vec<u8>,
+    /// Whether the query was executed.
+    pub outcome: GraphqlOutcome,
+    /// The response body.
+    pub json: Bytes,
+}
+
+/// How a query ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GraphqlOutcome {
+    /// It was executed, although some fields may have failed.
+    Executed,
+    /// It is invalid, or exceeds a limit.
+    Invalid,
+    /// The registry is too busy for it at the moment.
+    Unavailable,
 }
 
 /// The data of a request that is being answered.
 struct GraphqlContext {
     search: Arc<ImageSearch>,
     reader: Arc<dyn ReaderRights>,
+    budget: Arc<QueryBudget>,
+    /// Limits the configs that the query reads at a time.
+    config_reads: Arc<Semaphore>,
 }
 
 /// Why a search fails, in zot's words where it fails there too.
@@ -103,6 +103,8 @@ enum SearchQueryError {
     Page(#[from] InvalidPage),
     #[error(transparent)]
     Unfinished(#[from] SearchUnavailable),
+    #[error(transparent)]
+    Stopped(#[from] QueryStopped),
     #[error("invalid search query")]
     Query,
     #[error(
@@ -138,58 +140,40 @@ enum SearchQueryError {
 
 type Result<T, E = async_graphql::Error> = std::result::Result<T, E>;
 
-impl ImageSearch {
-    /// Answers a query with what the reader may see.
-    #[boxed]
-    pub async fn answer(
-        self: &Arc<Self>,
-        query: GraphqlQuery,
-        reader: Arc<dyn ReaderRights>,
-    ) -> GraphqlResponse {
-        let mut request = async_graphql::Request::new(query.query)
-            .variables(Variables::from_json(query.variables));
-        request.operation_name = query.operation_name.filter(|name| !name.is_empty());
-        let answered = self
-            .schema
-            .execute(request.data(GraphqlContext { search: Arc::clone(self), reader }))
-            .await;
-        let is_of_query = |error: &ServerError| error.path.is_empty();
-        GraphqlResponse {
-            is_executed: answered.errors.is_empty() || !answered.errors.iter().all(is_of_query),
-            // Answers always serialise; the fallback only keeps this free of a panic.
-            json: serde_json::to_vec(&answered).unwrap_or_default(),
-        }
-    }
-}
-
 impl GraphqlContext {
-    /// Searches in the index, on a thread that may be busy for a while.
-    async fn find<T: Send + 'static>(
+    fn new(
+        search: Arc<ImageSearch>,
+        reader: Arc<dyn ReaderRights>,
+        budget: Arc<QueryBudget>,
+    ) -> Self {
+        Self { search, reader, budget, config_reads: Arc::new(Semaphore::new(CONFIGS_AT_A_TIME)) }
+    }
+
+    fn budget<'c>(context: &Context<'c>) -> Result<&'c QueryBudget> {
+        Ok(&context.data::<Self>()?.budget)
+    }
+
+    /// Searches in the index. Resolvers run on blocking threads, so this may take a while.
+    async fn find<T>(
         context: &Context<'_>,
-        search: impl FnOnce(&SearchIndex, &dyn ReaderRights) -> Result<T, SearchQueryError>
-        + Send
-        + 'static,
+        search: impl FnOnce(&SearchIndex, &dyn ReaderRights) -> Result<T, SearchQueryError> + Send,
     ) -> Result<T> {
-        let Self { search: searched, reader } = context.data::<Self>()?;
+        let Self { search: searched, reader, .. } = context.data::<Self>()?;
         searched.complete().await?;
-        let (searched, reader) = (Arc::clone(searched), Arc::clone(reader));
-        Ok(busy(move || search(&searched.index.read(), &*reader))
-            .await
-            .ok_or(SearchUnavailable::Interrupted)??)
+        Ok(search(&searched.index.read(), &**reader)?)
     }
 
     /// Finds the images without a tag that have a digest.
     async fn untagged(context: &Context<'_>, text: &str) -> Result<UntaggedImages> {
-        let Self { search, reader } = context.data::<Self>()?;
-        Ok(search.untagged(Arc::clone(reader), text).await?)
+        let Self { search, reader, .. } = context.data::<Self>()?;
+        let (search, reader, text) = (Arc::clone(search), Arc::clone(reader), text.to_owned());
+        spawned(async move { Ok(search.untagged(reader, &text).await?) }).await
     }
 
     /// Searches for vulnerabilities, if images are scanned.
-    async fn find_scanned<T: Send + 'static>(
+    async fn find_scanned<T>(
         context: &Context<'_>,
-        search: impl FnOnce(&SearchIndex, &dyn ReaderRights) -> Result<T, SearchQueryError>
-        + Send
-        + 'static,
+        search: impl FnOnce(&SearchIndex, &dyn ReaderRights) -> Result<T, SearchQueryError> + Send,
     ) -> Result<T> {
         if !context.data::<Self>()?.search.are_scanned() {
             return Err(SearchQueryError::Vulnerabilities.into());

@@ -1,15 +1,17 @@
 //! The queries of the schema. Each checks its arguments and searches for what the reader may see.
 #![expect(clippy::too_many_arguments, reason = "the queries have the arguments that zot's have")]
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use async_graphql::{Context, Object};
 use zot_contract::{PAGE_ENTRIES_MAX, PageRequest};
 use zot_oci::{Descriptor, Digest, RepositoryName};
 
 use super::{
-    GraphqlContext, Result, SEARCH_COST, SearchQueryError,
+    GraphqlContext, Result, SearchQueryError,
+    budget::QueryBudget,
     difference::{self, VulnerabilitiesBetween},
+    execution::spawned,
     found_image,
     input::{Filter, ImageInput, PageInput, check_length},
     lists,
@@ -20,7 +22,7 @@ use super::{
     vulnerabilities::{self, VulnerabilitiesOfImage},
 };
 use crate::{
-    RegistryCallScope,
+    ImageSearch, RegistryCallScope,
     find::{
         ImageFilter, ImageLineage, IndexedImage, PageWindow, RepositoryMatch, SearchOrder, may_see,
         ordered,
@@ -37,7 +39,7 @@ pub(crate) struct Root;
 #[Object(name = "Query", rename_fields = "PascalCase")]
 impl Root {
     /// The known vulnerabilities of an image.
-    #[graphql(name = "CVEListForImage", complexity = "SEARCH_COST + child_complexity")]
+    #[graphql(name = "CVEListForImage")]
     async fn vulnerabilities_of(
         &self,
         context: &Context<'_>,
@@ -57,7 +59,7 @@ impl Root {
     }
 
     /// The known vulnerabilities that one image has and another one lacks.
-    #[graphql(name = "CVEDiffListForImages", complexity = "SEARCH_COST + child_complexity")]
+    #[graphql(name = "CVEDiffListForImages")]
     async fn vulnerabilities_between(
         &self,
         context: &Context<'_>,
@@ -78,7 +80,7 @@ impl Root {
     }
 
     /// The images with a vulnerability.
-    #[graphql(name = "ImageListForCVE", complexity = "SEARCH_COST + child_complexity")]
+    #[graphql(name = "ImageListForCVE")]
     async fn vulnerable(
         &self,
         context: &Context<'_>,
@@ -90,7 +92,7 @@ impl Root {
     }
 
     /// The images of a repository in which a vulnerability is fixed.
-    #[graphql(name = "ImageListWithCVEFixed", complexity = "SEARCH_COST + child_complexity")]
+    #[graphql(name = "ImageListWithCVEFixed")]
     async fn fixed(
         &self,
         context: &Context<'_>,
@@ -103,22 +105,21 @@ impl Root {
     }
 
     /// The images whose index, manifest, config or layers have a digest.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn image_list_for_digest(
         &self,
         context: &Context<'_>,
         id: String,
         requested_page: Option<PageInput>,
     ) -> Result<PaginatedImagesResult> {
+        let budget = GraphqlContext::budget(context)?;
         let untagged = GraphqlContext::untagged(context, &id).await?;
         GraphqlContext::find(context, move |index, reader| {
-            lists::images_with_digest(index, reader, &id, requested_page, &untagged)
+            lists::images_with_digest(index, reader, &id, requested_page, &untagged, budget)
         })
         .await
     }
 
     /// All repositories, each with its newest image.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn repo_list_with_newest_image(
         &self,
         context: &Context<'_>,
@@ -128,27 +129,28 @@ impl Root {
     }
 
     /// The images of a repository, or of all if it has no name.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn image_list(
         &self,
         context: &Context<'_>,
         repo: String,
         requested_page: Option<PageInput>,
     ) -> Result<PaginatedImagesResult> {
+        let budget = GraphqlContext::budget(context)?;
         GraphqlContext::find(context, move |index, reader| {
             let page = PageInput::read(requested_page, SearchOrder::Relevance, "images")?;
             lists::images(
                 index.images(reader, Some(&*repo).filter(|repo| !repo.is_empty()), |_| true),
                 |image| (*image, None),
                 page,
+                budget,
             )
         })
         .await
     }
 
     /// A repository with all of its images.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn expanded_repo_info(&self, context: &Context<'_>, repo: String) -> Result<RepoInfo> {
+        let budget = GraphqlContext::budget(context)?;
         GraphqlContext::find(context, move |index, reader| {
             if !may_see(reader, &repo) {
                 return Ok(RepoInfo::default());
@@ -164,17 +166,21 @@ impl Root {
                 PageWindow::LARGEST,
             )?;
             let deletable = |image: &IndexedImage<'_>| {
-                ImageSummary::new(image, None).deletable(reader.may_delete(image.name, image.tag))
+                let may_delete = reader.may_delete(image.name, image.tag);
+                ImageSummary::new(image, None, budget).map(|summary| summary.deletable(may_delete))
             };
-            let summary =
-                RepoSummary::new(index, reader, &RepositoryMatch { name, repository, rank: 0 });
-            Ok(RepoInfo::new(summary, images.iter().map(deletable).collect()))
+            let summary = RepoSummary::new(
+                index,
+                reader,
+                &RepositoryMatch { name, repository, rank: 0 },
+                budget,
+            )?;
+            Ok(RepoInfo::new(summary, images.iter().map(deletable).collect::<Result<_, _>>()?))
         })
         .await
     }
 
     /// The repositories, images or tags that match a text.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn global_search(
         &self,
         context: &Context<'_>,
@@ -182,6 +188,7 @@ impl Root {
         filter: Option<Filter>,
         requested_page: Option<PageInput>,
     ) -> Result<GlobalSearchResult> {
+        let budget = GraphqlContext::budget(context)?;
         let untagged = GraphqlContext::untagged(context, &query).await?;
         GraphqlContext::find(context, move |index, reader| {
             PageInput::check(requested_page)?;
@@ -189,17 +196,16 @@ impl Root {
             lists::global_search(
                 index,
                 reader,
-                &query,
-                &Filter::read(filter)?,
+                (&query, &Filter::read(filter)?),
                 requested_page,
                 &untagged,
+                budget,
             )
         })
         .await
     }
 
     /// The images that are built on an image.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn derived_image_list(
         &self,
         context: &Context<'_>,
@@ -211,7 +217,6 @@ impl Root {
     }
 
     /// The images on which an image is built.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn base_image_list(
         &self,
         context: &Context<'_>,
@@ -223,17 +228,18 @@ impl Root {
     }
 
     /// An image.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn image(&self, context: &Context<'_>, image: String) -> Result<ImageSummary> {
+        let budget = GraphqlContext::budget(context)?;
         GraphqlContext::find(context, move |index, reader| {
-            Ok(found_image(index, reader, &image)?
-                .map_or_else(ImageSummary::default, |image| ImageSummary::new(&image, None)))
+            match found_image(index, reader, &image)? {
+                Some(image) => Ok(ImageSummary::new(&image, None, budget)?),
+                None => Ok(ImageSummary::default()),
+            }
         })
         .await
     }
 
     /// The manifests that refer to an image, in the order of their pushes.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn referrers(
         &self,
         context: &Context<'_>,
@@ -241,7 +247,7 @@ impl Root {
         digest: String,
         #[graphql(name = "type")] types: Option<Vec<String>>,
     ) -> Result<Vec<Option<Referrer>>> {
-        let GraphqlContext { search, reader } = context.data()?;
+        let GraphqlContext { search, reader, budget, .. } = context.data()?;
         let subject: Digest = digest.parse().map_err(|_| SearchQueryError::Digest(digest))?;
         let Ok(name) = repo.parse::<RepositoryName>() else { return Ok(Vec::new()) };
         if !reader.sees_everything() && !reader.sees(&name) {
@@ -249,35 +255,13 @@ impl Root {
         }
         let types: Vec<String> =
             types.into_iter().flatten().filter(|wanted| !wanted.is_empty()).collect();
-        let is_wanted = |found: &Option<String>| {
-            types.is_empty() || found.as_ref().is_some_and(|found| types.contains(found))
-        };
-        let (mut referrers, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        for _ in 0..REFERRERS_PAGES_MAX {
-            let cx = search.source.context(RegistryCallScope::Repository(&name));
-            let page =
-                search.source.registry.list_referrers(&cx, &name, &subject, &request).await?;
-            request.after = page.entries.last().filter(|_| page.more).map(|last| last.digest);
-            let wanted =
-                page.entries.into_iter().filter(|referrer| is_wanted(&referrer.artifact_type));
-            referrers.extend(wanted);
-            if request.after.is_none() {
-                break;
-            }
-        }
-        if referrers.len() > 1 {
-            let cx = search.source.context(RegistryCallScope::Repository(&name));
-            // Without an answer, the referrers are still all there.
-            let described = search.source.registry.describe_images(&cx, &name, &[subject]).await;
-            if let Some(image) = described.ok().and_then(|mut images| images.pop()?) {
-                sort_like(&mut referrers, &image.referrers);
-            }
-        }
+        let (search, budget) = (Arc::clone(search), Arc::clone(budget));
+        let read = async move { read_referrers(&search, &name, subject, &types, &budget).await };
+        let referrers = spawned(read).await?;
         Ok(referrers.iter().map(|referrer| Some(Referrer::from(referrer))).collect())
     }
 
     /// The repositories that the reader starred.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn starred_repos(
         &self,
         context: &Context<'_>,
@@ -292,7 +276,6 @@ impl Root {
     }
 
     /// The repositories that the reader bookmarked.
-    #[graphql(complexity = "SEARCH_COST + child_complexity")]
     async fn bookmarked_repos(
         &self,
         context: &Context<'_>,
@@ -305,6 +288,40 @@ impl Root {
         )
         .await
     }
+}
+
+/// Reads the referrers of some types, or of all, in the order of their pushes.
+async fn read_referrers(
+    search: &ImageSearch,
+    name: &RepositoryName,
+    subject: Digest,
+    types: &[String],
+    budget: &QueryBudget,
+) -> Result<Vec<Descriptor>> {
+    let is_wanted = |found: &Option<String>| {
+        types.is_empty() || found.as_ref().is_some_and(|found| types.contains(found))
+    };
+    let (mut referrers, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
+    for _ in 0..REFERRERS_PAGES_MAX {
+        let cx = search.source.context(RegistryCallScope::Repository(name));
+        let page = search.source.registry.list_referrers(&cx, name, &subject, &request).await?;
+        budget.add_loaded(page.entries.iter().map(Descriptor::json_bytes).sum())?;
+        request.after = page.entries.last().filter(|_| page.more).map(|last| last.digest);
+        let wanted = page.entries.into_iter().filter(|referrer| is_wanted(&referrer.artifact_type));
+        referrers.extend(wanted);
+        if request.after.is_none() {
+            break;
+        }
+    }
+    if referrers.len() > 1 {
+        let cx = search.source.context(RegistryCallScope::Repository(name));
+        // Without an answer, the referrers are still all there.
+        let described = search.source.registry.describe_images(&cx, name, &[subject]).await;
+        if let Some(image) = described.ok().and_then(|mut images| images.pop()?) {
+            sort_like(&mut referrers, &image.referrers);
+        }
+    }
+    Ok(referrers)
 }
 
 /// Sorts manifests in the order that they have in `sorted`. The others come last.

@@ -1,7 +1,7 @@
 //! Queries for known vulnerabilities: those of an image, and the images that have one or no longer
 //! have it.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use async_graphql::{Context, SimpleObject};
 use tokio::time::sleep;
@@ -9,12 +9,15 @@ use zot_findings::{self as findings, ScanReport, Severity};
 use zot_oci::{Digest, RepositoryName};
 
 use super::{
-    GraphqlContext, Result, SearchQueryError, found_image,
+    GraphqlContext, Result, SearchQueryError,
+    execution::spawned,
+    found_image,
     input::{Filter, FoundOrder, PageInput},
     lists::images,
     output::{ImageVulnerabilitySummary, List, PageInfo, PaginatedImagesResult, list},
 };
 use crate::{
+    ImageSearch,
     find::{IndexedImage, PageWindow, ReaderRights, SearchOrder, may_see},
     index::SearchIndex,
     scans::SeverityCounts,
@@ -162,7 +165,16 @@ pub(super) async fn report(
     repository: &RepositoryName,
     manifests: &[Digest],
 ) -> Result<ScanReport> {
-    let search = &context.data::<GraphqlContext>()?.search;
+    let search = Arc::clone(&context.data::<GraphqlContext>()?.search);
+    let (repository, manifests) = (repository.clone(), manifests.to_vec());
+    spawned(async move { wait_for_report(&search, &repository, &manifests).await }).await
+}
+
+async fn wait_for_report(
+    search: &ImageSearch,
+    repository: &RepositoryName,
+    manifests: &[Digest],
+) -> Result<ScanReport> {
     let mut found = search.vulnerabilities(repository, manifests).await?;
     for pause in 0..PAUSES {
         // Nodes scan nothing of an image without manifests.
@@ -250,13 +262,14 @@ pub(super) async fn images_with(
     filter: Option<Filter>,
     page: Option<PageInput>,
 ) -> Result<PaginatedImagesResult> {
+    let budget = GraphqlContext::budget(context)?;
     GraphqlContext::find_scanned(context, move |index, reader| {
         let (page, conditions) =
             (PageInput::read(page, SearchOrder::Updated, "images")?, Filter::read(filter)?);
         let mut found =
             index.among_all(reader, |summary| summary.scan().is_some_and(|scan| scan.has(&id)));
         found.retain(|(image, manifests)| conditions.admit_some(image, manifests));
-        images(found, |(image, manifests)| (*image, Some(manifests)), page)
+        images(found, |(image, manifests)| (*image, Some(manifests)), page, budget)
     })
     .await
 }
@@ -269,6 +282,7 @@ pub(super) async fn images_without(
     filter: Option<Filter>,
     page: Option<PageInput>,
 ) -> Result<PaginatedImagesResult> {
+    let budget = GraphqlContext::budget(context)?;
     GraphqlContext::find_scanned(context, move |index, reader| {
         if may_see(reader, &repository) && !index.repositories.contains_key(&*repository) {
             return Err(SearchQueryError::Repository);
@@ -277,7 +291,7 @@ pub(super) async fn images_without(
             (PageInput::read(page, SearchOrder::Updated, "images")?, Filter::read(filter)?);
         let mut found = fixed(index, reader, &repository, &id);
         found.retain(|(image, manifests)| conditions.admit_some(image, manifests));
-        images(found, |(image, manifests)| (*image, Some(manifests)), page)
+        images(found, |(image, manifests)| (*image, Some(manifests)), page, budget)
     })
     .await
 }

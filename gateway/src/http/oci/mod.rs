@@ -6,7 +6,7 @@ pub(super) mod catalog;
 pub(super) mod manifests;
 mod paging;
 mod parts;
-mod pulls;
+pub(super) mod pulls;
 pub(super) mod referrers;
 pub(super) mod sites;
 pub(super) mod tags;

@@ -57,6 +57,37 @@ pub(super) async fn get_manifest(
     Ok(manifest)
 }
 
+/// Returns why the client may not pull a stored manifest that it reached by `reference`, if a policy
+/// refuses it. `cx` must allow reading the repository.
+pub(crate) async fn refusal_reason(
+    call: &HandlerContext<'_>,
+    cx: &CallContext,
+    name: &RepositoryName,
+    reference: &ManifestReference,
+    manifest: Digest,
+) -> Result<Option<String>, HttpRefusal> {
+    let Some(rules) = call.permit.access.policy().pull_rules(name.as_str()) else {
+        return Ok(None);
+    };
+    let repository = RuledRepository {
+        registry: &**call.registry,
+        cx,
+        name,
+        rules,
+        signatures: call.signatures,
+    };
+    let Some(image) = repository.stored(manifest).await? else {
+        return Err(HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::ManifestUnknown));
+    };
+    match (RuledPull { call, repository, reference }).decide(&image.wanted()).await? {
+        PullDecision::Allowed(_) => Ok(None),
+        PullDecision::Refused(RefusedPull { image, rule, verdict }) => {
+            call.pull_rules.tell(&repository, rule, image, &verdict);
+            Ok(Some(verdict.reason.clone()))
+        }
+    }
+}
+
 /// A pull from a repository with rules.
 #[derive(Clone, Copy)]
 struct RuledPull<'a> {

@@ -1,7 +1,7 @@
 //! The page of an image, with what is attached to it, its files, and its comparison with another
 //! tag.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use axum::{
     http::{StatusCode, header},
@@ -18,6 +18,7 @@ use crate::{
     http::{
         error::HttpRefusal,
         header::{OCTET_STREAM, value},
+        oci::pulls,
         response::{exact_body::ExactBody, render::response},
         uri::percent::encode_query,
     },
@@ -52,20 +53,22 @@ impl BrowserRequest<'_> {
             return Ok(self.absent("image"));
         };
         let (repository, search) = (&image.image.repository, &self.finder.search);
-        let details = search.details(repository, &image.manifests).await?;
         if let Some(other) = other {
-            let others = search.details(repository, &other.manifests).await?;
-            return self.compared(&image, (&with, &others), (tag, &details)).await;
+            return self.compared(&image, &other).await;
         }
         if self.parameters.has("attached") {
             return self.attached(&image).await;
         }
-        let shown = if shown < details.len() { shown } else { 0 };
+        let shown = if shown < image.manifests.len() { shown } else { 0 };
+        // An index may list thousands of manifests, so only the shown one is read.
+        let details = match image.manifests.get(shown) {
+            Some(manifest) => search.details(repository, *manifest).await?,
+            None => None,
+        };
         if self.parameters.has("file") {
-            let files = details.get(shown).map(|details| &details.files[..]);
-            return self.download(repository, files.unwrap_or_default()).await;
+            return self.download(&image, details).await;
         }
-        self.details(&image, &details, shown).await
+        self.details(&image, details.as_ref(), shown).await
     }
 
     /// Reduces an image to what the client could pull. The index assumes that conditions hold, but
@@ -99,7 +102,7 @@ impl BrowserRequest<'_> {
     async fn details(
         &self,
         image: &ImageAround,
-        details: &[ManifestDetails],
+        manifest: Option<&ManifestDetails>,
         shown: usize,
     ) -> Result<Response, HttpRefusal> {
         let (repository, search) = (&image.image.repository, &self.finder.search);
@@ -109,7 +112,6 @@ impl BrowserRequest<'_> {
             history.replaced.truncate(PAST_VALUES);
             history.can_restore = self.may_restore(repository);
         }
-        let manifest = details.get(shown);
         let scan = self.scan(repository, manifest.and_then(|shown| shown.digest)).await?;
         let has_readme =
             manifest.is_some_and(|manifest| manifest.files.iter().any(ArtifactFile::is_markdown));
@@ -121,7 +123,8 @@ impl BrowserRequest<'_> {
             Some(manifest) => self.pull_rules(repository, manifest).await,
             None => Vec::new(),
         };
-        let shown = ImagePage { around: image, details, shown, history, scan, rules, readme };
+        let shown =
+            ImagePage { around: image, details: manifest, shown, history, scan, rules, readme };
         Ok(page(StatusCode::OK, zot_pages::image(&self.frame(), &shown)))
     }
 
@@ -131,27 +134,37 @@ impl BrowserRequest<'_> {
         let referrer = image.referrers.iter().find(|referrer| Some(referrer.digest) == wanted);
         let Some(referrer) = referrer else { return Ok(self.absent("attachment")) };
         let repository = &image.image.repository;
+        if self.parameters.has("file") {
+            let details = self.finder.search.details(repository, referrer.digest).await?;
+            return self.download(image, details).await;
+        }
         let found = self.finder.search.attachment(repository, referrer.digest).await?;
         let Some(attachment) = found else { return Ok(self.absent("attachment")) };
-        if self.parameters.has("file") {
-            return self.download(repository, &attachment.details.files).await;
-        }
         let name = (repository.as_str(), image.image.tag.as_str());
         let html = zot_pages::attachment(&self.frame(), name, referrer, &attachment);
         Ok(page(StatusCode::OK, html))
     }
 
-    /// Sends a file of an artifact. Browsers save it, whatever it is: a file that they open could
+    /// Sends a file of an artifact that the client could pull. Browsers save it, whatever it is: a file that they open could
     /// run on the registry's origin.
     async fn download(
         &self,
-        repository: &RepositoryName,
-        files: &[ArtifactFile],
+        image: &ImageAround,
+        details: Option<ManifestDetails>,
     ) -> Result<Response, HttpRefusal> {
         let number = self.parameters.get("file").parse::<usize>().ok();
-        let Some(file) = number.and_then(|number| files.get(number)) else {
-            return Ok(self.absent("file"));
-        };
+        let found = details.as_ref().and_then(|found| found.digest.zip(found.files.get(number?)));
+        let Some((manifest, file)) = found else { return Ok(self.absent("file")) };
+        let repository = &image.image.repository;
+        let reference = image.image.tag.parse().unwrap_or(ManifestReference::Digest(manifest));
+        let cx = self.finder.search.reading(repository);
+        let refused =
+            pulls::refusal_reason(self.call, &cx, repository, &reference, manifest).await?;
+        if let Some(reason) = refused {
+            let text = format!("A pull policy refuses this download: {reason}.");
+            let html = zot_pages::trouble(&self.frame(), "Download refused", &text);
+            return Ok(page(StatusCode::FORBIDDEN, html));
+        }
         let blob = self.finder.search.open_file(repository, &file.digest).await?;
         let body = ExactBody::of(blob.stream, blob.size, self.call.outlet.clone());
         let mut response = response(StatusCode::OK, body);
@@ -220,11 +233,15 @@ impl BrowserRequest<'_> {
     async fn compared(
         &self,
         image: &ImageAround,
-        (before, old): (&str, &[ManifestDetails]),
-        (after, new): (&str, &[ManifestDetails]),
+        other: &ImageAround,
     ) -> Result<Response, HttpRefusal> {
-        let Some((old, new)) = of_one_platform(old, new) else { return Ok(self.absent("image")) };
-        let repository = &image.image.repository;
+        let Some((old, new)) = of_one_platform(other, image) else {
+            return Ok(self.absent("image"));
+        };
+        let (repository, search) = (&image.image.repository, &self.finder.search);
+        let (old, new) =
+            (search.details(repository, old).await?, search.details(repository, new).await?);
+        let (Some(old), Some(new)) = (&old, &new) else { return Ok(self.absent("image")) };
         let files = match self.parameters.get("files") {
             "" => None,
             _ => {
@@ -242,8 +259,8 @@ impl BrowserRequest<'_> {
         };
         let compared = ComparisonPage {
             repository: repository.as_str(),
-            before,
-            after,
+            before: &other.image.tag,
+            after: &image.image.tag,
             platform: &new.platform,
             others: &image.others,
             vulnerabilities,
@@ -255,11 +272,10 @@ impl BrowserRequest<'_> {
 }
 
 /// Returns the first two images that are for the same platform, or else the first ones.
-fn of_one_platform<'a>(
-    old: &'a [ManifestDetails],
-    new: &'a [ManifestDetails],
-) -> Option<(&'a ManifestDetails, &'a ManifestDetails)> {
-    let pairs = new.iter().flat_map(|new| old.iter().map(move |old| (old, new)));
-    let same = pairs.clone().find(|(old, new)| old.platform == new.platform);
-    same.or_else(|| old.first().zip(new.first()))
+fn of_one_platform(old: &ImageAround, new: &ImageAround) -> Option<(Digest, Digest)> {
+    let by_platform: HashMap<&str, Digest> =
+        old.manifests.iter().rev().map(|manifest| (old.platform(manifest), *manifest)).collect();
+    let pair = |manifest: &Digest| Some((*by_platform.get(new.platform(manifest))?, *manifest));
+    let first = || old.manifests.first().copied().zip(new.manifests.first().copied());
+    new.manifests.iter().find_map(pair).or_else(first)
 }

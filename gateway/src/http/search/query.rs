@@ -6,9 +6,10 @@ use axum::{
     http::{Method, StatusCode, header},
     response::Response,
 };
+use bytes::Bytes;
 use serde_json::{Value, json};
 use url::form_urlencoded;
-use zot_search::{GraphqlQuery, GraphqlResponse};
+use zot_search::{GraphqlOutcome, GraphqlQuery, GraphqlResponse};
 
 use super::reader::SearcherRights;
 use crate::http::{
@@ -19,7 +20,7 @@ use crate::http::{
     response::render::response,
 };
 
-/// The largest query, in bytes.
+/// The largest request body, in bytes.
 const QUERY_BYTES_MAX: u64 = 1 << 20;
 
 /// Answers a query. Clients send it in the URL, or as JSON.
@@ -44,9 +45,14 @@ pub(super) async fn answer(
         }
     };
     finder.meet(call.permit.who).await;
-    let GraphqlResponse { is_executed, json } =
+    let GraphqlResponse { outcome, json } =
         finder.search.answer(query, Arc::new(SearcherRights::of(call))).await;
-    Ok(told(if is_executed { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY }, json))
+    let status = match outcome {
+        GraphqlOutcome::Executed => StatusCode::OK,
+        GraphqlOutcome::Invalid => StatusCode::UNPROCESSABLE_ENTITY,
+        GraphqlOutcome::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    Ok(told(status, json))
 }
 
 /// Reads the query in a URL. It may have line breaks, unlike the parameters of other endpoints.
@@ -65,7 +71,7 @@ fn of_url(text: &str) -> serde_json::Result<GraphqlQuery> {
     Ok(query)
 }
 
-fn told(status: StatusCode, json: Vec<u8>) -> Response {
+fn told(status: StatusCode, json: Bytes) -> Response {
     let mut response = response(status, json);
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
     response

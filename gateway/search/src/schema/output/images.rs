@@ -1,7 +1,11 @@
-//! Images and their manifests, as answers describe them.
+//! Images and their manifests in responses. Their lists may be long, and many tags may share them,
+//! so each is copied only when a query selects it.
+
+use std::sync::Arc;
 
 use async_graphql::{ComplexObject, Context, SimpleObject};
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::{Descriptor, Digest, RepositoryName};
+use zot_trust::ImageSignature;
 
 use super::{
     ImageVulnerabilitySummary, LayerHistory, LayerSummary, List, Platform, Referrer,
@@ -12,8 +16,16 @@ use crate::{
     index::RepositoryManifest,
     manifest_facts::{self, ImageTexts},
     scans::{ManifestFindings, SeverityCounts},
-    schema::{GraphqlContext, history, time::Time},
+    schema::{
+        GraphqlContext,
+        budget::{QueryBudget, QueryStopped},
+        history,
+        time::Time,
+    },
 };
+
+/// The usual size of the names, digests and media types of an image or a manifest.
+const NAMES_BYTES: usize = 256;
 
 /// An image with its tag.
 #[derive(SimpleObject, Debug, Default)]
@@ -21,6 +33,10 @@ use crate::{
 pub(in crate::schema) struct ImageSummary {
     #[graphql(skip)]
     tally: Option<SeverityCounts>,
+    #[graphql(skip)]
+    signatures: Option<Arc<[ImageSignature]>>,
+    #[graphql(skip)]
+    referring: Option<Arc<[Descriptor]>>,
     repo_name: Option<String>,
     tag: Option<String>,
     digest: Option<String>,
@@ -35,7 +51,6 @@ pub(in crate::schema) struct ImageSummary {
     last_updated: Option<Time>,
     description: Option<String>,
     is_signed: Option<bool>,
-    signature_info: List<SignatureSummary>,
     licenses: Option<String>,
     labels: Option<String>,
     title: Option<String>,
@@ -43,7 +58,6 @@ pub(in crate::schema) struct ImageSummary {
     documentation: Option<String>,
     vendor: Option<String>,
     authors: Option<String>,
-    referrers: List<Referrer>,
     is_deletable: Option<bool>,
     artifact_type: Option<String>,
 }
@@ -55,7 +69,7 @@ struct ManifestSummary {
     #[graphql(skip)]
     repository: RepositoryName,
     #[graphql(skip)]
-    manifest: Digest,
+    manifest: RepositoryManifest,
     #[graphql(skip)]
     tally: Option<SeverityCounts>,
     digest: Option<String>,
@@ -63,11 +77,8 @@ struct ManifestSummary {
     last_updated: Option<Time>,
     size: Option<String>,
     is_signed: Option<bool>,
-    signature_info: List<SignatureSummary>,
     platform: Option<Platform>,
     download_count: Option<i64>,
-    layers: List<LayerSummary>,
-    referrers: List<Referrer>,
     artifact_type: Option<String>,
 }
 
@@ -79,6 +90,14 @@ impl ImageSummary {
         context: &Context<'_>,
     ) -> async_graphql::Result<Option<ImageVulnerabilitySummary>> {
         numbers(context, self.tally)
+    }
+
+    async fn signature_info(&self) -> List<SignatureSummary> {
+        list(self.signatures.as_ref()?.iter().map(SignatureSummary::from))
+    }
+
+    async fn referrers(&self) -> List<Referrer> {
+        list(self.referring.as_ref()?.iter().map(Referrer::from))
     }
 }
 
@@ -92,10 +111,22 @@ impl ManifestSummary {
         numbers(context, self.tally)
     }
 
+    async fn signature_info(&self) -> List<SignatureSummary> {
+        list(self.manifest.signatures.iter().map(SignatureSummary::from))
+    }
+
+    async fn layers(&self) -> List<LayerSummary> {
+        list(self.manifest.summary.layers.iter().map(LayerSummary::from))
+    }
+
+    async fn referrers(&self) -> List<Referrer> {
+        list(self.manifest.referrers.iter().map(Referrer::from))
+    }
+
     /// The steps that built the image. They are read from its config, because they are long and few
     /// people look at them.
     async fn history(&self, context: &Context<'_>) -> async_graphql::Result<List<LayerHistory>> {
-        history::read(context, &self.repository, &self.manifest).await.map(list)
+        history::read(context, &self.repository, &self.manifest.summary.digest).await.map(list)
     }
 }
 
@@ -115,7 +146,11 @@ fn numbers(
 
 impl ImageSummary {
     /// Describes an image, with all of its manifests or only some.
-    pub(in crate::schema) fn new(image: &IndexedImage<'_>, only: Option<&[Digest]>) -> Self {
+    pub(in crate::schema) fn new(
+        image: &IndexedImage<'_>,
+        only: Option<&[Digest]>,
+        budget: &QueryBudget,
+    ) -> Result<Self, QueryStopped> {
         let IndexedImage { name, repository, tagged, .. } = image;
         let found = repository.manifests.get(&tagged.digest);
         let only = only.filter(|only| !only.contains(&tagged.digest));
@@ -146,7 +181,7 @@ impl ImageSummary {
             .images_of(&tagged.digest)
             .map(|found| found.summary.size())
             .fold(0, u64::saturating_add);
-        Self {
+        let summary = Self {
             tally: repository.tally_of(&tagged.digest),
             repo_name: Some(name.to_string()),
             tag: Some(image.tag_name().to_owned()),
@@ -165,7 +200,7 @@ impl ImageSummary {
             last_updated: Time::known(tagged.built_unix_ms),
             description: Some(description),
             is_signed: Some(!tagged.signatures.is_empty()),
-            signature_info: list(tagged.signatures.iter().map(SignatureSummary::from)),
+            signatures: Some(Arc::clone(&tagged.signatures)),
             licenses: Some(licenses),
             labels: Some(labels),
             title: Some(title),
@@ -173,14 +208,33 @@ impl ImageSummary {
             documentation: Some(documentation),
             vendor: Some(vendor),
             authors: Some(authors),
-            referrers: list(
-                found.into_iter().flat_map(|found| found.referrers.iter().map(Referrer::from)),
-            ),
+            referring: Some(found.map(|found| Arc::clone(&found.referrers)).unwrap_or_default()),
             is_deletable: Some(false),
             artifact_type: Some(
                 found.map_or_else(String::new, |found| found.summary.artifact_type.to_string()),
             ),
-        }
+        };
+        budget.add_loaded(summary.memory_bytes())?;
+        Ok(summary)
+    }
+
+    /// Estimates its memory. Only the texts that an image's author chooses differ much in size.
+    fn memory_bytes(&self) -> usize {
+        let texts = [
+            &self.description,
+            &self.licenses,
+            &self.labels,
+            &self.title,
+            &self.source,
+            &self.documentation,
+            &self.vendor,
+            &self.authors,
+        ];
+        let manifests = self.manifests.as_ref().map_or(0, Vec::len);
+        let fixed = size_of::<Self>() + manifests * size_of::<ManifestSummary>();
+        fixed
+            + (1 + manifests) * NAMES_BYTES
+            + texts.into_iter().flatten().map(String::len).sum::<usize>()
     }
 
     /// The same image, for a reader who may or may not delete it.
@@ -197,10 +251,10 @@ impl ManifestSummary {
         platform: manifest_facts::IndexedPlatform,
         pulls: u64,
     ) -> Self {
-        let RepositoryManifest { summary, referrers, signatures } = found;
+        let RepositoryManifest { summary, signatures, .. } = found;
         Self {
             repository: name.clone(),
-            manifest: *digest,
+            manifest: found.clone(),
             tally: ManifestFindings::tally(summary.scan().as_deref().into_iter()),
             digest: Some(digest.to_string()),
             config_digest: Some(
@@ -209,11 +263,8 @@ impl ManifestSummary {
             last_updated: Time::known(summary.built_unix_ms),
             size: Some(summary.size().to_string()),
             is_signed: Some(!signatures.is_empty()),
-            signature_info: list(signatures.iter().map(SignatureSummary::from)),
             platform: Some(platform.into()),
             download_count: int(pulls),
-            layers: list(summary.layers.iter().map(LayerSummary::from)),
-            referrers: list(referrers.iter().map(Referrer::from)),
             artifact_type: Some(summary.artifact_type.to_string()),
         }
     }
@@ -221,13 +272,17 @@ impl ManifestSummary {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::HashMap, sync::Arc};
+    use std::collections::HashMap;
 
     use zot_contract::{DescribedImage, TaggedImage};
     use zot_oci::media_types;
 
     use super::*;
-    use crate::{index::IndexedRepository, manifest_facts::ManifestFacts};
+    use crate::{
+        index::IndexedRepository,
+        manifest_facts::ManifestFacts,
+        schema::{QueryLimits, QueryMemory},
+    };
 
     #[test]
     fn the_only_manifest_of_an_image_has_its_pulls() {
@@ -257,7 +312,9 @@ mod tests {
         let image = ImageSummary::new(
             &IndexedImage { name: &"app".parse().unwrap(), repository: &repository, tag, tagged },
             None,
-        );
+            &QueryMemory::new(QueryLimits::default()).budget(),
+        )
+        .unwrap();
         let manifests: Vec<_> = image
             .manifests
             .into_iter()

@@ -8,7 +8,10 @@ use zot_oci::Descriptor;
 use zot_trust::ImageSignature;
 
 pub(super) use self::images::ImageSummary;
-use super::time::Time;
+use super::{
+    budget::{QueryBudget, QueryStopped},
+    time::Time,
+};
 use crate::{
     find::{IndexedImage, ReaderRights, RepositoryMatch},
     index::SearchIndex,
@@ -208,26 +211,27 @@ impl RepoSummary {
         index: &SearchIndex,
         reader: &dyn ReaderRights,
         found: &RepositoryMatch<'_>,
-    ) -> Self {
+        budget: &QueryBudget,
+    ) -> Result<Self, QueryStopped> {
         let RepositoryMatch { name, repository, rank } = found;
         let marked = index.stars.of(reader.user());
         let newest = repository.newest.as_ref().and_then(|tag| repository.tags.get_key_value(tag));
         let newest = newest.map(|(tag, tagged)| {
-            ImageSummary::new(&IndexedImage { name, repository, tag, tagged }, None)
+            ImageSummary::new(&IndexedImage { name, repository, tag, tagged }, None, budget)
         });
-        Self {
+        Ok(Self {
             name: Some(name.to_string()),
             last_updated: Time::known(repository.updated_unix_ms),
             size: Some(repository.size.to_string()),
             platforms: list(repository.platforms.iter().cloned().map(Platform::from)),
             vendors: list(repository.vendors.iter().cloned()),
-            newest_image: newest,
+            newest_image: newest.transpose()?,
             download_count: int(repository.pulls),
             star_count: Some(index.stars.count(name).into()),
             is_bookmarked: Some(marked.bookmarked.contains(name)),
             is_starred: Some(marked.starred.contains(name)),
             rank: int(*rank as u64),
-        }
+        })
     }
 }
 

@@ -5,6 +5,7 @@ mod fixes;
 mod global_search;
 mod hidden_repositories;
 mod image_details;
+mod limits;
 mod missing_scans;
 mod related_images;
 mod shape;
@@ -78,9 +79,8 @@ impl Library {
 
     async fn ask_as(&self, person: Person, query: &str) -> (bool, Value) {
         let query = GraphqlQuery { query: query.to_owned(), ..GraphqlQuery::default() };
-        let GraphqlResponse { is_executed, json } =
-            self.search.answer(query, Arc::new(person)).await;
-        (is_executed, serde_json::from_slice(&json).unwrap())
+        let GraphqlResponse { outcome, json } = self.search.answer(query, Arc::new(person)).await;
+        (outcome == GraphqlOutcome::Executed, serde_json::from_slice(&json).unwrap())
     }
 
     /// The data that answer a query of someone who sees everything.
@@ -159,19 +159,4 @@ async fn queries_that_are_wrong_or_too_large_are_not_executed() {
         library.refusal("{CVEListForImage(image: \"a:b\") {Tag}}").await,
         "cve search is disabled"
     );
-}
-
-#[tokio::test]
-async fn a_search_counts_until_it_ends_although_its_client_is_gone() {
-    let ((go, waits), (begin, begun)) =
-        (std::sync::mpsc::channel::<()>(), tokio::sync::oneshot::channel());
-    let abandoned = busy(move || (begin.send(()), waits.recv().is_ok()));
-    tokio::select! {
-        _ = abandoned => panic!("it waits"),
-        done = begun => done.unwrap(),
-    }
-    assert!(
-        SEARCHES.available_permits() < (available_parallelism().map_or(1, usize::from) / 2).max(1)
-    );
-    drop(go);
 }
