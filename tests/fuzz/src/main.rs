@@ -3,6 +3,7 @@
 
 #![no_main]
 
+mod graphql;
 mod images;
 mod lanes;
 mod neighbours;
@@ -16,11 +17,12 @@ use libfuzzer_sys::fuzz_target;
 type FuzzTarget = fn(&[u8]);
 
 /// The targets by their names. Each has a directory of inputs to begin with in `seeds/`.
-const TARGETS: [(&str, FuzzTarget); 15] = [
+const TARGETS: [(&str, FuzzTarget); 16] = [
     ("answers", neighbours::answer),
     ("archives", images::archive),
     ("claims", neighbours::claim),
     ("configuration", neighbours::configuration),
+    ("graphql", graphql::query),
     ("lane-answers", lanes::answers),
     ("lane-requests", lanes::requests),
     ("layers", images::layer),
