@@ -159,6 +159,10 @@ async fn only_manifests_and_downloads_are_refused(shape: Shape) {
         .await;
         // The guide to pull policies lists these.
         client.head("/v2/app/manifests/v1").basic("bob", "secret").await.expect(200);
+        let known = format!("\"{}\"", weak.digest());
+        let conditional = client.get_manifest("app", "v1").header("if-none-match", &known);
+        conditional.basic("bob", "secret").await.expect(304);
+        client.get("/image/app/tag/v1").basic("bob", "secret").await.expect(200);
         for digest in [weak.digest(), digest_of(WEAK.as_bytes())] {
             client.get_blob("app", &digest).basic("bob", "secret").await.expect(200);
         }
