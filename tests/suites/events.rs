@@ -55,6 +55,23 @@ async fn push(client: &Client, repository: &str, tag: &str, seed: u64) {
     client.push_image(repository, tag, &Image::small(seed)).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_have_the_configured_source_and_type_prefix() {
+    let port = port::free();
+    let hook = Webhook::start(port);
+    let builder = Sandbox::builder()
+        .set("/extensions", extensions(webhook(port)))
+        .set("/extensions/events/source", "registry.example")
+        .set("/extensions/events/typePrefix", "com.example");
+    let mut sandbox = builder.start().await;
+    push(&sandbox.client(), "app", "v1", 1).await;
+    wait::until("both events came", async || events(&hook).len() == 2).await;
+    assert_eq!(events(&hook)[1].0, "com.example.image.updated");
+    assert_eq!(hook.received()[0].headers["ce-source"], "registry.example");
+    sandbox.set("/extensions/events/typePrefix", "com.example.");
+    assert_eq!(sandbox.run("verify").code, Some(1));
+}
+
 async fn a_receiver_that_was_down_gets_everything_in_order(shape: Shape) {
     let port = port::free();
     let registry = shape.start(settings(webhook(port))).await;

@@ -48,6 +48,12 @@ const NO_EFFECT: &[(&[&str], &str, EnablingValues, &str)] = &[
         EnablingValues::IfNotEmpty,
         "a transfer may take any time while it makes progress",
     ),
+    (
+        &["extensions.search.cve.trivy"],
+        "includeDevDeps",
+        EnablingValues::If(true),
+        "Trivy finds no development dependencies in images",
+    ),
     (UPSTREAMS, "preserveDigest", EnablingValues::If(false), "images are never converted"),
 ];
 

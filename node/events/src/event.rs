@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// The version of the specification.
 pub(crate) const SPEC_VERSION: &str = "1.0";
-/// The `source` of all events, as zot's.
+/// The default `source` of events, as zot's.
 pub(crate) const SOURCE: &str = "zotregistry.dev";
 /// The media type of the data.
 pub(crate) const DATA_TYPE: &str = "application/json";
@@ -21,7 +21,9 @@ pub struct CloudEvent {
     /// Identifies the event. It is the same if the event is sent again.
     pub id: String,
     /// The kind of the event, such as `zotregistry.image.updated`.
-    pub kind: &'static str,
+    pub kind: String,
+    /// The registry that sends it, if it has another name than zot's.
+    pub source: Option<String>,
     /// When it happened, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
     /// The details of the change.
@@ -33,7 +35,7 @@ pub struct CloudEvent {
 struct StructuredEvent<'a> {
     specversion: &'static str,
     id: &'a str,
-    source: &'static str,
+    source: &'a str,
     #[serde(rename = "type")]
     kind: &'a str,
     datacontenttype: &'static str,
@@ -42,6 +44,10 @@ struct StructuredEvent<'a> {
 }
 
 impl CloudEvent {
+    pub(crate) fn source(&self) -> &str {
+        self.source.as_deref().unwrap_or(SOURCE)
+    }
+
     /// The time, as RFC 3339 writes it.
     pub(crate) fn time(&self) -> String {
         humantime::format_rfc3339_millis(
@@ -55,8 +61,8 @@ impl CloudEvent {
         serde_json::to_vec(&StructuredEvent {
             specversion: SPEC_VERSION,
             id: &self.id,
-            source: SOURCE,
-            kind: self.kind,
+            source: self.source(),
+            kind: &self.kind,
             datacontenttype: DATA_TYPE,
             time: self.time(),
             data: &self.data,
@@ -74,7 +80,8 @@ mod tests {
     fn a_document_has_all_attributes() {
         let event = CloudEvent {
             id: "1".to_owned(),
-            kind: "zotregistry.repository.created",
+            kind: "zotregistry.repository.created".to_owned(),
+            source: None,
             unix_ms: 7,
             data: json!({"name": "app"}),
         };

@@ -19,7 +19,7 @@ use zot_runtime::loopback::is_this_host;
 
 use crate::{
     BoxError, CloudEvent, CloudEventSink, OpenSinkError, SendError,
-    event::{DATA_TYPE, SOURCE, SPEC_VERSION},
+    event::{DATA_TYPE, SPEC_VERSION},
     tls,
 };
 
@@ -118,8 +118,8 @@ impl CloudEventSink for HttpSink {
         let mut headers = HeaderMap::new();
         let attributes = [
             ("ce-specversion", SPEC_VERSION),
-            ("ce-source", SOURCE),
-            ("ce-type", event.kind),
+            ("ce-source", event.source()),
+            ("ce-type", &event.kind),
             ("ce-id", &event.id),
         ];
         for (name, value) in attributes.into_iter().chain([("ce-time", event.time().as_str())]) {

@@ -29,7 +29,13 @@ use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_services::{Nats, Webhook, port, skip::skip};
 
 fn event(data: Value) -> CloudEvent {
-    CloudEvent { id: "id-1".to_owned(), kind: "zotregistry.image.updated", unix_ms: 7, data }
+    CloudEvent {
+        id: "id-1".to_owned(),
+        kind: "zotregistry.image.updated".to_owned(),
+        source: None,
+        unix_ms: 7,
+        data,
+    }
 }
 
 fn http(port: u16) -> EventSink {

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, sync::Arc};
 
 use tempfile::TempDir;
-use zot_config::extensions::{CveConfig, SbomFormat, ScannerName, TrivyConfig};
+use zot_config::extensions::{CveConfig, DetectionPriority, SbomFormat, ScannerName, TrivyConfig};
 use zot_findings::{Severity, VulnerablePackage};
 
 use super::*;
@@ -145,6 +145,8 @@ async fn the_sources_of_trivy_are_named_if_the_configuration_has_some() {
         db_repository: Some("a.example/db".to_owned()),
         java_db_repository: Some("a.example/java".to_owned()),
         severity_sources: vec!["nvd".to_owned(), "auto".to_owned()],
+        detection_priority: Some(DetectionPriority::Comprehensive),
+        scan_removed_packages: true,
         ..TrivyConfig::default()
     };
     let Played { directory, scanner } =
@@ -155,7 +157,7 @@ async fn the_sources_of_trivy_are_named_if_the_configuration_has_some() {
     let ends = [
         "--db-repository a.example/db",
         "--java-db-repository a.example/java",
-        "--vuln-severity-source nvd,auto",
+        "--detection-priority comprehensive --removed-pkgs --scanners vuln --vuln-severity-source nvd,auto",
     ];
     assert!(calls.lines().zip(ends).all(|(call, end)| call.ends_with(end)), "{calls}");
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use zot_config::extensions::{CveConfig, SbomFormat};
+use zot_config::extensions::{CveConfig, DetectionPriority, SbomFormat};
 use zot_findings::{Severity, Vulnerability, VulnerablePackage};
 
 use crate::{
@@ -28,7 +28,9 @@ const OLDEST: &str = "0.37";
 /// Flags for settings that few people need, with the first release that has them.
 const JAVA_DATABASE: &str = "--java-db-repository";
 const SEVERITY_SOURCES: &str = "--vuln-severity-source";
-const LATER: [(&str, &str); 2] = [(JAVA_DATABASE, "0.38"), (SEVERITY_SOURCES, "0.60")];
+const DETECTION_PRIORITY: &str = "--detection-priority";
+const LATER: [(&str, &str); 3] =
+    [(JAVA_DATABASE, "0.38"), (DETECTION_PRIORITY, "0.55"), (SEVERITY_SOURCES, "0.60")];
 
 #[derive(Debug)]
 pub(crate) struct TrivyScanner {
@@ -38,6 +40,8 @@ pub(crate) struct TrivyScanner {
     java_database: Option<String>,
     severity_sources: Vec<String>,
     ignore_file: Option<PathBuf>,
+    is_comprehensive: bool,
+    scans_removed_packages: bool,
 }
 
 #[derive(Deserialize)]
@@ -94,6 +98,8 @@ impl TrivyScanner {
             java_database: trivy.java_db_repository.clone(),
             severity_sources: trivy.severity_sources.clone(),
             ignore_file: trivy.ignore_file.clone(),
+            is_comprehensive: trivy.detection_priority == Some(DetectionPriority::Comprehensive),
+            scans_removed_packages: trivy.scan_removed_packages,
         }
     }
 
@@ -134,6 +140,12 @@ impl TrivyScanner {
         .map(OsStr::new);
         let sources = self.severity_sources.join(",");
         let mut arguments: Vec<&OsStr> = arguments.into_iter().chain([image.as_os_str()]).collect();
+        if self.is_comprehensive {
+            arguments.extend([DETECTION_PRIORITY, "comprehensive"].map(OsStr::new));
+        }
+        if self.scans_removed_packages {
+            arguments.push(OsStr::new("--removed-pkgs"));
+        }
         if format == "json" {
             arguments.extend(["--scanners", "vuln"].map(OsStr::new));
             if !sources.is_empty() {

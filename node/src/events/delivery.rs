@@ -257,7 +257,7 @@ impl EventDelivery {
             Some(digest) => self.content.event_manifest(&event.repository, digest).await?,
             None => None,
         };
-        let message = message::message(event, manifest.as_deref())?;
+        let message = message::message(event, manifest.as_deref(), &self.receiver.naming)?;
         let EventReceiver { kind, place, .. } = self.receiver.as_ref();
         let result = match self.receiver.send(&message).await {
             Ok(()) => {

@@ -1,12 +1,30 @@
 //! Events in the form that zot gives them.
 
 use serde::Serialize;
+use zot_config::extensions::EventsConfig;
 use zot_contract::ClientRequest;
 use zot_events::CloudEvent;
 use zot_findings::Severity;
 use zot_oci::Digest;
 use zot_storage::{Event, EventImage, EventKind, ScanSummary};
 use zot_sync::date;
+
+/// The default start of event types, as zot's.
+const TYPE_PREFIX: &str = "zotregistry";
+
+/// The names by which receivers tell this registry's events from those of others.
+#[derive(Debug, Clone, Default)]
+pub(super) struct EventNaming {
+    source: Option<String>,
+    type_prefix: Option<String>,
+}
+
+impl EventNaming {
+    pub(super) fn of(config: &EventsConfig) -> Self {
+        let set = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+        Self { source: set(&config.source), type_prefix: set(&config.type_prefix) }
+    }
+}
 
 /// The data of an event.
 #[derive(Serialize)]
@@ -100,14 +118,18 @@ pub(super) fn manifest(event: &Event) -> Option<&Digest> {
 }
 
 /// Returns the message for an event, with the bytes of its manifest.
-pub(super) fn message(event: &Event, manifest: Option<&[u8]>) -> serde_json::Result<CloudEvent> {
+pub(super) fn message(
+    event: &Event,
+    manifest: Option<&[u8]>,
+    naming: &EventNaming,
+) -> serde_json::Result<CloudEvent> {
     let (kind, image) = match &event.kind {
-        EventKind::RepositoryCreated => ("zotregistry.repository.created", None),
-        EventKind::ImageUpdated(image) => ("zotregistry.image.updated", Some(image)),
-        EventKind::ImageDeleted(image) => ("zotregistry.image.deleted", Some(image)),
-        EventKind::ImageScanned(image, _) => ("zotregistry.image.scanned", Some(image)),
-        EventKind::ImageWaits(image, _) => ("zotregistry.image.waiting", Some(image)),
-        EventKind::ImageRefused(image, _) => ("zotregistry.image.lint_failed", Some(image)),
+        EventKind::RepositoryCreated => ("repository.created", None),
+        EventKind::ImageUpdated(image) => ("image.updated", Some(image)),
+        EventKind::ImageDeleted(image) => ("image.deleted", Some(image)),
+        EventKind::ImageScanned(image, _) => ("image.scanned", Some(image)),
+        EventKind::ImageWaits(image, _) => ("image.waiting", Some(image)),
+        EventKind::ImageRefused(image, _) => ("image.lint_failed", Some(image)),
     };
     let refused = match &event.kind {
         EventKind::ImageRefused(_, manifest) if !manifest.is_empty() => Some(&manifest[..]),
@@ -138,5 +160,12 @@ pub(super) fn message(event: &Event, manifest: Option<&[u8]>) -> serde_json::Res
             .map(|name| EventActor { name }),
         request: event.client.as_ref().map(EventRequest::from),
     })?;
-    Ok(CloudEvent { id: event.id.clone(), kind, unix_ms: event.unix_ms, data })
+    let kind = format!("{}.{kind}", naming.type_prefix.as_deref().unwrap_or(TYPE_PREFIX));
+    Ok(CloudEvent {
+        id: event.id.clone(),
+        kind,
+        source: naming.source.clone(),
+        unix_ms: event.unix_ms,
+        data,
+    })
 }

@@ -74,7 +74,11 @@ pub(crate) fn open(config: &Config) -> Result<Vec<Arc<EventReceiver>>, OpenStore
         let id = zot_events::identifier(settings);
         let kind = settings.kind.map(SinkKind::name).unwrap_or_default();
         let place = zot_events::place(settings);
-        receivers.entry(id).or_insert_with(|| Arc::new(EventReceiver::new(id, kind, place, sink)));
+        let naming =
+            config.extensions.events.as_ref().map(message::EventNaming::of).unwrap_or_default();
+        receivers
+            .entry(id)
+            .or_insert_with(|| Arc::new(EventReceiver::new(id, kind, place, naming, sink)));
     }
     Ok(receivers.into_values().collect())
 }

@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 
+use super::message::EventNaming;
+
 /// A sink, which all stores share.
 #[derive(Debug)]
 pub(crate) struct EventReceiver {
@@ -23,6 +25,7 @@ pub(crate) struct EventReceiver {
     pub(super) kind: &'static str,
     /// Its address for logs, without secrets.
     pub(super) place: String,
+    pub(super) naming: EventNaming,
     sink: Arc<dyn CloudEventSink>,
     /// Whether the log says that it fails.
     pub(super) is_failing: AtomicBool,
@@ -37,10 +40,11 @@ impl EventReceiver {
         id: u64,
         kind: &'static str,
         place: String,
+        naming: EventNaming,
         sink: Arc<dyn CloudEventSink>,
     ) -> Self {
         let (is_failing, is_gone) = (AtomicBool::default(), AtomicBool::default());
-        Self { id, kind, place, sink, is_failing, paused_until: Mutex::default(), is_gone }
+        Self { id, kind, place, naming, sink, is_failing, paused_until: Mutex::default(), is_gone }
     }
 
     /// Sends an event. If the answer is about all events, it counts for all stores.

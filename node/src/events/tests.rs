@@ -95,7 +95,7 @@ impl CloudEventSink for Unwilling {
 }
 
 fn receiver(id: u64, sink: Arc<dyn CloudEventSink>) -> Arc<EventReceiver> {
-    Arc::new(EventReceiver::new(id, "http", "a test".to_owned(), sink))
+    Arc::new(EventReceiver::new(id, "http", "a test".to_owned(), Default::default(), sink))
 }
 
 fn delivery(engine: &Engine, id: u64, sink: Arc<dyn CloudEventSink>) -> EventDelivery {
@@ -210,7 +210,7 @@ async fn the_data_is_that_of_zot() {
     let pushed = ManifestBuilder::index(&[]).push(&["v1"]);
     let taken = sink.taken.lock();
     assert_eq!(
-        taken.iter().map(|event| event.kind).collect::<Vec<_>>(),
+        taken.iter().map(|event| event.kind.as_str()).collect::<Vec<_>>(),
         ["zotregistry.repository.created", "zotregistry.image.updated"]
     );
     assert_eq!(taken[0].data, serde_json::json!({"name": "a", "actor": {"name": "alice"}}));

@@ -21,6 +21,10 @@ section! {
         "enable" => enable: bool = false;
         /// Receivers of the notifications.
         "sinks" => sinks: Vec<EventSink> = Vec::new();
+        /// The `source` attribute of every event; `zotregistry.dev` if absent.
+        "source" => source: Option<String> = None;
+        /// Replaces `zotregistry` at the start of every event type.
+        "typePrefix" => type_prefix: Option<String> = None;
     }
 }
 
@@ -125,6 +129,11 @@ impl EventsConfig {
         }
         if self.enable && self.sinks.is_empty() {
             report.warning(path, "no event is sent: add an entry to `sinks`");
+        }
+        let prefix = self.type_prefix.as_deref().filter(|prefix| !prefix.is_empty());
+        if prefix.is_some_and(|prefix| prefix.split('.').any(str::is_empty)) {
+            let message = "must not have a leading, trailing or double dot, as in `com.example`";
+            report.problem(&path.key("typePrefix"), message);
         }
         if self.sinks.len() > SINKS_MAX {
             report.problem(&path.key("sinks"), format!("at most {SINKS_MAX} sinks are possible"));

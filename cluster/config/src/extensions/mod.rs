@@ -18,7 +18,9 @@ pub use replication::{
     PullAtOnce, ReplicationAction, ReplicationConfig, ReplicationDirection, ReplicationSite,
     ReplicationTarget,
 };
-pub use search::{CveConfig, SbomConfig, SbomFormat, ScannerName, SearchConfig, TrivyConfig};
+pub use search::{
+    CveConfig, DetectionPriority, SbomConfig, SbomFormat, ScannerName, SearchConfig, TrivyConfig,
+};
 pub use sync::{
     CooldownException, CooldownNewTags, CooldownTrusted, CredentialHelper, DOCKER_HUB,
     InvalidPrefix, OAuth2CredentialHelper, RepositoryNames, SyncConfig, SyncContent, SyncRegistry,

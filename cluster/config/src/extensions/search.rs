@@ -44,8 +44,24 @@ section! {
         "vulnSeveritySources" => severity_sources: Vec<String> = Vec::new();
         /// File with the findings that are not reported.
         "ignoreFile" => ignore_file: Option<PathBuf> = None;
+        /// Whether Trivy avoids false positives or false negatives.
+        "detectionPriority" => detection_priority: Option<DetectionPriority> = None;
+        /// Whether packages that a later layer removed are scanned too (Alpine only).
+        "scanRemovedPkgs" => scan_removed_packages: bool = false;
+        /// Has no effect: Trivy finds no development dependencies in images.
+        "includeDevDeps" => include_dev_dependencies: bool = false;
         /// Whether a bill of materials is kept with an image.
         "sbom" => sbom: SbomConfig = SbomConfig::default();
+    }
+}
+
+words! {
+    /// The errors that Trivy tries to avoid.
+    pub enum DetectionPriority {
+        /// Fewer false positives.
+        "precise" => Precise,
+        /// Fewer false negatives.
+        "comprehensive" => Comprehensive,
     }
 }
 

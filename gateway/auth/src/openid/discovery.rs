@@ -39,7 +39,11 @@ impl DiscoveryMetadata for Metadata {
 }
 
 /// Fetches and caches what the provider at `issuer` publishes.
-pub(super) fn provider_keys(issuer: &IssuerUrl, egress: Egress) -> ProviderKeys<Metadata> {
+pub(super) fn provider_keys(
+    issuer: &IssuerUrl,
+    discovery_url: Option<String>,
+    egress: Egress,
+) -> ProviderKeys<Metadata> {
     let issuer = issuer.as_str().to_owned();
-    ProviderKeys::new(ProviderAddress { issuer, any_issuer: false, egress }, AGES)
+    ProviderKeys::new(ProviderAddress { issuer, discovery_url, any_issuer: false, egress }, AGES)
 }

@@ -122,8 +122,9 @@ fn provider(
         PrivateKey::load(path).map_err(|source| LoginsError::Key { name: name.to_owned(), source })
     };
     let issuer = oidc::issuer(configured.issuer.as_deref().unwrap_or_default()).map_err(place)?;
+    let discovery_url = configured.discovery_url.clone().filter(|url| !url.is_empty());
     Ok(Box::new(OpenIdConnect {
-        published: provider_keys(&issuer, egress.clone()),
+        published: provider_keys(&issuer, discovery_url, egress.clone()),
         egress: egress.clone(),
         client: id,
         secret,

@@ -38,6 +38,8 @@ section! {
         "keypath" => key_path: Option<PathBuf> = None;
         /// URL of the provider.
         "issuer" => issuer: Option<String> = None;
+        /// URL of the discovery document, if it is not at the usual path below the issuer.
+        "discoveryurl" => discovery_url: Option<String> = None;
         /// URL of the login page of a GitHub Enterprise server.
         "authurl" => auth_url: Option<String> = None;
         /// URL of the tokens of a GitHub Enterprise server.
@@ -106,6 +108,9 @@ impl OpenIdProvider {
                 path,
                 "OpenID provider config requires clientid, issuer and scopes parameters",
             );
+        }
+        if let Some(url) = self.discovery_url.as_ref().filter(|url| !url.is_empty()) {
+            check_url(url, &path.key("discoveryurl"), report);
         }
         if let Some(issuer) = &self.issuer {
             check_url(issuer, &path.key("issuer"), report);

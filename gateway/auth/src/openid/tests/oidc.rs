@@ -52,7 +52,7 @@ async fn provider(
 fn client(fake: &Fake) -> OpenIdConnect {
     let egress = Egress::new().unwrap();
     OpenIdConnect {
-        published: provider_keys(&oidc::issuer(&fake.url).unwrap(), egress.clone()),
+        published: provider_keys(&oidc::issuer(&fake.url).unwrap(), None, egress.clone()),
         egress,
         client: ClientId::new("registry".to_owned()),
         secret: Some(Secret::new("hunter2")),
@@ -98,6 +98,27 @@ async fn tokens_with_claims_of_a_providers_own_let_users_in() {
     }
     let another = login(&provider(json!({"nonce": "another"}), |_| vec![]).await).await;
     assert!(matches!(another, Err(LoginProviderFailure::Untrusted(_))), "{another:?}");
+}
+
+#[tokio::test]
+async fn a_discovery_document_at_another_url_is_used_if_it_names_the_issuer() {
+    for is_same_issuer in [true, false] {
+        let fake = provider(json!({}), |url| {
+            let document = json!({
+                "issuer": if is_same_issuer { url } else { "https://other.example" },
+                "jwks_uri": format!("{url}/keys"), "authorization_endpoint": format!("{url}/authorize"), "token_endpoint": format!("{url}/token"),
+                "userinfo_endpoint": format!("{url}/oidc/userinfo"), "response_types_supported": ["code"], "subject_types_supported": ["public"],
+                "id_token_signing_alg_values_supported": ["ES256"],
+            });
+            vec![("/tenant/discovery", 200, document.to_string())]
+        })
+        .await;
+        let (issuer, client) = (oidc::issuer(&fake.url).unwrap(), client(&fake));
+        let elsewhere = Some(format!("{}/tenant/discovery", fake.url));
+        let published = provider_keys(&issuer, elsewhere, client.egress.clone());
+        let user = login_with(OpenIdConnect { published, ..client }).await;
+        assert_eq!(user.is_ok(), is_same_issuer, "{user:?}");
+    }
 }
 
 /// Authentik has the path `/application/o/` in its URLs, and calls every address unverified.

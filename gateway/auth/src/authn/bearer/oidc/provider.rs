@@ -51,7 +51,12 @@ impl IdentityTokenIssuer {
         let egress =
             trusted.map_err(EgressError::from).and_then(Egress::trusting).map_err(unusable)?;
         let any_issuer = oidc.skip_issuer_verification;
-        let address = ProviderAddress { issuer: oidc.issuer.clone(), any_issuer, egress };
+        let address = ProviderAddress {
+            issuer: oidc.issuer.clone(),
+            discovery_url: None,
+            any_issuer,
+            egress,
+        };
         Ok(Self {
             audiences: oidc.audiences.clone(),
             any_issuer,
