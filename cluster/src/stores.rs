@@ -60,7 +60,7 @@ impl UsedStore {
                 format!("`{section}.{setting}` is `{here}` on this node and `{there}` on {others}")
             }
             None => format!(
-                "`{section}` leads to another store on this node than on {others}, although all names are the same: check the addresses of its services"
+                "`{section}` points to a different store on this node than on {others}, although all names are the same: check the addresses of its services"
             ),
         }
     }

@@ -27,9 +27,9 @@ enum ClaimRefusal {
     #[error(transparent)]
     Disbelieved(#[from] UntrustedCaller),
     /// A gateway has a fault, or a stranger sends a claim that was read off the network.
-    #[error("the claim was made for another user")]
+    #[error("the signed claim was issued for another user")]
     Subject,
-    #[error("the claim does not allow to {act}")]
+    #[error("the signed claim does not allow the gateway to {act}")]
     Act { act: &'static str },
 }
 
@@ -98,7 +98,7 @@ impl RegistryGate for AuthorizedRegistry {
         match call {
             RegistryCall::Repository(repository, call) => {
                 if let RepositoryCall::MountBlob { from: Some(from) } = call {
-                    self.on(cx, from, "mount from there", read)?;
+                    self.on(cx, from, "mount from the source repository", read)?;
                 }
                 let (act, needed) = needed(call);
                 self.on(cx, repository, act, needed)
@@ -109,7 +109,7 @@ impl RegistryGate for AuthorizedRegistry {
             }
             RegistryCall::User(_) | RegistryCall::ListUsers => {
                 let granted = self.claim(cx).map(|claim| claim.grants == GrantedRights::Users);
-                self.where_granted(cx, "know users", granted)
+                self.where_granted(cx, "access user records", granted)
             }
         }
     }
@@ -133,8 +133,8 @@ fn needed(call: RepositoryCall<'_>) -> (&'static str, fn(GrantedActions) -> bool
         RepositoryCall::GetManifest => ("read a manifest", read),
         RepositoryCall::PutManifest => ("push a manifest", push),
         RepositoryCall::DeleteManifest => ("delete a manifest", delete),
-        RepositoryCall::AnswerSite => ("answer another site", read),
-        RepositoryCall::AcceptImage => ("accept an image that waits", push),
+        RepositoryCall::AnswerSite => ("respond to another site", read),
+        RepositoryCall::AcceptImage => ("accept an image in cooldown", push),
         RepositoryCall::ListTags => ("list tags", read),
         RepositoryCall::ListReferrers => ("list referrers", read),
         RepositoryCall::ListImages | RepositoryCall::DescribeImages => ("describe images", read),

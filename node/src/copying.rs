@@ -103,7 +103,7 @@ impl Job for TrimCopies {
             return Ok(JobReport::nothing());
         }
         Ok(JobReport::did(format!(
-            "removed the {tags} copied images that were not pulled for longest, which frees {bytes} bytes after `gcDelay`"
+            "evicted the {tags} least recently pulled images from the cache, which frees {bytes} bytes after `gcDelay`"
         )))
     }
 }

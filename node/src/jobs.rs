@@ -60,7 +60,7 @@ pub(crate) fn start(
                 stop.run_until_cancelled(async {
                     sleep(REPLACED_AFTER).await;
                     if let Err(error) = content.take_over_layouts().await {
-                        tracing::warn!(error = %chain(&error), "could not look for image layouts that another process wrote; trying again later");
+                        tracing::warn!(error = %chain(&error), "could not check for image layouts that another process wrote; trying again later");
                     }
                 })
                 .await;

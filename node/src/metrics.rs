@@ -11,18 +11,14 @@ use zot_storage::GarbageCollectionResult;
 
 static RUNS: Counters<1> = Counters::new(
     "zot_gc_runs_total",
-    "Runs of garbage collection, by whether they failed.",
+    "Garbage collection runs, by whether they failed.",
     ["error"],
 );
-static SECONDS: Histograms<0> = Histograms::new(
-    "zot_gc_duration_seconds",
-    "Duration of runs of garbage collection.",
-    [],
-    AVERAGE,
-);
+static SECONDS: Histograms<0> =
+    Histograms::new("zot_gc_duration_seconds", "Duration of garbage collection runs.", [], AVERAGE);
 static DELETED: Counters<1> = Counters::new(
     "zot_gc_deleted_total",
-    "What garbage collection removed, by type: tag, manifest, blob, upload.",
+    "Items that garbage collection removed, by type: tag, manifest, blob, upload.",
     ["type"],
 );
 static FREED: Counters<0> =
@@ -30,19 +26,19 @@ static FREED: Counters<0> =
 
 static HELD: Gauges<1> = Gauges::new(
     "zot_retention_held_repositories",
-    "Repositories whose tags retention does not remove yet, because the rules may have a mistake, by store.",
+    "Repositories in which retention is on hold because the policy may have a mistake, by store.",
     ["store"],
 );
 
 static SIZES: Gauges<1> = Gauges::new(
     "zot_repo_storage_bytes",
-    "Space that the blobs of a repository take on the local disk. Blobs that several repositories have count in each.",
+    "Size of a repository's blobs on the local disk. Shared blobs count in each repository.",
     ["repo"],
 );
 
 static VIEW: Gauges<0> = Gauges::new(
     "zot_cluster_view",
-    "Number of the newest view of the cluster that this node knows.",
+    "Number of the latest membership view that this node knows.",
     [],
 );
 static MEMBERS: Gauges<1> = Gauges::new(
@@ -55,11 +51,10 @@ static SHARE: Gauges<0> = Gauges::new(
     "Share of all repositories that this node owns, from 0 to 1.",
     [],
 );
-static LEADS: Gauges<0> =
-    Gauges::new("zot_cluster_is_leader", "1 if this node leads the cluster.", []);
+static LEADS: Gauges<0> = Gauges::new("zot_cluster_is_leader", "1 if this node is the leader.", []);
 static HAS_LEADER: Gauges<0> = Gauges::new(
     "zot_cluster_has_leader",
-    "1 if this node knows a leader. Without one, nothing can be decided.",
+    "1 if this node knows a leader. Without one, membership and job leases cannot change.",
     [],
 );
 

@@ -70,7 +70,7 @@ impl<const SHARED: bool> Job for ScrubStores<SHARED> {
             return Ok(JobReport::nothing());
         }
         Ok(JobReport::did(format!(
-            "read {read} blobs and manifests: {damaged} are damaged, {mended} were and are stored again"
+            "read {read} blobs and manifests: {damaged} are damaged, {mended} were repaired"
         )))
     }
 }
@@ -92,7 +92,7 @@ impl Job for SettleDamaged {
         if settled == 0 {
             Ok(JobReport::nothing())
         } else {
-            Ok(JobReport::did(format!("{settled} damaged blobs were stored again or removed")))
+            Ok(JobReport::did(format!("{settled} damaged blobs were repaired or removed")))
         }
     }
 }

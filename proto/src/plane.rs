@@ -76,7 +76,7 @@ pub enum PlaneError {
     Disbelieved(UntrustedCaller),
     /// The members cannot agree at the moment, or the node does not answer. The same call may
     /// succeed later.
-    #[error("the cluster does not answer")]
+    #[error("the cluster does not respond")]
     Unavailable(#[source] BoxError),
 }
 

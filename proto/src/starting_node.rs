@@ -61,7 +61,7 @@ pub async fn serve_start(
     tokio::select! {
         answered = answering => {
             if let Err(error) = answered {
-                tracing::debug!(%error, "could not answer the callers of a node that starts");
+                tracing::debug!(%error, "could not respond to callers while the node is starting");
             }
         }
         () = overdue => {}

@@ -270,7 +270,7 @@ fn push_elsewhere(root: &Root<'_>, repository: &str, tag: &str, image: &Image) {
 
 #[tokio::test]
 async fn going_back_to_zot_for_a_day_loses_nothing() {
-    let message = "took over what another program changed in an image layout";
+    let message = "adopted another tool's changes to an image layout";
     let mut sandbox = Sandbox::start().await;
     sandbox.client().push_image("a", "ours", &Image::small(1)).await;
     assert!(sandbox.terminate().await.success());

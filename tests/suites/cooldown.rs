@@ -73,8 +73,9 @@ impl Replaced {
             let tagged = tagged.reply.expect(200);
             assert!(tagged.body == self.former.manifest.bytes);
             let warning = tagged.headers.get("warning").map(|text| text.to_str().unwrap());
-            warning
-                .is_some_and(|text| text.starts_with("299 - \"there/team/app:v1 has a new image"))
+            warning.is_some_and(|text| {
+                text.starts_with("299 - \"there/team/app:v1 has a new upstream image")
+            })
         })
         .await;
         let digest = self.new.digest();

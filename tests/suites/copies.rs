@@ -79,7 +79,7 @@ async fn repositories_follow_those_of_another_registry_but_not_over_what_clients
     assert!(
         again
             .header("warning")
-            .starts_with("299 - \"mirror/app-1 also comes from another registry: v1 stays"),
+            .starts_with("299 - \"mirror/app-1 also comes from an upstream: v1 stays"),
         "{:?}",
         again.header("warning")
     );
@@ -159,7 +159,7 @@ async fn a_cache_is_warmed_from_docker_s_registry_and_says_what_it_has() {
     assert_eq!(client.tags("mirror/app").await, [&signature, "v1"]);
     let (code, refused) = sync(&sandbox, "now", &["mirror/app:v3"]);
     assert_eq!(
-        (code, refused[0]["failure"].as_str().unwrap().starts_with("no registry")),
+        (code, refused[0]["failure"].as_str().unwrap().starts_with("no upstream")),
         (Some(1), true),
         "{refused:?}"
     );

@@ -63,7 +63,7 @@ async fn has_everything(client: &Client) {
 
 /// Waits until the log says that the metadata were older.
 async fn says_so(sandbox: &Sandbox) {
-    let said = "the metadata are older than the bucket: took over 2 images of 2 repositories";
+    let said = "the metadata is older than the bucket: adopted 2 images of 2 repositories";
     wait::until("the log says what the metadata lacked", async || {
         sandbox.logs().text().contains(said)
     })

@@ -126,7 +126,7 @@ async fn a_tag_is_followed_and_platforms_come_when_they_are_asked_for(shape: Sha
     assert!(client.get_manifest(APP, "v1").await.expect(200).body == index.bytes);
     client.get_manifest(APP, &images[0].digest()).await.expect(200);
     kept(&client, "v1").await;
-    let copied = format!("copied {} of {APP} from another registry", images[0].digest());
+    let copied = format!("copied {} of {APP} from an upstream", images[0].digest());
     wait::until("the platform that was asked for is here", async || {
         registry.logs().contains(&copied)
     })

@@ -51,7 +51,7 @@ impl SigningClock {
             tracing::warn!(
                 service,
                 ahead_seconds = right,
-                "the clocks of {service} and of this machine differ: signing requests with the time of {service}"
+                "clock skew between {service} and this machine: signing requests with the time of {service}"
             );
             self.ahead_seconds.store(right, Ordering::Relaxed);
         }

@@ -84,7 +84,7 @@ impl JsonRequests {
         let credentials = self
             .config
             .credentials_provider()
-            .ok_or("there are no credentials for AWS")?
+            .ok_or("no AWS credentials found")?
             .provide_credentials()
             .await?;
         let identity: Identity = credentials.into();

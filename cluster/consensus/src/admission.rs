@@ -227,7 +227,7 @@ impl ConsensusNode {
                 .outbound
                 .ask_node(&member, ConsensusRequest::Removed, self.timings().presence)
                 .await;
-            tracing::debug!(node = %member.id, reached = told.is_ok(), "told a node that it was removed");
+            tracing::debug!(node = %member.id, reached = told.is_ok(), "notified a node of its removal");
         }
     }
 }

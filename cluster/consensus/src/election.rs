@@ -41,7 +41,7 @@ impl ConsensusNode {
             sleep(self.pause(attempts, membership.voter_ids().count())).await;
             if self.misses_leader(&self.membership()) {
                 attempts = (attempts + 1).min(ATTEMPTS_MAX);
-                tracing::info!(node = %self.id, "no leader answers: this node stands for election");
+                tracing::info!(node = %self.id, "no leader responds: this node starts an election");
                 if self.raft.trigger().elect().await.is_err() {
                     return;
                 }

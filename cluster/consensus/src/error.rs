@@ -11,7 +11,7 @@ pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusOpenError {
     /// The directory cannot be read or written, or another process uses it.
-    #[error("could not open what this node knows of its cluster, in `{directory}`", directory = directory.display())]
+    #[error("could not open this node's cluster state in `{directory}`", directory = directory.display())]
     Directory {
         /// The node's directory.
         directory: PathBuf,
@@ -41,10 +41,15 @@ pub enum ConsensusOpenError {
 #[serde(rename_all = "snake_case")]
 pub enum ConsensusError {
     /// The cluster has no leader at present, or none that this node can find.
-    #[error("the cluster has no leader: more than half of its nodes must run and reach each other")]
+    #[error(
+        "the cluster has no leader: a quorum (more than half of its nodes) must run and reach each other"
+    )]
     NoLeader,
     /// The leader does not reach enough members.
-    #[error("more than half of the nodes must agree, but {} not answer", do_not(silent))]
+    #[error(
+        "a quorum (more than half of the nodes) must agree, but {} not respond",
+        do_not(silent)
+    )]
     NoMajority {
         /// The names of the voters that do not answer.
         silent: Vec<String>,
@@ -122,7 +127,7 @@ pub enum ConsensusError {
     #[error("the node stopped taking part in its cluster")]
     Closed,
     /// Another node could not be reached.
-    #[error("{address} does not answer: {reason}")]
+    #[error("{address} does not respond: {reason}")]
     Unreachable {
         /// The node's address.
         address: String,
@@ -130,7 +135,7 @@ pub enum ConsensusError {
         reason: String,
     },
     /// A message cannot be read: its sender runs a release that is too old or too new.
-    #[error("a message of another release cannot be read: {0}")]
+    #[error("cannot decode a message from another release: {0}")]
     Malformed(String),
 }
 

@@ -217,7 +217,7 @@ impl ConsensusNode {
     /// cannot reach it, so that it would mark them as down and they could not send it requests.
     async fn give_way(&self) {
         tracing::warn!(
-            "this node leads, and the others cannot reach it: it pauses until they have elected another leader"
+            "this node is the leader, but the others cannot reach it: it pauses until they have elected another leader"
         );
         self.raft.runtime_config().heartbeat(false);
         sleep(self.timings().leadership * 2).await;

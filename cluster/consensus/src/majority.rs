@@ -16,7 +16,7 @@ impl ConsensusNode {
                 || self.acting_leader().is_some()
             {
                 if is_told {
-                    tracing::info!("a majority of the cluster's nodes is up again");
+                    tracing::info!("the cluster has a quorum again");
                 }
                 (led_at, is_told) = (Instant::now(), false);
             } else if !is_told && led_at.elapsed() >= self.timings().operation {
@@ -27,7 +27,7 @@ impl ConsensusNode {
                 let nodes = names.join(", ");
                 tracing::warn!(
                     nodes,
-                    "no majority of the cluster's nodes ({nodes}) is up: start the others. Until then no node can join or leave, \
+                    "no quorum of the cluster's nodes ({nodes}) is up: start the others. Until then no node can join or leave, \
                      and background jobs pause"
                 );
             }

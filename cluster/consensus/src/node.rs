@@ -197,7 +197,7 @@ impl ConsensusNode {
             && !self.is_removed()
             && !self.tasks.stop().is_cancelled()
         {
-            tracing::error!(%error, "this node takes no part in its cluster until its process starts again");
+            tracing::error!(%error, "this node takes no part in its cluster until it is restarted");
             self.standing.send_replace(ClusterParticipation::Failed(error.to_string()));
         }
     }

@@ -95,7 +95,7 @@ pub trait ConsensusTransport: Send + Sync + Debug {
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
     /// The node refuses messages of this one and did not handle it.
-    #[error("the node refuses messages of this one")]
+    #[error("the node rejects messages from this one")]
     Disbelieved(#[source] UntrustedCaller),
     /// No node is at the address: the message was certainly not handled.
     #[error("reach the node")]

@@ -95,7 +95,7 @@ impl ConsensusSender {
             |reason: String| ConsensusError::Unreachable { address: address.to_owned(), reason };
         let answer =
             tokio::time::timeout(within, self.transport.call(address, message, within)).await;
-        let answer = answer.map_err(|_| unreachable(format!("no answer within {within:?}")))?;
+        let answer = answer.map_err(|_| unreachable(format!("no response within {within:?}")))?;
         self.note_refusal(address, answer.as_ref().err());
         let answer = answer.map_err(|error| unreachable(why(&error)))?;
         wire::read::<Result<ConsensusResponse, ConsensusError>>(&answer)?
@@ -113,7 +113,7 @@ impl ConsensusSender {
                 );
             }
             None if refusing.remove(address) => {
-                tracing::info!(address, "{address} takes messages of this node again")
+                tracing::info!(address, "{address} accepts messages from this node again")
             }
             _ => {}
         }
@@ -151,7 +151,9 @@ impl ConsensusSender {
         }
         match answer? {
             ConsensusResponse::Present(is_member) => Ok(is_member),
-            _ => Err(ConsensusError::Malformed("the answer does not fit the question".to_owned())),
+            _ => {
+                Err(ConsensusError::Malformed("the response does not match the request".to_owned()))
+            }
         }
     }
 }
@@ -207,7 +209,7 @@ impl RaftConnection {
 }
 
 fn misfit() -> AnyError {
-    AnyError::error("the answer does not fit the question")
+    AnyError::error("the response does not match the request")
 }
 
 impl RaftNetwork<Types> for RaftConnection {

@@ -59,7 +59,7 @@ impl ConsensusNode {
                 .await;
             tracing::debug!(
                 reached = told.is_ok(),
-                "told the leader that this node is about to stop"
+                "notified the leader that this node is about to stop"
             );
         }
     }

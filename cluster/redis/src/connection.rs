@@ -304,7 +304,7 @@ impl SharedRedisConnection {
         if state.generation == generation && state.link.take().is_some() {
             tracing::debug!(
                 generation,
-                "the connection to Redis broke: the next command connects again"
+                "lost the connection to Redis: the next command reconnects"
             );
         }
     }

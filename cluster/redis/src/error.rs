@@ -46,7 +46,7 @@ pub enum RedisCommandError {
         source: Arc<RedisError>,
     },
     /// No answer came in time. Trying later may help.
-    #[error("{act} in Redis: no answer in time")]
+    #[error("{act} in Redis: timed out")]
     TimedOut {
         /// The action that failed, as a verb with its object.
         act: &'static str,

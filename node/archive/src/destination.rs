@@ -166,7 +166,7 @@ impl ArchiveWriter {
 
     fn no_room(&self, state: &str) -> ArchiveError {
         ArchiveError::Refused(format!(
-            "the medium of {} {state}, and the archive has {} bytes. Export fewer images, or write parts \
+            "the disk of {} {state}, and the archive has {} bytes. Export fewer images, or write parts \
              to a larger disk with `--output` and `--part-size`",
             self.place(),
             self.bytes

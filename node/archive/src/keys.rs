@@ -51,7 +51,7 @@ impl ListSigningKey {
         });
         pair.map(Self).ok_or_else(|| {
             ArchiveError::Refused(format!(
-                "{} has no private key of the type P-256 or Ed25519 without a password; make one with \
+                "{} has no unencrypted P-256 or Ed25519 private key; create one with \
                  `openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out export.key`",
                 quoted(path)
             ))
@@ -84,7 +84,7 @@ impl ListVerifyingKey {
         });
         let Some(key) = key else {
             return Err(ArchiveError::Refused(format!(
-                "{place} has no public key of the type P-256 or Ed25519; the exporting side writes it with \
+                "{place} has no P-256 or Ed25519 public key; the exporting side writes it with \
                  `openssl pkey -in export.key -pubout -out export.pub`"
             )));
         };
@@ -100,7 +100,7 @@ impl ListVerifyingKey {
     ) -> Result<()> {
         let Some(signature) = signature else {
             return Err(ArchiveError::Refused(format!(
-                "{archive} is not signed, and `--key` asks for a signature; export it with `--sign`"
+                "{archive} is not signed, and `--key` requires a signature; export it with `--sign`"
             )));
         };
         let signature = STANDARD.decode(signature.trim_ascii()).unwrap_or_default();

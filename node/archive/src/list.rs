@@ -163,7 +163,7 @@ impl ArchiveList {
 /// Returns the error for more images than an archive can have.
 pub(crate) fn too_large() -> ArchiveError {
     ArchiveError::Refused(
-        "these are too many images for one archive: export some repositories at a time".to_owned(),
+        "too many images for one archive: export fewer repositories at a time".to_owned(),
     )
 }
 

@@ -78,7 +78,7 @@ fn in_order(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
     for path in paths {
         let Some(PartName { archive, number, count }) = PartName::of(path) else {
             return Err(ArchiveError::Refused(format!(
-                "{} is no part of an archive: name one archive, or parts with names like `images.tar.001-of-002`",
+                "{} is not a part of an archive: name one archive, or parts with names like `images.tar.001-of-002`",
                 quoted(path)
             )));
         };

@@ -123,7 +123,7 @@ fn foreign(place: &str, block: &[u8]) -> ArchiveError {
         }
         _ => format!(
             "{place} does not begin as an archive of `zot export` does. Parts must keep their names and their order; \
-             push archives of other programs with `skopeo copy`"
+             push archives from other tools with `skopeo copy`"
         ),
     })
 }
@@ -186,7 +186,7 @@ impl EntryReader {
             }
             Some(TarHeader::File { name, .. }) => format!("the file `{}`", name.escape_ascii()),
             Some(TarHeader::Other(name)) => {
-                format!("`{}`, which is no regular file,", name.escape_ascii())
+                format!("`{}`, which is not a regular file,", name.escape_ascii())
             }
             Some(TarHeader::LongName { .. }) | None => "other bytes".to_owned(),
         };
@@ -206,9 +206,10 @@ impl EntryReader {
         let position = self.source.position();
         let bytes = self.content(file.size)?;
         if Digest::of(file.digest.algorithm(), &bytes) != file.digest {
-            return Err(
-                self.damaged(position, format!("`{name}` has other bytes than its list names"))
-            );
+            return Err(self.damaged(
+                position,
+                format!("`{name}` does not match the digest in the archive's list"),
+            ));
         }
         Ok(bytes)
     }

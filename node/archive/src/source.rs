@@ -102,7 +102,7 @@ impl ArchiveSource {
         let short = self.files.iter().find(|(_, size)| *size < Some(whole));
         let name = short.map_or("the archive", |(name, _)| name);
         Err(ArchiveError::Refused(format!(
-            "{name} is cut off: {missing} of the archive's {expected} bytes are missing; copy or export it again"
+            "{name} is truncated: {missing} of the archive's {expected} bytes are missing; copy or export it again"
         )))
     }
 
@@ -167,7 +167,7 @@ impl ArchiveSource {
             return Ok(());
         }
         Err(ArchiveError::Refused(format!(
-            "{} is cut off after {} bytes; copy or export it again",
+            "{} is truncated after {} bytes; copy or export it again",
             self.name_at(self.position),
             self.position
         )))

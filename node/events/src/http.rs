@@ -141,20 +141,20 @@ impl CloudEventSink for HttpSink {
         }
         match status {
             status if status.is_success() => Ok(()),
-            StatusCode::GONE => Err(SendError::Gone(format!("it answered {status}"))),
+            StatusCode::GONE => Err(SendError::Gone(format!("it responded with {status}"))),
             status if REFUSALS.contains(&status) => {
-                Err(SendError::Refused(format!("it answered {status}")))
+                Err(SendError::Refused(format!("it responded with {status}")))
             }
             status if status.is_redirection() => Err(SendError::failed(format!(
-                "it answered {status}; redirects are not followed, set `address` to the final URL"
+                "it responded with {status}; redirects are not followed, set `address` to the final URL"
             ))),
             status if status == StatusCode::TOO_MANY_REQUESTS || pause.is_some() => {
                 Err(SendError::Busy {
-                    reason: format!("it answered {status}"),
+                    reason: format!("it responded with {status}"),
                     pause: pause.unwrap_or(PAUSE),
                 })
             }
-            status => Err(SendError::failed(format!("it answered {status}"))),
+            status => Err(SendError::failed(format!("it responded with {status}"))),
         }
     }
 }

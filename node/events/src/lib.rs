@@ -53,7 +53,7 @@ pub enum SendError {
     #[error("the sink wants no more events: {0}")]
     Gone(String),
     /// The sink cannot be reached, or does not take events at the moment.
-    #[error("the sink did not take the event")]
+    #[error("the sink did not accept the event")]
     Failed(#[source] BoxError),
 }
 

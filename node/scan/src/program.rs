@@ -85,7 +85,7 @@ pub enum ProgramError {
         program: String,
     },
     /// It ended with an error.
-    #[error("{program} ended with {status}: {message}")]
+    #[error("{program} exited with {status}: {message}")]
     Failed {
         /// Its name.
         program: String,
@@ -101,7 +101,7 @@ pub enum ProgramError {
         program: String,
     },
     /// It printed something else than a report, or too much.
-    #[error("{program} printed no report that can be read")]
+    #[error("{program} printed no readable report")]
     Unreadable {
         /// Its name.
         program: String,
@@ -221,6 +221,6 @@ fn last(messages: &str) -> String {
         .rev()
         .map(str::trim)
         .find(|line| !line.is_empty())
-        .unwrap_or("it says nothing");
+        .unwrap_or("no error output");
     line.split_at(line.floor_char_boundary(MESSAGE_BYTES_MAX)).0.to_owned()
 }

@@ -21,13 +21,13 @@ pub enum ControlError {
     #[error(transparent)]
     Failed(BoxError),
     /// A process has the stores, and does not listen on the socket.
-    #[error("another process uses `{}` and takes no commands: it is starting or stopping, or of an older release; try again, or restart it", directory.display())]
+    #[error("another process uses `{}` and accepts no commands: it is starting or stopping, or of an older release; try again, or restart it", directory.display())]
     Busy {
         /// The directory that it has locked.
         directory: PathBuf,
     },
     /// The connection to the process broke.
-    #[error("the registry that runs in `{}` ended, or does not answer any more", directory.display())]
+    #[error("the registry that runs in `{}` exited, or no longer responds", directory.display())]
     Lost {
         /// The directory of the socket.
         directory: PathBuf,
@@ -42,7 +42,7 @@ pub enum ControlError {
         directory: PathBuf,
     },
     /// There is no store.
-    #[error("`{}` does not exist, so nothing is stored there; a relative `rootDirectory` begins in the directory of this command", root.display())]
+    #[error("`{}` does not exist, so nothing is stored there; a relative `rootDirectory` is resolved against the working directory of this command", root.display())]
     NoStore {
         /// The configured directory.
         root: PathBuf,

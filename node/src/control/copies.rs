@@ -97,7 +97,7 @@ impl ControlExecutor {
         answers: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         if !self.is_running {
-            return Err("no registry runs with this configuration, and only a running one knows how its copies went".into());
+            return Err("no registry runs with this configuration, and only a running one knows its sync status".into());
         }
         self.copies()?;
         for copying in self.node.copies() {
@@ -159,7 +159,7 @@ impl ControlExecutor {
             return Ok(());
         }
         if copies.iter().all(|copying| copying.interval().is_none()) {
-            return Err("no registry of `extensions.sync` has a `pollInterval` with `content`: name the images to copy".into());
+            return Err("no upstream in `extensions.sync` has a `pollInterval` with `content`: name the images to copy".into());
         }
         for copying in copies {
             for (repository, outcome) in copying.copy_all(&*self.owns, &tell).await {
@@ -195,8 +195,8 @@ impl ControlExecutor {
             let (repository, reference) = (&image.repository.0, &image.reference.0);
             let accepted = accept(copies, repository, reference).await?;
             let AcceptedImage { digest, mut tags } = accepted
-                .ok_or_else(|| format!("no registry of `extensions.sync` has {repository}"))?;
-            answers.remark(format!("{digest} of {repository} need not wait any more")).await?;
+                .ok_or_else(|| format!("no upstream in `extensions.sync` has {repository}"))?;
+            answers.remark(format!("{digest} of {repository} is released from cooldown")).await?;
             if !(self.owns)(repository) {
                 let remark = format!(
                     "another node of the cluster has {repository}: it copies the image with the next pull"
@@ -220,10 +220,7 @@ impl ControlExecutor {
 
     fn copies(&self) -> Result<&[std::sync::Arc<RegistryCopier>], BoxError> {
         match self.node.copies() {
-            [] => {
-                Err("the configuration names no other registry in `extensions.sync` that is used"
-                    .into())
-            }
+            [] => Err("the configuration has no active upstream in `extensions.sync`".into()),
             copies => Ok(copies),
         }
     }
@@ -270,7 +267,7 @@ async fn copy(
             failed = failed.or(Some(result));
         }
     }
-    let failure = Some("no registry of `extensions.sync` has it, or lets us have it".to_owned());
+    let failure = Some("no upstream in `extensions.sync` has it, or access is denied".to_owned());
     failed.unwrap_or_else(|| CopyResult {
         image: image.to_owned(),
         failure,

@@ -68,13 +68,13 @@ impl ControlExecutor {
             else {
                 let place = store.place();
                 answers
-                    .remark(format!("an older release wrote {place}; garbage collection begins after it has looked at all content once"))
+                    .remark(format!("an older release wrote {place}; garbage collection begins after it has scanned all content once"))
                     .await?;
                 continue;
             };
             if has_more {
                 answers
-                    .remark(format!("{} has more garbage than this plan names", store.place()))
+                    .remark(format!("{} has more garbage than this plan lists", store.place()))
                     .await?;
             }
             for removal in removals {
@@ -137,14 +137,12 @@ impl ControlExecutor {
         if held > 0 {
             answers
                 .remark(format!(
-                    "{place}: retention leaves {held} of the repositories alone for now, because the rules may have a mistake: see `zot retention plan`"
+                    "{place}: retention is on hold in {held} of the repositories, because the rules may have a mistake: see `zot retention plan`"
                 ))
                 .await?;
         }
         if tags > 0 {
-            answers
-                .remark(format!("{place}: the policies of `retention` removed {tags} tags"))
-                .await?;
+            answers.remark(format!("{place}: retention policies removed {tags} tags")).await?;
         }
         Ok(())
     }
@@ -162,7 +160,7 @@ impl ControlExecutor {
                     if !store.engine.content.has_all_rows() {
                         let place = store.place();
                         answers
-                            .remark(format!("{place}: waits until the metadata are compared with the image layouts in the bucket"))
+                            .remark(format!("{place}: waits until the metadata is compared with the image layouts in the bucket"))
                             .await?;
                     }
                     collecting.push((store, settings));

@@ -62,6 +62,6 @@ impl ControlResponseSender {
     }
 
     async fn send(&self, answer: ControlResponse) -> Result<(), BoxError> {
-        self.0.send(answer).await.map_err(|_| "the command that asked has ended".into())
+        self.0.send(answer).await.map_err(|_| "the requesting command has exited".into())
     }
 }

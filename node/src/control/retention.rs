@@ -70,7 +70,7 @@ impl ControlExecutor {
             self.remark_on_dry_run(store, settings, answers).await?;
             for (done, name) in names.iter().enumerate() {
                 answers.progress(ControlProgress {
-                    doing: format!("deciding about {name}"),
+                    doing: format!("evaluating {name}"),
                     done: done as u64,
                     all: names.len() as u64,
                 });
@@ -97,7 +97,7 @@ impl ControlExecutor {
             let names = self.repositories_in(store, only.as_ref()).await?;
             for (done, name) in names.iter().enumerate() {
                 answers.progress(ControlProgress {
-                    doing: format!("looking at {name}"),
+                    doing: format!("checking {name}"),
                     done: done as u64,
                     all: names.len() as u64,
                 });
@@ -109,7 +109,7 @@ impl ControlExecutor {
                 let RetentionHold {
                     tags: (tags, all_tags), untagged: (untagged, _), reason, ..
                 } = hold;
-                tracing::info!(target: AUDITED, repository = %name, tags, untagged, reason, "confirmed the rules of retention");
+                tracing::info!(target: AUDITED, repository = %name, tags, untagged, reason, "confirmed the retention policies");
                 answers
                     .item(&ConfirmedRetention {
                         repository: name.to_string(),

@@ -65,13 +65,9 @@ impl ControlExecutor {
         let database = match scans.scanner.database().await {
             Some(database) => database,
             None => {
-                tell("downloading the database of vulnerabilities");
+                tell("downloading the vulnerability database");
                 scans.update().await?;
-                scans
-                    .scanner
-                    .database()
-                    .await
-                    .ok_or("the scanner has no database of vulnerabilities")?
+                scans.scanner.database().await.ok_or("the scanner has no vulnerability database")?
             }
         };
         tell("scanning");

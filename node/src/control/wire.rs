@@ -53,7 +53,7 @@ pub(super) fn call(request: &ControlRequest) -> Result<Vec<u8>, BoxError> {
 /// Reads the line of a request. The error is for the caller.
 pub(super) fn read_call(line: &[u8]) -> Result<ControlRequest, String> {
     let SocketRequest { version, request } = serde_json::from_slice(line)
-        .map_err(|error| format!("the request is no JSON object with a version: {error}"))?;
+        .map_err(|error| format!("the request is not a JSON object with a version: {error}"))?;
     let other_release = "restart the registry with the release of this command";
     if version != VERSION {
         return Err(format!(

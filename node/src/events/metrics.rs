@@ -4,12 +4,12 @@ use zot_metrics::{Counters, Gauges};
 
 static EVENTS: Counters<2> = Counters::new(
     "zot_events_total",
-    "Events, by type of sink and result: delivered, failed (sent again), refused, dropped.",
+    "Events, by sink type and result: delivered, failed (will be retried), refused, dropped.",
     ["type", "result"],
 );
 static WAITING: Gauges<1> = Gauges::new(
     "zot_events_waiting",
-    "Events that wait for sinks, by type of sink. Counted once a minute.",
+    "Queued events, by sink type. Counted once a minute.",
     ["type"],
 );
 

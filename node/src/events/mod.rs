@@ -128,7 +128,7 @@ impl Job for LimitEvents {
                     tracing::warn!(
                         sink,
                         count = limited.dropped,
-                        "dropped the oldest events, because too many wait for a sink or they waited for a day"
+                        "dropped the oldest events, because a sink's queue is full or they were queued for a day"
                     );
                     metrics::ended(
                         receiver.map_or("none", |receiver| receiver.kind),

@@ -152,7 +152,7 @@ async fn one_repository_that_fails_does_not_stop_the_others() {
     let (sent, outcome) = delivery.round().await;
     assert_eq!(
         (sent, outcome.unwrap_err().to_string().as_str()),
-        (4, "the sink did not take the event")
+        (4, "the sink did not accept the event")
     );
     assert!(matches!(delivery.round().await, (2, Ok(()))));
     assert_eq!(references(&sink.taken.lock()).len(), 3);

@@ -35,7 +35,7 @@ impl CallerLog {
         match (admitted, caller) {
             (Ok(CallerKnows::OldSecret), Some(caller)) if self.is_due(caller.ip()) => {
                 let host = caller.ip();
-                tracing::warn!(%host, "a process on {host} has only the old secret of the cluster, which ends: update its `cluster.claimKeyFile`");
+                tracing::warn!(%host, "a process on {host} has only the old cluster secret, which is being retired: update its `cluster.claimKeyFile`");
             }
             (Err(why), _) => self.refuse(caller, why),
             (Ok(_), _) => {}
@@ -54,7 +54,7 @@ impl CallerLog {
             *last = Some(Instant::now());
             let host = caller
                 .map_or_else(|| "an unknown host".to_owned(), |caller| caller.ip().to_string());
-            tracing::warn!(host, "refused a call of {host} on the internal plane: {why}");
+            tracing::warn!(host, "refused a call from {host} on the internal plane: {why}");
         }
     }
 }

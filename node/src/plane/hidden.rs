@@ -38,7 +38,7 @@ pub(super) async fn warn(
             );
         }
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "could not look for repositories that belong to other nodes")
+            tracing::warn!(error = %chain(&error), "could not check for repositories that belong to other nodes")
         }
     }
 }

@@ -102,9 +102,9 @@ impl ClusteredNode {
         let options = options(&process.config, cluster, starting.place(), stores.clone());
         let seeds = options.seeds.iter().cloned().chain(noted).collect();
         let options = ConsensusOptions { before_writes: disk.before_writes(), seeds, ..options };
-        starting.is_doing("waiting for space on the disk of the cluster's state");
+        starting.is_doing("waiting for disk space for the cluster state");
         disk.wait_for_space().await;
-        starting.is_doing("opening the state of the cluster");
+        starting.is_doing("opening the cluster state");
         let consensus = Consensus::open(options, transport).await?;
         let (place, listener) = starting.end().await?;
         metrics::follow_leader(consensus.clone());
@@ -201,7 +201,7 @@ impl ClusteredNode {
                 _ => anyhow::anyhow!("this node was removed from its cluster before it started"),
             },
         };
-        tracing::warn!(%error, "this process has to end, finishing requests under way");
+        tracing::warn!(%error, "this process has to exit, finishing in-flight requests");
         error
     }
 
@@ -271,7 +271,7 @@ fn follow_stores(
             if let Err(why) = confirm(&consensus).await {
                 refused.send_replace(Some(why.to_string()));
             } else if let Err(error) = used.save(&directory) {
-                tracing::warn!(error = %chain(&error), "could not remember the storage of the cluster in `{}`", directory.display());
+                tracing::warn!(error = %chain(&error), "could not record the cluster's storage in `{}`", directory.display());
             }
         })
         .await;

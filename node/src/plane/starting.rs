@@ -54,7 +54,7 @@ impl StartingPlane {
     /// Stops answering. Connections that come now wait for whoever accepts them next.
     pub(super) async fn end(self) -> anyhow::Result<(NodeEndpoint, Arc<TcpListener>)> {
         self.stop.cancel();
-        self.answering.await.context("tell callers about the start")?;
+        self.answering.await.context("report the startup progress to callers")?;
         Ok((self.place, self.listener))
     }
 }

@@ -112,7 +112,7 @@ impl Replicator {
                         SiteResult::Unavailable(reason)
                     }
                     Ok(Some(Err(error))) => SiteResult::Failed(error.to_string()),
-                    Ok(None) => SiteResult::Unavailable("the process ends".to_owned()),
+                    Ok(None) => SiteResult::Unavailable("the process is shutting down".to_owned()),
                 }
             }
         })
@@ -130,7 +130,9 @@ impl Replicator {
         let (this, site, repository) = (Arc::clone(self), Arc::clone(site), repository.clone());
         self.jobs.running.begin(key, async move {
             let _place = this.jobs.places.try_acquire().map_err(|_| {
-                PeerError::unreachable(format!("{JOBS_MAX} notices of changes are being worked on"))
+                PeerError::unreachable(format!(
+                    "{JOBS_MAX} change notifications are already in progress"
+                ))
             })?;
             this.take(&site, &repository, references).await
         })

@@ -226,7 +226,9 @@ impl Replicator {
             }
             let read = match site.is_connected() {
                 true => site.link.read_blob(repository, digest, range).await,
-                false => Err(PeerError::unreachable(format!("{} does not answer", site.peer.name))),
+                false => {
+                    Err(PeerError::unreachable(format!("{} does not respond", site.peer.name)))
+                }
             };
             match read {
                 Ok(body) => return Ok(body),

@@ -86,8 +86,7 @@ impl<'a> ChangeFetch<'a> {
         if self.replicator.has_manifest(self.repository, &child.digest).await? {
             return Ok(());
         }
-        let too_deep =
-            || PeerError::Failed(format!("it has more than {NESTING_MAX} indexes in each other"));
+        let too_deep = || PeerError::Failed(format!("index nesting exceeds {NESTING_MAX} levels"));
         let depth = depth.checked_sub(1).ok_or_else(too_deep)?;
         let media_type = child.media_type.parse().map_err(PeerError::failed)?;
         let push = match self.manifest(child.digest, media_type, depth).await {
@@ -133,7 +132,7 @@ impl Replicator {
         if Digest::of(digest.algorithm(), &bytes) != *digest {
             let name = &site.peer.name;
             return Err(PeerError::Failed(format!(
-                "{name} sends other bytes for the manifest {digest}"
+                "{name} sent content that does not match the manifest digest {digest}"
             )));
         }
         Ok(bytes)

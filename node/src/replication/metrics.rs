@@ -4,27 +4,24 @@ use zot_metrics::{Counters, Gauges};
 
 static CHANGES: Counters<2> = Counters::new(
     "zot_replication_changes_total",
-    "Changes of tags and manifests, by site or target and result: sent, applied, conflict, refused, failed (tried again).",
+    "Tag and manifest changes, by site or target and result: sent, applied, conflict, refused, failed (will be retried).",
     ["site", "result"],
 );
-static WAITING: Gauges<1> = Gauges::new(
-    "zot_replication_waiting",
-    "Changes that a site or target has not taken yet.",
-    ["site"],
-);
+static WAITING: Gauges<1> =
+    Gauges::new("zot_replication_waiting", "Changes queued for a site or target.", ["site"]);
 static WAITING_SECONDS: Gauges<1> = Gauges::new(
     "zot_replication_waiting_seconds",
-    "Age of the oldest change that a site or target has not taken yet.",
+    "Replication lag: age of the oldest change queued for a site or target.",
     ["site"],
 );
 static FAILING: Gauges<1> = Gauges::new(
     "zot_replication_failing",
-    "1 while a site or target cannot be reached, or changes of a repository fail.",
+    "1 while a site or target is unreachable, or a repository fails to replicate.",
     ["site"],
 );
 static CLOCK: Gauges<1> = Gauges::new(
     "zot_replication_clock_ahead_seconds",
-    "How far the clock of a site is ahead of this machine's.",
+    "Clock skew: how far a site's clock is ahead of this machine's.",
     ["site"],
 );
 

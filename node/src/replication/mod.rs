@@ -139,7 +139,7 @@ impl Replicator {
             .transpose()
             .map_err(|error| format!("write a file to `{}`: {error}", directory.display()))?;
         let connect = |site: &ReplicationSite| {
-            let downloads = downloads.clone().ok_or("there is no directory for downloads")?;
+            let downloads = downloads.clone().ok_or("there is no download directory")?;
             let client = SiteClient::new(site, config.credentials_file.as_deref(), downloads)?;
             Ok(Arc::new(client) as Arc<dyn SiteLink>)
         };

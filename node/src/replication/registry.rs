@@ -50,7 +50,7 @@ impl ReplicatedRegistry {
                 reference: reference.clone(),
             }),
             Err(error) => {
-                tracing::debug!(%repository, %reference, %error, "could not get a manifest from another site; answering with what is here");
+                tracing::debug!(%repository, %reference, %error, "could not get a manifest from another site; responding with the local state");
                 Ok(None)
             }
         }

@@ -100,7 +100,7 @@ impl Replicator {
         let message = serde_json::to_vec(&message).map_err(PeerError::failed)?;
         let answer = timeout(patience, site.link.exchange(repository, message.into())).await;
         let answer = answer
-            .unwrap_or_else(|_| Err(PeerError::unreachable(format!("{name} does not answer"))));
+            .unwrap_or_else(|_| Err(PeerError::unreachable(format!("{name} does not respond"))));
         let result = answer.and_then(|answer| self.read_answer(site, &answer));
         match &result {
             Err(PeerError::Unreachable { reason, .. }) => {
@@ -113,7 +113,9 @@ impl Replicator {
             }
         }
         match result? {
-            SiteResult::Failed(reason) => Err(PeerError::Failed(format!("{name} says: {reason}"))),
+            SiteResult::Failed(reason) => {
+                Err(PeerError::Failed(format!("{name} reports: {reason}")))
+            }
             result => Ok(result),
         }
     }
@@ -121,12 +123,14 @@ impl Replicator {
     fn read_answer(&self, site: &OtherSite, answer: &[u8]) -> Result<SiteResult, PeerError> {
         let name = &site.peer.name;
         let answer: SiteAnswer = serde_json::from_slice(answer).map_err(|error| {
-            PeerError::unreachable(format!("the answer of {name} is not that of a site: {error}"))
+            PeerError::unreachable(format!(
+                "{name} did not respond like a replication site: {error}"
+            ))
         })?;
         if answer.site != *name {
             let other = answer.site.escape_debug();
             let reason =
-                format!("the `url` of {name} leads to the site `{other}`; correct one of them");
+                format!("the `url` of {name} points to the site `{other}`; correct one of them");
             return Err(PeerError::unreachable(reason));
         }
         for clock in self.stores.all.iter().filter_map(|store| store.site_clock()) {
@@ -135,7 +139,7 @@ impl Replicator {
         site.peer.progress.note_clock(answer.now_unix_ms, self.now_unix_ms());
         match answer.result {
             SiteResult::Unavailable(reason) => {
-                Err(PeerError::unreachable(format!("{name} says: {reason}")))
+                Err(PeerError::unreachable(format!("{name} reports: {reason}")))
             }
             result => Ok(result),
         }
@@ -202,5 +206,5 @@ impl ChangeRecipient for OtherSite {
 }
 
 fn unexpected(site: &OtherSite) -> PeerError {
-    PeerError::Failed(format!("the answer of {} does not fit the request", site.peer.name))
+    PeerError::Failed(format!("the response from {} does not match the request", site.peer.name))
 }

@@ -122,7 +122,7 @@ impl RepositoryTaking<'_> {
             let Some(next) = next else { return Ok(()) };
             from = next;
         }
-        Err(PeerError::Failed(format!("its list of changes has more than {PAGES_MAX} pages")))
+        Err(PeerError::Failed(format!("its list of changes exceeds {PAGES_MAX} result pages")))
     }
 
     /// Applies changes in their order, while the content of the next ones is fetched.
@@ -296,7 +296,7 @@ impl RepositoryTaking<'_> {
         let (site, repository, reference) =
             (&self.site.peer.name, self.repository, &change.reference);
         metrics::changed(site, "refused");
-        tracing::debug!(site, %repository, %reference, "left out a change that `actions` of the site do not allow");
+        tracing::debug!(site, %repository, %reference, "skipped a change that the site's `actions` do not allow");
     }
 
     fn fail(&mut self, change: &StampedChange, error: &PeerError) {

@@ -216,11 +216,8 @@ impl<'a> RepositoryPush<'a> {
                 manifest.blobs.iter().map(|blob| self.push_blob(blob.digest).boxed()).collect();
             stream::iter(blobs).buffer_unordered(BLOBS_AT_A_TIME).try_collect::<()>().await?;
             for child in &manifest.children {
-                let too_deep = || {
-                    PeerError::Failed(format!(
-                        "it has more than {NESTING_MAX} indexes in each other"
-                    ))
-                };
+                let too_deep =
+                    || PeerError::Failed(format!("index nesting exceeds {NESTING_MAX} levels"));
                 if client.digest(self.there, &child.digest.into()).await?.is_none() {
                     self.push_image(
                         child.digest.into(),

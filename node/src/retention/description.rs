@@ -27,9 +27,9 @@ pub(super) fn described(policy: &RetentionPolicyConfig) -> AppliedPolicy {
     }
     let untagged = policy.keep_untagged.as_ref().map(KeepRules::from).unwrap_or_default();
     rules.push(match policy.delete_untagged {
-        true if untagged.is_empty() => "removes images without tags".to_owned(),
-        true => untagged.in_words("images without tags"),
-        false => "keeps images without tags".to_owned(),
+        true if untagged.is_empty() => "removes untagged images".to_owned(),
+        true => untagged.in_words("untagged images"),
+        false => "keeps untagged images".to_owned(),
     });
     AppliedPolicy {
         repositories: policy.repositories.join(", "),
@@ -96,12 +96,12 @@ mod tests {
                 "keeps tags like ^v\\d+$ or ^latest$",
                 "of tags like ^pr-, keeps the 20 pushed last and those pushed or pulled in the last 90 days",
                 "removes all other tags",
-                "removes images without tags",
+                "removes untagged images",
             ]
         );
         assert_eq!(
             said[1].rules,
-            ["keeps all tags", "of images without tags, keeps those pushed in the last 90 minutes"]
+            ["keeps all tags", "of untagged images, keeps those pushed in the last 90 minutes"]
         );
     }
 }

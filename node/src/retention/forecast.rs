@@ -71,7 +71,7 @@ impl ForecastCache {
         match foresee(node).await {
             Ok(forecast) => *self.last.lock() = Some((Instant::now(), forecast)),
             Err(error) => {
-                tracing::warn!(error = %chain(&*error), "could not find out what garbage collection is going to remove")
+                tracing::warn!(error = %chain(&*error), "could not forecast what garbage collection will remove")
             }
         }
     }

@@ -221,7 +221,7 @@ impl Job for SweepStores {
         if seen == 0 {
             Ok(JobReport::nothing())
         } else {
-            Ok(JobReport::did(format!("looked at {seen} rows and files")))
+            Ok(JobReport::did(format!("scanned {seen} rows and files")))
         }
     }
 }

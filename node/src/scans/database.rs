@@ -37,7 +37,7 @@ impl VulnerabilityDatabase {
                 scans.update_every
             }
             Err(error) => {
-                tracing::warn!(error = %chain(&*error), "could not bring the database of vulnerabilities up to date, trying again");
+                tracing::warn!(error = %chain(&*error), "could not update the vulnerability database, trying again");
                 let pause = self.pause_after_failure.min(scans.update_every);
                 self.pause_after_failure = pause * 2;
                 pause

@@ -172,7 +172,7 @@ impl ImageScanner {
         if let Some(format) = self.sbom
             && let Err(error) = self.attach_list(engine, image, directory.path(), format).await
         {
-            tracing::warn!(repository = %image.repository, error = %chain(&*error), "could not attach the list of an image's content");
+            tracing::warn!(repository = %image.repository, error = %chain(&*error), "could not attach the SBOM of an image");
         }
         let report = self.report(database, String::new(), vulnerabilities);
         let scanned = ScannedImage { summary: Some(summary(&report)), ..stored(image, &report) };

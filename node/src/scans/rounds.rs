@@ -262,7 +262,7 @@ impl<'n> ScanRounds<'n> {
 }
 
 fn not_scanned(name: &RepositoryName, error: &(dyn std::error::Error + 'static)) {
-    tracing::warn!(repository = %name, error = %chain(error), "could not scan the images of a repository; the next look does");
+    tracing::warn!(repository = %name, error = %chain(error), "could not scan the images of a repository; the next round tries again");
 }
 
 /// Returns the images of a repository that need a scan. Skips those that are `known`, and adds all

@@ -125,7 +125,7 @@ impl BucketLease {
                      and this registry removes nothing"
                 ),
                 Err(error) => {
-                    tracing::warn!(error = %chain(&*error), "could not leave a sign of life in the bucket, trying again")
+                    tracing::warn!(error = %chain(&*error), "could not write a heartbeat to the bucket, trying again")
                 }
             }
         }
@@ -194,7 +194,7 @@ async fn expect_free(bucket: &dyn ImageBucket, own: Option<&PathBuf>) -> Result<
                 let host = &sign.host;
                 tracing::info!(
                     host,
-                    "waiting up to {} s to see whether the registry on the host `{host}`, which used this bucket, has ended",
+                    "waiting up to {} s to see whether the registry on the host `{host}`, which used this bucket, has stopped",
                     SILENT_MAX.as_secs()
                 );
                 first = Some((sign, Instant::now()));
@@ -207,6 +207,6 @@ async fn expect_free(bucket: &dyn ImageBucket, own: Option<&PathBuf>) -> Result<
 async fn sign_in(bucket: &dyn ImageBucket) -> Result<Option<SignOfLife>, BoxError> {
     let Some(bytes) = bucket.note(BucketNote::Holder).await? else { return Ok(None) };
     let sign = serde_json::from_slice(&bytes)
-        .map_err(|error| Error::damaged("sign of life in the bucket", error))?;
+        .map_err(|error| Error::damaged("heartbeat in the bucket", error))?;
     Ok(Some(sign))
 }

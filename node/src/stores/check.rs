@@ -23,8 +23,7 @@ use super::{
 const BUCKET_WITHIN: Duration = Duration::from_secs(10);
 
 /// The warning about a database without metadata, beside a bucket that had some.
-const EMPTIED: &str = "leads to an empty database, but the metadata of this bucket were in one: correct the address if they still are. If they are lost, \
-                       the next start reads them from the image layouts in the bucket";
+const EMPTIED: &str = "points to an empty database, but this bucket's metadata was in a database: correct the address if it still is. If it is lost, the next start rebuilds it from the image layouts in the bucket";
 
 /// Checks the bucket and the database of every store. Services whose addresses are in the file are
 /// asked only if they answer.
@@ -105,7 +104,7 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
     };
     let late = |_| {
         Err(format!(
-            "the bucket or its metadata do not answer within {} seconds",
+            "the bucket or its metadata store does not respond within {} seconds",
             BUCKET_WITHIN.as_secs()
         )
         .into())

@@ -45,7 +45,7 @@ pub(crate) enum WrongStore {
     },
     /// The database of a section is empty, and a node of the cluster has images in its own.
     #[error(
-        "{0}.cacheDriver: leads to an empty database, but the node at {1} has the metadata of this bucket: use the address that it uses"
+        "{0}.cacheDriver: points to an empty database, but the node at {1} has the metadata of this bucket: use the address that it uses"
     )]
     Emptied(KeyPath, String),
     /// This node's cluster uses another store.

@@ -65,7 +65,7 @@ pub struct StoreIdentity {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreMisfit {
     /// A setting differs from what a record says.
-    #[error("is {}, but {whose} are {}: {REMEDY}", quoted(here, "not in use"), within(there))]
+    #[error("is {}, but {whose} {}: {REMEDY}", quoted(here, "not in use"), within(there))]
     Setting {
         /// The setting.
         setting: String,
@@ -78,11 +78,11 @@ pub enum StoreMisfit {
     },
     /// All names fit, and yet the two belong to different stores.
     #[error(
-        "names a bucket of another store than `cacheDriver`: the address of one of the two services may be wrong. If not, {REMEDY}"
+        "names a bucket that belongs to a different store than `cacheDriver`: the address of one of the two services may be wrong. If not, {REMEDY}"
     )]
     Strangers,
     /// The bucket has no images, and the metadata list some.
-    #[error("names a bucket without the images that the metadata list, such as `{0}`: {REMEDY}")]
+    #[error("names a bucket without the images that the metadata lists, such as `{0}`: {REMEDY}")]
     NoImages(RepositoryName),
 }
 
@@ -135,14 +135,14 @@ impl StoreIdentity {
         in_metadata: Option<&Self>,
     ) -> std::result::Result<Option<String>, StoreMisfit> {
         if let Some(known) = in_metadata {
-            refuse_other(here, &known.places, IMAGES, "the images of these metadata")?;
+            refuse_other(here, &known.places, IMAGES, "the images of this metadata are")?;
         }
         let own = in_bucket.filter(|known| differing(here, &known.places, IMAGES).is_none());
         let is_replaced = |known: &&Self| {
             in_metadata.is_none() && known.places.get(DATABASE).is_some_and(String::is_empty)
         };
         for known in own.into_iter().chain(in_metadata).filter(|known| !is_replaced(known)) {
-            refuse_other(here, &known.places, METADATA, "the metadata of this bucket")?;
+            refuse_other(here, &known.places, METADATA, "the metadata of this bucket is")?;
         }
         match (own.or(in_bucket), in_metadata) {
             (Some(bucket), Some(metadata)) if bucket.id != metadata.id => {
@@ -340,7 +340,7 @@ mod tests {
         refused(
             Some(&store("2", "b", "t")),
             Some(&ours),
-            "storageDriver names a bucket of another store",
+            "storageDriver names a bucket that belongs to a different store",
         );
         let on_disk = [("cacheDriver.name".to_owned(), String::new())].into();
         let misfit = StoreIdentity::find(&on_disk, Some(&ours), None).unwrap_err();

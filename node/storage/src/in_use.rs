@@ -41,7 +41,7 @@ impl ContentStore {
             let left: ProgressRow = row.read(&note())?;
             if left.begun_unix_ms > 0 {
                 tracing::info!(
-                    "the registry was not stopped in order: checking the content that was pushed last"
+                    "the registry was not shut down cleanly: checking the content that was pushed last"
                 );
                 self.check_stored_since(left.begun_unix_ms).await?;
             }
@@ -54,7 +54,7 @@ impl ContentStore {
         if let Err(error) = self.metadata.commit(begin).await {
             tracing::warn!(
                 error = %chain(&error),
-                "could not note that the registry has started: if it is killed, the files that it leaves are removed a day later"
+                "could not record that the registry has started: if it is killed, the files that it leaves are removed a day later"
             );
         }
         Ok(())
@@ -75,7 +75,7 @@ impl ContentStore {
         while !self.blobs.staging().durable_when_committed {
             sleep(SYNC_EVERY).await;
             if let Err(error) = self.sync_content().await {
-                tracing::warn!(error = %chain(&error), "could not sync content; a power cut may damage what was pushed last");
+                tracing::warn!(error = %chain(&error), "could not sync content; a power failure may damage what was pushed last");
             }
         }
     }

@@ -92,7 +92,7 @@ impl LocalEngine {
             forget_pulls(metadata.as_ref()).await?;
         } else if was_off && let Err(error) = forget_pulls(metadata.as_ref()).await {
             // A full disk takes no changes, and clients can still pull from it.
-            tracing::warn!(error = %chain(&error), "could not note that the registry was off: retention may remove images that look unused");
+            tracing::warn!(error = %chain(&error), "could not record the registry's downtime: retention may remove images that look unused");
         }
         let engine = Engine::new(metadata, blobs, sessions, options.dedupe)
             .with_projector(projector)

@@ -17,7 +17,7 @@ pub(crate) static SECOND_WRITER: Gauges<1> = Gauges::new(
 
 static LOCKS: Histograms<2> = Histograms::new(
     "zot_storage_lock_latency_seconds",
-    "Time for which changes to the metadata on the local disk waited for others, by directory.",
+    "Time that writes to local metadata waited for other writes, by directory.",
     ["storageName", "lockType"],
     SECONDS,
 );

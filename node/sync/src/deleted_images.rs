@@ -38,7 +38,7 @@ impl UpstreamImages {
         let is_copy = deleted.map_err(UpstreamFailure::unavailable)?
             && source.has_copied(reference, patience).await?;
         if is_copy {
-            tracing::debug!(%repository, %reference, "left out, because a client deleted it here and the other registry only copied it");
+            tracing::debug!(%repository, %reference, "skipped, because a client deleted it here and the upstream only copied it");
         }
         Ok(is_copy)
     }

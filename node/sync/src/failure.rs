@@ -13,10 +13,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum UpstreamFailure {
     /// The registry does not have it, or does not let us have it.
-    #[error("the registry does not have it")]
+    #[error("the upstream does not have it")]
     Absent,
     /// It is new there, and waits here until its cooldown is over.
-    #[error("the image is new at the registry")]
+    #[error("the image is in cooldown")]
     TooNew {
         /// The repository here.
         repository: RepositoryName,
@@ -26,7 +26,7 @@ pub(crate) enum UpstreamFailure {
         until_unix_ms: Option<u64>,
     },
     /// The registry failed, or sent something else. Whether it has it is unknown.
-    #[error("no registry gave it")]
+    #[error("no upstream returned it")]
     Unavailable {
         /// When to try again.
         retry_after: Duration,

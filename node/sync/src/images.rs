@@ -186,7 +186,7 @@ impl UpstreamImages {
         self.copies.begin((repository.clone(), manifest.info.digest.into()), async move {
             let digest = manifest.info.digest;
             match images.copy(&name, manifest, &sources).await {
-                Ok(()) => tracing::info!(repository = %name, %digest, "copied {digest} of {name} from another registry"),
+                Ok(()) => tracing::info!(repository = %name, %digest, "copied {digest} of {name} from an upstream"),
                 // The log has the reason already, once for all images.
                 Err(_) if !images.flights.room.is_there() => {}
                 Err(error) => {
@@ -271,7 +271,7 @@ impl UpstreamImages {
             answer
         };
         let answer = self.questions.result(key, asked).await;
-        answer.unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process ends")))
+        answer.unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
     }
 
     /// Returns the manifest of the first registry that has it. Each gets the full time: one that is

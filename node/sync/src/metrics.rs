@@ -7,32 +7,32 @@ use crate::upstream::RequestAllowance;
 
 static ANSWERS: Counters<2> = Counters::new(
     "zot_upstream_requests_total",
-    "Requests to other registries, by host and status; the status is `none` if no answer came.",
+    "Requests to upstream registries, by host and status; the status is `none` if there was no response.",
     ["registry", "code"],
 );
 static LEFT: Gauges<1> = Gauges::new(
     "zot_upstream_requests_left",
-    "Pulls that another registry still allows in this period, if it says so.",
+    "Remaining pulls under an upstream's rate limit, if it reports one.",
     ["registry"],
 );
 static LIMIT: Gauges<1> = Gauges::new(
     "zot_upstream_requests_limit",
-    "Pulls that another registry allows in a period, if it says so.",
+    "Total pulls per period under an upstream's rate limit, if it reports one.",
     ["registry"],
 );
 static NOT_COPIED: Gauges<1> = Gauges::new(
     "zot_copies_failing",
-    "Repositories whose last copy by schedule failed, by registry.",
+    "Repositories whose last scheduled sync failed, by upstream.",
     ["registry"],
 );
 static HELD_BACK: Counters<2> = Counters::new(
     "zot_cooldown_images_total",
-    "New images of other registries that clients do not get at once, because of `cooldown`. With `dry_run`, they do.",
+    "New upstream images that `cooldown` delayed, or would have delayed in a dry run.",
     ["registry", "dry_run"],
 );
 static WAITING: Gauges<1> = Gauges::new(
     "zot_cooldown_waiting",
-    "Tags whose new image at another registry waits, by registry.",
+    "Tags whose new image is in cooldown, by upstream.",
     ["registry"],
 );
 

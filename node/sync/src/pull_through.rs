@@ -52,7 +52,7 @@ pub enum OpenPullThroughError {
         source: InvalidUpstreamRegistry,
     },
     /// The directory for downloads cannot be used.
-    #[error("write a file to `{directory}`, where images of other registries are downloaded to")]
+    #[error("write a file to `{directory}`, the download directory for upstream images")]
     Directory {
         /// The directory.
         directory: String,
@@ -308,7 +308,7 @@ impl Manifests for PullThrough {
         let is_upstream =
             !tags.is_empty() && self.copies.iter().any(|copying| copying.serves(repository));
         let warning = is_upstream
-            .then(|| format!("{repository} also comes from another registry: {tags} stays as pushed here, until the tag is deleted here"));
+            .then(|| format!("{repository} also comes from an upstream: {tags} stays as pushed here, until the tag is deleted here"));
         Ok(PushedManifest { warning: warning.or(pushed.warning), ..pushed })
     }
 

@@ -56,7 +56,7 @@ impl StorageAvailability {
             lack.logged_at = Some(now);
             tracing::warn!(
                 error = %chain(error),
-                "cannot store images of other registries; they are passed through, and the next attempt to store is in {} s",
+                "cannot store upstream images; they are passed through, and the next attempt to store is in {} s",
                 PAUSE.as_secs()
             );
         }

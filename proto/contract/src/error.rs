@@ -51,7 +51,7 @@ pub enum RegistryError {
         reference: ManifestReference,
     },
     /// The image is new at the other registry that it comes from, and is not served yet.
-    #[error("{reference} of repository {repository} is new at the other registry")]
+    #[error("{reference} of repository {repository} is new upstream and still in cooldown")]
     ImageTooNew {
         /// The repository.
         repository: RepositoryName,
@@ -195,7 +195,7 @@ pub enum RegistryError {
     },
     /// The record of the user would be too large. The user must first remove a part of it.
     #[error(
-        "the record of user {user} would have {bytes} bytes, of {USER_RECORD_BYTES_MAX} at most"
+        "the record of user {user} would have {bytes} bytes, the limit is {USER_RECORD_BYTES_MAX}"
     )]
     UserTooLarge {
         /// The user.
@@ -204,7 +204,7 @@ pub enum RegistryError {
         bytes: u64,
     },
     /// The request's body ended early. The bytes before that are kept.
-    #[error("the body of the request ended early")]
+    #[error("the request body ended early")]
     BodyBroken(#[source] BoxError),
     /// The repository is on another node: the caller used an older view of the cluster. It must get
     /// the newer view and try again once.

@@ -56,9 +56,7 @@ pub struct UserName(Arc<str>);
 
 /// The text is not a valid username.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "invalid name of a user: expected 1 to {USER_NAME_BYTES_MAX} bytes without control characters"
-)]
+#[error("invalid user name: expected 1 to {USER_NAME_BYTES_MAX} bytes without control characters")]
 pub struct InvalidUserName;
 
 /// The revision of a user's record. It differs for every state of one record.

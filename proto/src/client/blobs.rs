@@ -166,7 +166,7 @@ async fn piece((mut parts, missing): (Parts, u64)) -> Result<Option<(Bytes, (Par
         Some(Part::Data(data)) => {
             let missing = missing
                 .checked_sub(data.len() as u64)
-                .ok_or_else(|| RegistryError::internal("more came than was asked for"))?;
+                .ok_or_else(|| RegistryError::internal("received more bytes than requested"))?;
             Ok(Some((data, (parts, missing))))
         }
         Some(Part::Header(_) | Part::Elsewhere(_)) => {

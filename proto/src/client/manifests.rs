@@ -116,6 +116,6 @@ impl Manifests for RemoteRegistry {
 /// The configuration of a cluster allows no manifests of this size. The error is for callers
 /// without a configuration.
 fn too_large(bytes: usize) -> RegistryError {
-    let reason = format!("it has {bytes} bytes, and nodes take at most {MANIFEST_BYTES_MAX}");
+    let reason = format!("it has {bytes} bytes, and nodes accept at most {MANIFEST_BYTES_MAX}");
     RegistryError::ManifestInvalid { reason: InvalidManifest::Schema { reason } }
 }

@@ -53,7 +53,7 @@ pub enum PeerError {
         source: BoxError,
     },
     /// It answered with an error.
-    #[error("have the message handled by the node at {address}")]
+    #[error("deliver the message to the node at {address}")]
     Failed {
         /// The address.
         address: String,
@@ -87,7 +87,7 @@ impl PeerTransport {
             Ok(Ok(answer)) => Ok(answer.into_inner().content),
             Ok(Err(refusal)) => Err(told(address, &refusal)),
             Err(_) => {
-                Err(unreachable(format!("no answer within {} ms", within.as_millis()).into()))
+                Err(unreachable(format!("no response within {} ms", within.as_millis()).into()))
             }
         }
     }

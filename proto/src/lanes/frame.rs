@@ -40,9 +40,9 @@ pub(super) struct FrameHeader {
 /// The received bytes are not a valid frame.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(super) enum NoFrame {
-    #[error("a frame of the unknown kind {0}")]
+    #[error("unknown frame kind {0}")]
     Kind(u8),
-    #[error("a message of {0} bytes, which is too many")]
+    #[error("a message of {0} bytes exceeds the limit")]
     TooLong(usize),
 }
 

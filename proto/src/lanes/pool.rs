@@ -123,7 +123,7 @@ impl LanePool {
         };
         let begun = match greeted(&mut inbound, first).await {
             Err(error) if error.kind() != io::ErrorKind::TimedOut => {
-                tracing::debug!(%error, "no lane to a node, what is read comes by gRPC");
+                tracing::debug!(%error, "no lane to a node: falling back to gRPC");
                 *self.0.avoided.lock() = Some(Instant::now());
                 return None;
             }
@@ -189,6 +189,6 @@ async fn greeted(inbound: &mut LaneConnection, first: Bytes) -> io::Result<()> {
     if timeout(SILENCE_MAX, greeting).await?? == MAGIC[..] {
         Ok(())
     } else {
-        Err(io::Error::other("the other end speaks something else"))
+        Err(io::Error::other("the peer uses a different protocol"))
     }
 }

@@ -44,7 +44,7 @@ impl LaneResponse {
                 self.lanes.rest(self.lane);
                 decoded(message)
             }
-            header => Err(self.refused(header, "an answer").await),
+            header => Err(self.refused(header, "a response").await),
         }
     }
 
@@ -85,7 +85,7 @@ impl LaneResponse {
                     self.left = length
                 }
                 FrameHeader { kind: FrameKind::Data, .. } => {
-                    return Err(RegistryError::internal("more came than was asked for"));
+                    return Err(RegistryError::internal("received more bytes than requested"));
                 }
                 header => return Err(self.refused(header, "data").await),
             }

@@ -230,7 +230,7 @@ impl ServerLane {
                 // The client then asks again.
                 let sent = self.inbound.write_held(head.split(), held).await;
                 return sent.inspect_err(
-                    |error| tracing::debug!(%error, "the bytes that the system holds of a blob could not be sent to their end"),
+                    |error| tracing::debug!(%error, "the zero-copy transfer of a blob ended early"),
                 );
             }
         };

@@ -134,7 +134,7 @@ fn body<M: Into<Option<Part>>>(
     stream::try_unfold(messages, async |mut messages| {
         let message = timeout(BODY_IDLE_MAX, messages.next())
             .await
-            .map_err(|_| "the body stood still for too long")?;
+            .map_err(|_| "the body stalled for too long")?;
         let piece = piece(message.transpose().map_err(|refusal| cause(&refusal))?)?;
         Ok(piece.map(|bytes| (bytes, messages)))
     })

@@ -190,12 +190,12 @@ pub(crate) fn error(status: &Refusal) -> RegistryError {
 
 /// Returns the error of a call that missed its deadline.
 pub(crate) fn overdue(deadline: Duration) -> RegistryError {
-    unreachable(format!("no answer within {} ms", deadline.as_millis()).into())
+    unreachable(format!("no response within {} ms", deadline.as_millis()).into())
 }
 
 /// Returns the error of a stream that stopped early.
 pub(crate) fn broke_off() -> RegistryError {
-    unreachable("the stream ended before its end".into())
+    unreachable("the stream ended early".into())
 }
 
 /// Returns the error of a failed connection.
@@ -287,7 +287,7 @@ pub(crate) fn plane_error(status: &Refusal) -> PlaneError {
 
 /// Returns the error of a call that missed its deadline.
 pub(crate) fn plane_overdue(deadline: Duration) -> PlaneError {
-    PlaneError::Unavailable(format!("no answer within {} ms", deadline.as_millis()).into())
+    PlaneError::Unavailable(format!("no response within {} ms", deadline.as_millis()).into())
 }
 
 fn unreachable(why: BoxError) -> RegistryError {

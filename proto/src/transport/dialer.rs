@@ -184,7 +184,7 @@ impl NodeDestination {
             return Ok(PlaneConnection::plain(socket));
         };
         let connector = tls.connector().ok_or_else(|| {
-            io::Error::other("tls has no authority to check the node's certificate against")
+            io::Error::other("tls has no CA to verify the node's certificate against")
         })?;
         Ok(PlaneConnection::new(connector.connect(self.name.clone(), socket).await?))
     }

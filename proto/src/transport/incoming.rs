@@ -62,7 +62,7 @@ async fn secured(
             tracing::warn!(%peer, error = %chain(&error), "refused a connection to the internal plane")
         }
         Err(_) => {
-            tracing::warn!(%peer, "gave up a handshake on the internal plane that took too long")
+            tracing::warn!(%peer, "a handshake on the internal plane timed out")
         }
     }
     None

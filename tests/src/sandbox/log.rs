@@ -10,7 +10,7 @@ const TAIL_LINES: usize = 40;
 /// Errors that processes log while a store is unavailable. They come from background work, which is
 /// retried.
 pub const OUTAGE: [&str; 13] = [
-    "could not bring image layouts up to date",
+    "could not update image layouts",
     "reap-uploads failed",
     "reap-open-uploads failed",
     "collect-garbage failed",

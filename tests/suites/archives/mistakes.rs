@@ -70,7 +70,7 @@ async fn parts_are_found_in_any_order_and_a_missing_or_short_one_is_named() {
     fs::remove_file(&parts[2]).unwrap();
     assert_refused(&to.run("import", &[&archive]), &["3 of 4 parts", &names[2]]);
     fs::write(&parts[2], &bytes[2][..500]).unwrap();
-    assert_refused(&to.run("import", &[&parts[0]]), &[&names[2], "is cut off"]);
+    assert_refused(&to.run("import", &[&parts[0]]), &[&names[2], "is truncated"]);
     assert_refused(&import_piped(&to, &bytes[1]), &["Parts must keep"]);
     assert!(to.client().catalog().await.is_empty());
     // Two parts have each other's names.
@@ -95,10 +95,10 @@ async fn a_damaged_layer_costs_only_its_image_and_a_cut_off_archive_is_no_base()
     let in_second_layer = position(&bytes, &images[1].layers[0][..64]) + 50_000;
 
     fs::write(&broken, &bytes[..in_second_layer]).unwrap();
-    assert_refused(&to.run("import", &[&broken]), &["broken.tar` is cut off"]);
+    assert_refused(&to.run("import", &[&broken]), &["broken.tar` is truncated"]);
     assert!(to.client().catalog().await.is_empty());
-    assert_refused(&from.run("export", &["--since", &broken]), &["is cut off"]);
-    assert_refused(&import_piped(&to, &bytes[..in_second_layer]), &["is cut off", "repeat it"]);
+    assert_refused(&from.run("export", &["--since", &broken]), &["is truncated"]);
+    assert_refused(&import_piped(&to, &bytes[..in_second_layer]), &["is truncated", "repeat it"]);
     assert_eq!(to.client().tags("app").await, ["v0"]);
 
     bytes[in_second_layer] ^= 1;
@@ -129,9 +129,15 @@ async fn a_key_accepts_only_the_list_that_it_signed() {
     for (name, algorithm) in [("p256", &PKCS_ECDSA_P256_SHA256), ("ed25519", &PKCS_ED25519)] {
         let ((public, private), archive) =
             (pair(name, algorithm), medium.file(&format!("{name}.tar")));
-        assert_refused(&from.run("export", &["--sign", &public]), &["has no private key"]);
+        assert_refused(
+            &from.run("export", &["--sign", &public]),
+            &["has no unencrypted P-256 or Ed25519 private key"],
+        );
         result(&from, "export", &["--output", &archive, "--sign", &private]);
-        assert_refused(&to.run("import", &[&archive, "--key", &private]), &["has no public key"]);
+        assert_refused(
+            &to.run("import", &[&archive, "--key", &private]),
+            &["has no P-256 or Ed25519 public key"],
+        );
         assert_refused(&to.run("import", &[&archive, "--key", &other]), &["does not match"]);
         let (bytes, forged) = (fs::read(&archive).unwrap(), medium.file("forged.tar"));
         // The first is a tag in the list, the second one in `index.json`.
@@ -174,7 +180,7 @@ async fn an_entry_that_the_list_does_not_name_is_refused_and_never_written() {
     for (at, name, kind, told) in [
         (0, outside.as_str(), file, "does not begin as an archive"),
         (1, "../outside", file, "the file `../outside`"),
-        (2, "index.json", link, "no regular file"),
+        (2, "index.json", link, "not a regular file"),
         (4, "\x1b[2J", file, "the file `\\x1b[2J`"),
         (7, outside.as_str(), file, "where its list names `blobs/sha256/"),
         (99, "index.json", file, "more than its list names"),
@@ -206,7 +212,7 @@ async fn an_export_that_fails_leaves_no_file_and_replaces_none() {
         (&["team/*"], "no repository matches"),
         (&["--since", "yesterday"], "or a time like"),
         (&["--part-size", "0.001KB"], "raise `--part-size`"),
-        (&["--list", &notes], "is no list"),
+        (&["--list", &notes], "is not an export list"),
     ] {
         assert_refused(&from.run_with("export", &[arguments, &["-o", &archive]].concat()), &[told]);
     }

@@ -86,7 +86,7 @@ async fn a_member_without_a_majority_says_so_in_its_log() {
     let has_told = |line: Value| {
         line["message"]
             .as_str()
-            .is_some_and(|message| message.starts_with("no majority of the cluster's nodes"))
+            .is_some_and(|message| message.starts_with("no quorum of the cluster's nodes"))
     };
     wait::until("the last member tells it", async || members[0].logs().lines().any(has_told)).await;
 }

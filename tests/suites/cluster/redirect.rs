@@ -104,7 +104,7 @@ async fn links_are_good_whatever_the_clock_of_the_process_says() {
         let sandbox = builder.set("/storage/redirectBlobURL", true).start().await;
         redirects(&sandbox.client(), "team/app").await;
         let is_wrong =
-            async || sandbox.logs().text().contains("the clocks of S3 and of this machine differ");
+            async || sandbox.logs().text().contains("clock skew between S3 and this machine");
         wait::until(&format!("the clock is found to be wrong by {offset}"), is_wrong).await;
     }
 }

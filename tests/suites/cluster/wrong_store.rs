@@ -91,7 +91,7 @@ async fn a_node_with_another_store_acknowledges_nothing_and_says_which_setting_i
         },
         Mistake {
             changes: vec![("/storage/cacheDriver/endpoint", other_database.endpoint().into())],
-            error: "storage.cacheDriver: leads to an empty database",
+            error: "storage.cacheDriver: points to an empty database",
         },
         // A store of its own: nothing in it is wrong.
         Mistake { changes: vec![bucket, tables], error: "on this node and" },

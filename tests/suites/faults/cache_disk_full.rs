@@ -48,7 +48,7 @@ async fn a_cache_with_a_full_disk_passes_images_through_and_serves_what_it_has()
     let told = here
         .logs()
         .lines()
-        .filter(|line| line.to_string().contains("cannot store images of other registries"))
+        .filter(|line| line.to_string().contains("cannot store upstream images"))
         .count();
     assert_eq!(told, 1, "{}", here.logs());
     drop(there);

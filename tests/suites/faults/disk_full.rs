@@ -211,7 +211,7 @@ async fn image_layouts_that_find_no_space_catch_up_when_there_is_some() {
     disk.fill(0);
     drop(frozen);
     let failed = |line: &str| {
-        line.contains("could not bring image layouts up to date") && line.contains("No space left")
+        line.contains("could not update image layouts") && line.contains("No space left")
     };
     wait::until("the projector finds no space", async || sandbox.logs().text().lines().any(failed))
         .await;

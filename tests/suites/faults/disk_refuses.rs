@@ -256,8 +256,7 @@ async fn image_layouts_that_cannot_be_written_catch_up_when_they_can() {
     for (repository, seed) in [("a", 2), ("b", 3)] {
         push(&it.client, &model, repository, seed).await;
     }
-    let failed =
-        async || it.sandbox.logs().text().contains("could not bring image layouts up to date");
+    let failed = async || it.sandbox.logs().text().contains("could not update image layouts");
     wait::until("the projector is refused", failed).await;
     // A repository whose layout cannot be written does not delay the others.
     wait::until("the other layout is there", async || {

@@ -102,7 +102,7 @@ async fn a_node_that_cannot_write_its_log_finishes_the_requests_under_way_before
     let client = cluster.gateway(0).client();
     let uploads = join_all((0..UPLOADS).map(|number| Upload::begin(&client, number))).await;
     disk.fill(0);
-    let ends = "this process has to end, finishing requests under way";
+    let ends = "this process has to exit, finishing in-flight requests";
     wait::until("the node has to end", async || {
         !cluster.node(STRUCK).logs().with_message(ends).is_empty()
     })

@@ -134,7 +134,7 @@ async fn a_directory_of_an_earlier_release_is_served_whole() {
         .logs()
         .lines()
         .filter(|line| {
-            line["message"].as_str().is_some_and(|message| message.contains("another program"))
+            line["message"].as_str().is_some_and(|message| message.contains("another tool"))
         })
         .count();
     assert_eq!(adopted, 0, "layouts that the release wrote are not another program's");

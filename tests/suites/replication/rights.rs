@@ -47,7 +47,7 @@ async fn a_site_gets_only_what_its_account_may_read(shape: Shape) {
     push(&at_west, "shared/app", "v1", &image).await;
     east.has("shared/app", &["v1"]).await;
     wait::until("the log says why", async || {
-        west.logs().contains("give this site's account rights for secret/app")
+        west.logs().contains("give this site's account permissions for secret/app")
     })
     .await;
     assert_eq!(digest(&at_east, "secret/app", "v1").await, "");

@@ -52,7 +52,7 @@ impl ConsensusNode {
         }
         *self.misplaced.lock() = None;
         if self.returns {
-            self.wait_for("an answer of its cluster".to_owned());
+            self.wait_for("a response from its cluster".to_owned());
         } else if !self.is_removed() {
             self.be_member();
             tracing::info!(node = %self.id, name = self.options.name, "this node is a member of its cluster");
@@ -236,7 +236,7 @@ impl ConsensusNode {
 fn as_hello(answer: ConsensusResponse) -> Result<NodeDescription, ConsensusError> {
     match answer {
         ConsensusResponse::Hello(hello) => Ok(hello),
-        _ => Err(ConsensusError::Malformed("the answer does not fit the question".to_owned())),
+        _ => Err(ConsensusError::Malformed("the response does not match the request".to_owned())),
     }
 }
 
@@ -271,7 +271,7 @@ fn step(me: NodeId, seeds: &Seeds, bound: bool, storage: MemberStorage) -> Formi
     }
     let (enough, wanted) = match storage {
         MemberStorage::Shared => {
-            (there.len() * 2 > seeds.len(), "a majority of the configured nodes")
+            (there.len() * 2 > seeds.len(), "a quorum of the configured nodes")
         }
         // Repositories stay where the first view places them: no node can join later.
         MemberStorage::Local => (there.len() == seeds.len(), "all configured nodes"),
@@ -282,7 +282,7 @@ fn step(me: NodeId, seeds: &Seeds, bound: bool, storage: MemberStorage) -> Formi
             .filter(|(_, hello)| hello.is_err())
             .map(|(address, _)| address.clone())
             .collect();
-        return FormingStep::Wait(format!("{wanted}: {} not answer", do_not(&silent)));
+        return FormingStep::Wait(format!("{wanted}: {} not respond", do_not(&silent)));
     }
     let peer = |address: &str, hello: &NodeDescription| RaftPeer {
         name: hello.name.clone(),

@@ -48,7 +48,7 @@ fn no_other_node_forms_one() {
 #[test]
 fn no_cluster_is_formed_without_a_majority() {
     let seeds = vec![seed(1, EMPTY), seed(2, SILENT), seed(3, SILENT)];
-    let reason = "a majority of the configured nodes: n2:9090, n3:9090 do not answer";
+    let reason = "a quorum of the configured nodes: n2:9090, n3:9090 do not respond";
     assert_eq!(
         step(NodeId(1), &seeds, false, MemberStorage::Shared),
         FormingStep::Wait(reason.to_owned())
@@ -94,7 +94,7 @@ fn a_node_knows_itself_under_another_address_by_its_identity() {
 #[test]
 fn nodes_with_disks_of_their_own_wait_for_all_of_them() {
     let seeds = vec![seed(1, EMPTY), seed(2, EMPTY), seed(3, SILENT)];
-    let reason = "all configured nodes: n3:9090 does not answer";
+    let reason = "all configured nodes: n3:9090 does not respond";
     assert_eq!(
         step(NodeId(1), &seeds, false, MemberStorage::Local),
         FormingStep::Wait(reason.to_owned())

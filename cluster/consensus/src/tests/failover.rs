@@ -216,7 +216,7 @@ async fn without_a_majority_the_members_cannot_change() {
     let refused = cluster.node(stays).remove(id, ContentLossPolicy::Refused).await.unwrap_err();
     assert_eq!(
         refused.to_string(),
-        format!("more than half of the nodes must agree, but n{lost} does not answer")
+        format!("a quorum (more than half of the nodes) must agree, but n{lost} does not respond")
     );
     cluster.start(lost).await;
     let removing = async {

@@ -33,7 +33,7 @@ async fn three_nodes_form_a_cluster_in_any_order() {
 async fn a_first_node_alone_waits_and_says_for_what() {
     let mut cluster = Cluster::of(3);
     cluster.start(1).await;
-    let waits = |standing: &ClusterParticipation| matches!(standing, ClusterParticipation::Waiting(reason) if reason.contains("n2:9090, n3:9090 do not answer"));
+    let waits = |standing: &ClusterParticipation| matches!(standing, ClusterParticipation::Waiting(reason) if reason.contains("n2:9090, n3:9090 do not respond"));
     cluster.until_standing(1, waits).await;
     assert_eq!(cluster.view(1), None);
     cluster.start(3).await;
@@ -67,7 +67,7 @@ async fn a_first_node_that_lost_its_directory_forms_no_second_cluster() {
     }
     cluster.start(1).await;
     cluster
-        .until_standing(1, |standing| matches!(standing, ClusterParticipation::Waiting(reason) if reason.contains("do not answer")))
+        .until_standing(1, |standing| matches!(standing, ClusterParticipation::Waiting(reason) if reason.contains("do not respond")))
         .await;
     sleep(Duration::from_secs(30)).await;
     assert_eq!(cluster.view(1), None);

@@ -102,7 +102,7 @@ impl ListDestination {
     pub fn new(path: &Path) -> Result<Self> {
         if path.exists() && !crate::reader::is_list(path) {
             return Err(ArchiveError::Refused(format!(
-                "{} exists and is no list of an export; choose another name for `--list`",
+                "{} exists and is not an export list; choose another name for `--list`",
                 quoted(path)
             )));
         }

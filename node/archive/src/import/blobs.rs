@@ -92,7 +92,8 @@ impl<'a> BlobTransfer<'a> {
         let reason = match stored {
             Ok(()) => None,
             Err(RegistryError::DigestMismatch { .. }) => {
-                let reason = format!("{} has other bytes than its list names", blob.digest);
+                let reason =
+                    format!("{} does not match the digest in the archive's list", blob.digest);
                 let damaged = ArchiveError::Damaged { place, reason };
                 if wanted.is_empty() {
                     return Err(damaged);

@@ -244,7 +244,7 @@ impl NatsConnection {
                 Err(error) => {
                     return Err(match denied {
                         Some(answer) if answer.contains(TOO_LARGE) => {
-                            NatsPublishError::TooLarge(format!("the server answered: {answer}"))
+                            NatsPublishError::TooLarge(format!("the server responded: {answer}"))
                         }
                         Some(answer) => NatsPublishError::Broken(answer.into()),
                         None => written.err().unwrap_or(error).into(),
@@ -275,7 +275,7 @@ impl NatsConnection {
 
 impl NatsInfoMessage {
     fn parse(line: &str) -> Result<Self, BoxError> {
-        Ok(serde_json::from_str(line.strip_prefix("INFO ").ok_or("it is no server of NATS")?)?)
+        Ok(serde_json::from_str(line.strip_prefix("INFO ").ok_or("it is not a NATS server")?)?)
     }
 
     /// The size of the largest message, if the server says something about it.
@@ -299,7 +299,7 @@ async fn read_line(stream: &mut BufReader<Box<dyn NatsStream>>) -> io::Result<St
         None if line.is_empty() => {
             Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection"))
         }
-        None => Err(io::Error::new(io::ErrorKind::InvalidData, "the server sent a broken line")),
+        None => Err(io::Error::new(io::ErrorKind::InvalidData, "the server sent a malformed line")),
     }
 }
 

@@ -76,7 +76,7 @@ impl NatsLogin {
         let seed = seed(after("BEGIN USER NKEY SEED")?)
             .ok_or_else(|| format!("the seed in `{}` is malformed", file.display()))?;
         let key = Ed25519KeyPair::from_seed_unchecked(&seed)
-            .map_err(|_| format!("the seed in `{}` is no key", file.display()))?;
+            .map_err(|_| format!("the seed in `{}` is not a valid key", file.display()))?;
         let sig = URL_SAFE_NO_PAD.encode(key.sign(nonce.as_bytes()));
         Ok(Self { jwt: Some(jwt), sig: Some(sig), ..Self::default() })
     }

@@ -77,7 +77,7 @@ impl CloudEventSink for NatsSink {
                 Err(SendError::Refused(format!("it has {} bytes, and {reason}", message.len())))
             }
             Ok(Err(NatsPublishError::Denied(answer))) => {
-                Err(SendError::failed(format!("the server answered: {answer}")))
+                Err(SendError::failed(format!("the server responded: {answer}")))
             }
             Ok(Err(NatsPublishError::Broken(error))) => Err(SendError::Failed(error)),
             Err(late) => Err(SendError::failed(late)),

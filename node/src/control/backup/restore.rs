@@ -191,7 +191,7 @@ impl ControlExecutor {
         }
         let reason = zot_runtime::telemetry::chain(&*error).to_string();
         format!(
-            "the running registry cannot read the backups: {reason}. Services of systemd see other files in /tmp and /home: \
+            "the running registry cannot read the backups: {reason}. A systemd service may have a private /tmp and /home: \
              move the backups, or stop the registry and run this again"
         )
         .into()

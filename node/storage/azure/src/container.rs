@@ -216,10 +216,7 @@ impl ObjectStore for AzureContainer {
                 .filter(|_| range.is_none_or(|range| range.first() == 0))
         });
         let size = size.ok_or_else(|| {
-            Error::remote(
-                format!("get blob {key}"),
-                "the answer does not say which bytes it contains",
-            )
+            Error::remote(format!("get blob {key}"), "the response has no valid Content-Range")
         })?;
         Ok(Some(ObjectResponse { size, body: Box::pin(answer.into_body()) }))
     }

@@ -65,7 +65,7 @@ impl AzureLogin {
             (_, Some(key), _) => {
                 let key = AccountKey::read(key.reveal());
                 key.map(|key| Self::Key(Box::new(key)))
-                    .ok_or(("accountkey", "is no key of an account in Base64".into()))
+                    .ok_or(("accountkey", "is not a Base64-encoded account key".into()))
             }
             (_, None, Some(signature)) => Ok(Self::Signature(signature)),
             (_, None, None) => {

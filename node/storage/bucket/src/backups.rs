@@ -69,7 +69,7 @@ impl BucketBackups {
         if !is_marked && !self.bucket().page(&self.prefix, None, 1).await?.is_empty() {
             return Err(Error::backups(
                 &self.place,
-                "it has objects that are no backups; choose another `rootdirectory` or bucket",
+                "it has objects that are not backups; choose another `rootdirectory` or bucket",
             ));
         }
         self.lock().await?;
@@ -119,7 +119,7 @@ impl BucketBackups {
                 if let Err(error) = bucket.put_bytes(&key, renewed(&me, bucket.now())).await {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
-                        "could not renew the lock of the backups, trying again"
+                        "could not renew the backup lock, trying again"
                     );
                 }
             }

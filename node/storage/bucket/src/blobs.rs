@@ -278,7 +278,7 @@ impl BlobStore for BucketBlobs {
         let Some(url) = bucket.signed_url(&key, valid_for).await? else { return Ok(None) };
         Ok(url
             .parse()
-            .inspect_err(|error| tracing::warn!(key, %error, "the URL of an object is invalid: sending the blob through the registry"))
+            .inspect_err(|error| tracing::warn!(key, %error, "the presigned URL is invalid: sending the blob through the registry"))
             .ok())
     }
 

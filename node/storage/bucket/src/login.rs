@@ -167,7 +167,7 @@ pub async fn request_token(
     AccessToken::of_answer(&answer).ok_or_else(|| LoginError {
         place,
         is_temporary: false,
-        source: "the answer has no access token".into(),
+        source: "the response has no access token".into(),
     })
 }
 

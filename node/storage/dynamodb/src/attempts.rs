@@ -164,7 +164,7 @@ impl<'a> DynamoCallAttempts<'a> {
             self.connection.admission.learn(self.begun, LoadSignal::TooMuch);
         }
         if kind == DynamoFailureKind::Refused {
-            return Err(Error::remote(format!("call {:?} of DynamoDB", self.operation), failure));
+            return Err(Error::remote(format!("call {:?} in DynamoDB", self.operation), failure));
         }
         if kind != DynamoFailureKind::Contended {
             MeasuredStore::DynamoDb.fails(self.operation.name());

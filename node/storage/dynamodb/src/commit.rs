@@ -41,7 +41,8 @@ use crate::{
 impl DynamoMetadata {
     pub(crate) async fn apply(&self, transaction: Transaction) -> Result<CommitOutcome> {
         if transaction.len() > CHANGES_MAX {
-            let reason = format!("it has {} changes, of {CHANGES_MAX} at most", transaction.len());
+            let reason =
+                format!("it has {} changes, the limit is {CHANGES_MAX}", transaction.len());
             return Err(Error::remote("commit a transaction", reason));
         }
         let Some(changes) = merged(transaction.changes) else { return Ok(CommitOutcome::Conflict) };

@@ -135,7 +135,7 @@ impl RowErasure<'_> {
         });
         let deletes: std::result::Result<Vec<_>, _> = deletes.collect();
         let deletes =
-            deletes.map_err(|error| Error::remote("build a transaction of DynamoDB", error))?;
+            deletes.map_err(|error| Error::remote("build a DynamoDB transaction", error))?;
         // It may happen twice, so it needs no token.
         let request = self
             .metadata

@@ -53,14 +53,14 @@ const UNMET: &str = "ConditionalCheckFailed";
 pub(crate) enum DynamoFailure {
     #[error("DynamoDB refused: {code}: {message}")]
     Refused { code: String, message: String },
-    #[error("DynamoDB did not answer: {0}")]
+    #[error("DynamoDB did not respond: {0}")]
     Unanswered(String),
-    #[error("DynamoDB answered only a part of a batch")]
+    #[error("DynamoDB processed only part of a batch")]
     Unread,
     #[error("too many other calls to DynamoDB are waiting")]
     Crowded,
     #[error(
-        "it is not known whether the change was applied: DynamoDB did not answer one attempt, and the rows have changed since"
+        "it is not known whether the change was applied: DynamoDB did not respond to one attempt, and the rows have changed since"
     )]
     Undecided,
 }

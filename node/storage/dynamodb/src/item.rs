@@ -49,7 +49,7 @@ pub(crate) fn position(item: &Item) -> Result<(String, String)> {
 pub(crate) fn row_key(item: &Item) -> Result<RowKey> {
     let (partition, sort) = position(item)?;
     item_key::key(&partition, &sort)
-        .ok_or_else(|| damaged(item, "it is not where any row would be"))
+        .ok_or_else(|| damaged(item, "its key does not belong to any row"))
 }
 
 /// Returns the row in an item.

@@ -58,7 +58,7 @@ impl DynamoMetadata {
             "its rows are in other tables: {noted}, not {named}; configure those. If the tables were restored or copied under these names, run \
              `zot pair`. To start without rows, name another `versionTablename` too, and run `zot rebuild`"
         );
-        Err(Error::remote("open the tables of DynamoDB", reason))
+        Err(Error::remote("open the DynamoDB tables", reason))
     }
 
     /// Stores names unless another process has done so.

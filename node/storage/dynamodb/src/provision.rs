@@ -90,7 +90,7 @@ impl DynamoMetadata {
             }
             if Instant::now() > give_up {
                 return Err(Error::remote(
-                    format!("wait for table `{name}` of DynamoDB"),
+                    format!("wait for the DynamoDB table `{name}`"),
                     "it is still being created",
                 ));
             }
@@ -193,7 +193,7 @@ impl DynamoMetadata {
                 KeySchemaElement::builder().attribute_name(attribute).key_type(key_type).build();
             let built = definition.and_then(|definition| Ok((definition, element?)));
             let (definition, element) =
-                built.map_err(|error| Error::remote("build a table of DynamoDB", error))?;
+                built.map_err(|error| Error::remote("build a DynamoDB table definition", error))?;
             request = request.attribute_definitions(definition).key_schema(element);
         }
         Ok(request)
@@ -224,7 +224,7 @@ fn refuse_foreign(tables: Vec<(&str, Option<String>)>) -> Result<()> {
     let keys: Vec<String> =
         foreign.into_iter().map(|(name, keys)| format!("`{name}` has the keys {keys}")).collect();
     let reason = format!(
-        "another program made them: choose other names in `cacheDriver` ({}; this registry's have {})",
+        "another application created them: choose other names in `cacheDriver` ({}; this registry's have {})",
         keys.join("; "),
         TableKeys::OURS
     );

@@ -197,7 +197,7 @@ fn consistent(wanted: &HashMap<String, Vec<Item>>) -> Result<HashMap<String, Key
         .map(|(table, wanted)| Ok((table.clone(), keys(wanted)?)))
         .collect::<std::result::Result<_, _>>();
     built.map_err(|error: aws_sdk_dynamodb::error::BuildError| {
-        Error::remote("build a batch of DynamoDB", error)
+        Error::remote("build a DynamoDB batch", error)
     })
 }
 

@@ -110,7 +110,7 @@ impl DynamoStatement {
         if bytes <= ITEM_BYTES_MAX {
             return Ok(());
         }
-        let reason = format!("the row would have {bytes} bytes, DynamoDB takes {ITEM_BYTES_MAX}");
+        let reason = format!("the row would have {bytes} bytes, DynamoDB allows {ITEM_BYTES_MAX}");
         Err(Error::remote(format!("write the row of {:?}", self.key), reason))
     }
 
@@ -128,7 +128,7 @@ impl DynamoStatement {
         } else {
             self.delete().map(|delete| item.delete(delete))
         };
-        Ok(built.map_err(|error| Error::remote("build a transaction of DynamoDB", error))?.build())
+        Ok(built.map_err(|error| Error::remote("build a DynamoDB transaction", error))?.build())
     }
 
     fn update(self) -> std::result::Result<Update, BuildError> {

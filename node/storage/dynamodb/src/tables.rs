@@ -24,7 +24,7 @@ impl DynamoTableNames {
         let missing = config.tables_missing();
         if !missing.is_empty() {
             let reason = format!("the configuration names no table for: {}", missing.join(", "));
-            return Err(Error::remote("open the tables of DynamoDB", reason));
+            return Err(Error::remote("open the DynamoDB tables", reason));
         }
         let name = |name: &Option<String>| name.clone().unwrap_or_default();
         let repositories = name(&config.repository_table);

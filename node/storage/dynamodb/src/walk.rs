@@ -53,8 +53,8 @@ fn start(cursor: &RowCursor) -> Result<Item> {
             std::str::from_utf8(cursor.as_bytes()).ok()?.split_once(LENGTH_END)?;
         texts.split_at_checked(length.parse().ok()?)
     };
-    let (partition, sort) =
-        read().ok_or_else(|| Error::damaged("cursor of a walk", "it says no place in DynamoDB"))?;
+    let (partition, sort) = read()
+        .ok_or_else(|| Error::damaged("cursor of a walk", "it is not a DynamoDB position"))?;
     Ok(item::key_at(partition, sort))
 }
 

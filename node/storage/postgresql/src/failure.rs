@@ -24,7 +24,7 @@ const POOLER_REFUSALS: [&str; 6] = [
 pub(crate) enum PostgresFailure {
     #[error("{}", in_short(.0))]
     Client(#[from] tokio_postgres::Error),
-    #[error("no answer within {} seconds", .0.as_secs_f32())]
+    #[error("no response within {} seconds", .0.as_secs_f32())]
     Unanswered(Duration),
     /// The failures of all servers, with their addresses.
     #[error("{}", listed(.0))]

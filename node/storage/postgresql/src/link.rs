@@ -63,11 +63,11 @@ impl PostgresLink {
                         if notice.routine() == Some(WAIT_FOR_STANDBYS) {
                             noted.store(true, Ordering::Release);
                         }
-                        tracing::debug!(message = notice.message(), "PostgreSQL told something");
+                        tracing::debug!(message = notice.message(), "PostgreSQL sent a notice");
                     }
                     Some(Ok(_)) => {}
                     Some(Err(error)) => {
-                        tracing::debug!(%error, "a connection to PostgreSQL broke");
+                        tracing::debug!(%error, "lost a connection to PostgreSQL");
                         return;
                     }
                     None => return,

@@ -13,9 +13,9 @@ const SETTINGS: &str = "SELECT current_setting('fsync'), current_setting('synchr
      (SELECT count(*) FROM pg_stat_replication), coalesce(current_setting('neon.tenant_id', true), '') <> ''";
 
 /// The warning about a server that does not wait for its disk.
-const NOT_ON_DISK: &str = "PostgreSQL may lose acknowledged changes of metadata when its machine fails: set `fsync = on` there";
+const NOT_ON_DISK: &str = "PostgreSQL may lose acknowledged metadata changes when its machine fails: set `fsync = on` there";
 /// The warning about standbys that may lack the last changes.
-const NOT_ON_STANDBYS: &str = "PostgreSQL may lose the last acknowledged changes of metadata when a standby takes over: set `synchronous_standby_names` there, \
+const NOT_ON_STANDBYS: &str = "PostgreSQL may lose the last acknowledged metadata changes when a standby takes over: set `synchronous_standby_names` there, \
                                or `synchronous_mode` in Patroni";
 
 /// Returns a warning if the server may lose acknowledged changes. If no primary is found, a server

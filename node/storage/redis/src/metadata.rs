@@ -37,7 +37,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The reason for refusing everything after a loss. Another process may have restored the rows
 /// since, without some that this one relies on.
-const LOST: &str = "Redis has lost metadata: restart this process, so that it reads them again from the image layouts";
+const LOST: &str = "Redis has lost metadata: restart this process, so that it rebuilds the metadata from the image layouts";
 
 /// The keys that all scripts use.
 const ROWS: [RedisKeyGroup<'_>; 2] = [RedisKeyGroup::Rows, RedisKeyGroup::Order];

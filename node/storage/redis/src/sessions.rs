@@ -106,7 +106,7 @@ impl UploadSessionStore for RedisSessions {
             .connection
             .ids(self.room())
             .await
-            .map_err(not_reached("list the sessions of uploads".to_owned()))?;
+            .map_err(not_reached("list upload sessions".to_owned()))?;
         let uploads: Vec<UploadId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
         let saved = futures::stream::iter(uploads)
             .map(|upload| self.saved(upload))
@@ -131,11 +131,9 @@ fn failed(
 fn not_reached(act: String) -> impl FnOnce(zot_redis::RedisCommandError) -> Error {
     move |error| match error {
         zot_redis::RedisCommandError::Unreachable { .. }
-        | zot_redis::RedisCommandError::TimedOut { .. } => Error::unavailable(
-            "the store of upload sessions",
-            RETRY_AFTER,
-            Error::remote(act, error),
-        ),
+        | zot_redis::RedisCommandError::TimedOut { .. } => {
+            Error::unavailable("the upload session store", RETRY_AFTER, Error::remote(act, error))
+        }
         zot_redis::RedisCommandError::Refused { .. } => Error::remote(act, error),
     }
 }

@@ -6,7 +6,7 @@ use zot_storage::{Error, Result};
 use crate::metadata::failed;
 
 /// The warning about a server that may lose metadata.
-const RISK: &str = "Redis may lose acknowledged changes of metadata when it restarts: set `appendonly yes` and `appendfsync always` there";
+const RISK: &str = "Redis may lose acknowledged metadata changes when it restarts: set `appendonly yes` and `appendfsync always` there";
 
 /// Returns a warning if the server may lose metadata when it restarts. Settings that it does not
 /// tell count as right.

@@ -49,7 +49,7 @@ pub enum S3OpenError {
     )]
     NoRegion,
     /// The configured user agent has characters that a header cannot have.
-    #[error("`storageDriver.useragent` has characters that a header cannot have")]
+    #[error("`storageDriver.useragent` has characters that are not allowed in an HTTP header")]
     UserAgent(#[from] InvalidHeaderValue),
     /// The system's certificates cannot be read.
     #[error("create the TLS client for S3")]

@@ -105,7 +105,7 @@ async fn needed(
                 });
             }
         };
-        need(backup.users.digest, backup.users.size, "the records of users".to_owned());
+        need(backup.users.digest, backup.users.size, "the user records".to_owned());
         // Backups share the records of repositories that did not change.
         for repository in
             backup.repositories.iter().filter(|repository| seen.insert(repository.record.digest))
@@ -150,7 +150,7 @@ async fn flaw(files: &dyn BackupFiles, digest: &Digest, size: u64) -> Result<Opt
             }
             Ok(None) => {
                 return Ok((hasher.finish() != *digest)
-                    .then(|| "its bytes have another digest".to_owned()));
+                    .then(|| "its content does not match its digest".to_owned()));
             }
             Err(error @ (Error::Damaged { .. } | Error::File { .. })) => {
                 return Ok(Some(chain(&error)));

@@ -125,7 +125,7 @@ fn is_new(root: &Path) -> Result<bool> {
         }
         Some(other) => {
             let reason = format!(
-                "it has files that are no backups, such as `{}`; name an empty directory",
+                "it has files that are not backups, such as `{}`; name an empty directory",
                 other.escape_debug()
             );
             Err(Error::backups(root.display(), reason))
@@ -248,7 +248,7 @@ impl BackupFiles for BackupDirectory {
         let root = self.root.clone();
         blocking(move || {
             let disk = rustix::fs::statvfs(&root)
-                .map_err(|error| Error::file("look at the free space of", &root)(error.into()))?;
+                .map_err(|error| Error::file("check the free space of", &root)(error.into()))?;
             Ok(Some(disk.f_bavail.saturating_mul(disk.f_frsize)))
         })
         .await

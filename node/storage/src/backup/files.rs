@@ -106,7 +106,10 @@ pub(super) fn checked(content: Pieces, digest: Digest, flaw: Flaw) -> Pieces {
                 }
                 Some(Err(error)) => error,
                 None if hasher.finish() == digest => return None,
-                None => Error::damaged(format!("blob {digest}"), "its bytes have another digest"),
+                None => Error::damaged(
+                    format!("blob {digest}"),
+                    "its content does not match its digest",
+                ),
             };
             *flaw.lock() = Some(failure);
             Some((

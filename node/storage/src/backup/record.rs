@@ -292,7 +292,7 @@ pub(super) async fn read_content(files: &dyn BackupFiles, digest: &Digest) -> Re
     if Digest::of(digest.algorithm(), &found) == *digest {
         Ok(found)
     } else {
-        Err(Error::damaged(what(), "its bytes have another digest"))
+        Err(Error::damaged(what(), "its content does not match its digest"))
     }
 }
 

@@ -145,7 +145,7 @@ impl Engine {
         options: RestoreOptions,
     ) -> Result<usize> {
         let rows: UserRows = decode(&read_content(files, &backup.users.digest).await?, || {
-            "records of users in the backup".to_owned()
+            "user records in the backup".to_owned()
         })?;
         let mut restored = 0;
         for (name, row) in rows {

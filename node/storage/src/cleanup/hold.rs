@@ -74,7 +74,7 @@ impl CollectionHold {
                 Ok(()) => renewed = Instant::now(),
                 Err(error) if renewed.elapsed() + RENEW_EVERY >= HELD_FOR => return Err(error),
                 Err(error) => {
-                    tracing::warn!(error = %chain(&error), "could not tell garbage collection that a backup goes on, trying again");
+                    tracing::warn!(error = %chain(&error), "could not renew the backup's hold on garbage collection, trying again");
                 }
             }
         }

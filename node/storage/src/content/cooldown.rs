@@ -177,7 +177,7 @@ impl ContentStore {
         let former = self.former_tags(repository).await?;
         for (image, verdict) in images.iter().zip(verdicts).filter(|(_, verdict)| !verdict.keeps) {
             if image.tag.as_ref().is_some_and(|tag| former.contains(tag)) {
-                *verdict = RetentionDecision::kept("served while its successor waits (`cooldown`)");
+                *verdict = RetentionDecision::kept("served while its successor is in `cooldown`");
             }
         }
         Ok(())

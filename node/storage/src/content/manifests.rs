@@ -92,7 +92,7 @@ impl ContentStore {
         row: &ManifestRow,
     ) -> Result<Bytes> {
         if row.damaged {
-            let reason = "a check found other bytes than were stored; push the manifest again";
+            let reason = "scrub found that the stored content is corrupt; push the manifest again";
             return Err(Error::damaged(format!("manifest {digest}"), reason));
         }
         match row.address(repository, digest) {

@@ -300,7 +300,7 @@ impl Engine {
         if link.damaged {
             return Err(crate::Error::damaged(
                 format!("blob {digest}"),
-                "a check found other bytes than were stored; push the blob again",
+                "scrub found that the stored content is corrupt; push the blob again",
             ));
         }
         let Some(at) = link.address(repository, digest) else {

@@ -263,7 +263,7 @@ impl Engine {
             attempts.again().await?;
         }
         if let Err(error) = self.release_scan(digest).await {
-            tracing::debug!(%digest, error = %chain(&error), "the claim on a scan that has ended stays until it expires");
+            tracing::debug!(%digest, error = %chain(&error), "the lock of a finished scan stays until it expires");
         }
         self.content.wake();
         self.watchers.note(RegistryChanges {

@@ -125,7 +125,7 @@ fn read(
         EventType::ImageScanned => {
             let ScanField { counts, fixable } = scan.unwrap_or_default();
             let counts = counts.try_into().map_err(|_| {
-                Error::damaged(format!("row of {key:?}"), "it has no numbers of vulnerabilities")
+                Error::damaged(format!("row of {key:?}"), "it has no vulnerability counts")
             })?;
             EventKind::ImageScanned(image()?, ScanSummary { counts, fixable })
         }

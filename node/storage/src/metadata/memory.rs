@@ -102,7 +102,7 @@ impl MetadataStore for MemoryMetadata {
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         if transaction.len() > self.changes_max {
             return Err(Error::metadata("commit")(format!(
-                "{} changes, of {} at most",
+                "{} changes, the limit is {}",
                 transaction.len(),
                 self.changes_max
             )));

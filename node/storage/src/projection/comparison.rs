@@ -227,8 +227,8 @@ impl Projector {
             tracing::warn!(
                 images,
                 repositories,
-                "the metadata are older than the bucket: took over {images} images of {repositories} repositories that they lacked. Images that were deleted \
-                 since may be back. API keys and other records of users that were made since are lost: users have to make them again"
+                "the metadata is older than the bucket: adopted {images} images of {repositories} repositories that it lacked. Images that were deleted \
+                 since may be back. API keys and other user records that were created since are lost: users have to create them again"
             );
         }
         *self.comparison.found.lock() = (0, 0);

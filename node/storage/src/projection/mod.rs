@@ -201,7 +201,7 @@ impl Projector {
                     Duration::ZERO
                 }
                 Err(error) => {
-                    tracing::error!(error = %chain(&error), "could not bring image layouts up to date, trying again");
+                    tracing::error!(error = %chain(&error), "could not update image layouts, trying again");
                     self.wake();
                     PAUSE_AFTER_ERROR
                 }

@@ -142,7 +142,7 @@ impl LayoutImporter {
             let applied = self.apply(name, plan, &held, changed.unusable, None).await?;
             let LayoutMergeResult { manifests, tags, deleted_tags, blobs, damaged, .. } = applied;
             if applied.changed_rows() {
-                tracing::info!(repository = %name, manifests, tags, deleted_tags, blobs, damaged, "took over what another program changed in an image layout");
+                tracing::info!(repository = %name, manifests, tags, deleted_tags, blobs, damaged, "adopted another tool's changes to an image layout");
             }
             any = applied.changed_rows() || applied.marked;
         }
@@ -174,7 +174,7 @@ impl LayoutImporter {
                 .add_blobs()
                 .await?;
         if blobs > 0 {
-            tracing::info!(repository = %name, blobs, "took over the blobs of an image layout without manifests");
+            tracing::info!(repository = %name, blobs, "adopted the blobs of an image layout without manifests");
         }
         Ok(blobs > 0)
     }
@@ -253,7 +253,7 @@ impl LayoutImporter {
             taken.any = applied.changed_rows() || applied.marked;
             if applied.changed_rows() {
                 taken.newer = images.len();
-                tracing::info!(repository = %name, manifests, tags, blobs, damaged, "took over what the metadata lacked of an image layout");
+                tracing::info!(repository = %name, manifests, tags, blobs, damaged, "adopted content from an image layout that the metadata lacked");
             }
         }
         if standing != IndexFreshness::Last && (home.is_some() || taken.any) {

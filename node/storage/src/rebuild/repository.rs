@@ -235,7 +235,7 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
         let found = self.contents.remove(&digest);
         if Digest::of(digest.algorithm(), &bytes) != digest {
             self.left_out_of_index(&format!(
-                "manifest {digest} is damaged: its bytes have another digest"
+                "manifest {digest} is damaged: its content does not match its digest"
             ));
             return Ok(Vec::new());
         }
@@ -356,7 +356,9 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
                 Ok(())
             }
             Some(_) => {
-                self.damaged(&format!("blob {digest} is damaged: its bytes have another digest"));
+                self.damaged(&format!(
+                    "blob {digest} is damaged: its content does not match its digest"
+                ));
                 Ok(())
             }
         }

@@ -47,7 +47,7 @@ impl LayoutImporter {
     ) -> (bool, Result<()>) {
         let taking_over = stream::iter(names).map(async |name| {
             self.take_over(&name, IndexComparisonDepth::Quick).await.inspect_err(|error| {
-                tracing::warn!(repository = %name, error = %chain(error), "could not take over changes in an image layout; next try when its repository changes");
+                tracing::warn!(repository = %name, error = %chain(error), "could not adopt changes in an image layout; next try when its repository changes");
             })
         });
         let sum = |(any, all): (bool, Result<()>), one: Result<TakenOver>| match one {

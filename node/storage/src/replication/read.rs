@@ -41,7 +41,7 @@ pub enum ChangeCursor {
 
 /// A text is no [`ChangeCursor`].
 #[derive(Debug, thiserror::Error)]
-#[error("it is no place in a list of changes")]
+#[error("it is not a position in a list of changes")]
 pub struct InvalidChangeCursor;
 
 /// The state of a tag or a manifest here.

@@ -43,7 +43,7 @@ impl ContentStore {
         if stored.is_marked
             && self.metadata.commit(stored.marked(false)?).await? == CommitOutcome::Committed
         {
-            tracing::info!(component = "scrub", digest = %stored.digest, "content that was damaged is good again");
+            tracing::info!(component = "scrub", digest = %stored.digest, "damaged content is intact again");
             self.settle_links(stored).await?;
         }
         Ok(())

@@ -336,7 +336,7 @@ impl<'a> ScrubRound<'a> {
                 self.damaged_in_a_row += 1;
                 if self.damaged_in_a_row > DAMAGED_IN_A_ROW_MAX {
                     let reason = format!(
-                        "{DAMAGED_IN_A_ROW_MAX} blobs one after another are damaged or missing; is this the right storage?"
+                        "{DAMAGED_IN_A_ROW_MAX} consecutive blobs are damaged or missing; is this the right storage?"
                     );
                     return Err(Error::damaged("storage", reason));
                 }
@@ -349,7 +349,7 @@ impl<'a> ScrubRound<'a> {
     async fn treat(&mut self, stored: &StoredContent, flaw: ContentDamage) -> Result<()> {
         if self.content.mend(stored, RepairSources::Everywhere).await? {
             self.scrubbed.mended += 1;
-            tracing::warn!(component = "scrub", digest = %stored.digest, error = %flaw, "damaged content was stored again from another copy");
+            tracing::warn!(component = "scrub", digest = %stored.digest, error = %flaw, "repaired damaged content from another copy");
             return Ok(());
         }
         // Otherwise it was pushed again or removed meanwhile.

@@ -86,7 +86,7 @@ impl UpstreamImages {
                 until_unix_ms,
             }),
             (Err(error), Some(former)) => {
-                tracing::warn!(%repository, %tag, error = %chain(&error), "could not find out how long the new image of {repository}:{tag} has waited: clients get the former one");
+                tracing::warn!(%repository, %tag, error = %chain(&error), "could not read the cooldown state of {repository}:{tag}: clients get the former image");
                 Ok(Some(former))
             }
             (Err(error), None) => Err(UpstreamFailure::unavailable(error)),
@@ -168,7 +168,7 @@ impl HeldBackImages {
             self.write(repository, &reference, &read, rule, news.as_ref()).await?;
         }
         if is_admitted {
-            tracing::info!(%repository, %tag, %digest, is_trusted, "{repository}:{tag} follows the other registry to {digest}");
+            tracing::info!(%repository, %tag, %digest, is_trusted, "{repository}:{tag} follows the upstream to {digest}");
             return Ok(CooldownDecision::Admitted);
         }
         if let Some(news) = news {
@@ -194,7 +194,7 @@ impl HeldBackImages {
         };
         if let Err(error) = left.await {
             // The next look notices it.
-            tracing::debug!(%repository, %tag, error = %chain(&error), "could not note that the tag moved back");
+            tracing::debug!(%repository, %tag, error = %chain(&error), "could not record that the tag moved back");
         }
     }
 
@@ -203,7 +203,7 @@ impl HeldBackImages {
         let told = ToldTag::DryRun { digest: *digest };
         if self.told.lock().put((repository.clone(), tag.clone()), told) != Some(told) {
             metrics::held_back(&source.upstream.name, true);
-            tracing::info!(%repository, %tag, %digest, "without `cooldownDryRun`, {digest} would wait before {repository}:{tag} follows the other registry to it");
+            tracing::info!(%repository, %tag, %digest, "without `cooldownDryRun`, {digest} would wait before {repository}:{tag} follows the upstream to it");
         }
     }
 }

@@ -143,7 +143,7 @@ impl HeldBackImages {
         }
         match told.get(&(repository.clone(), tag.clone()))? {
             ToldTag::Former { digest: former, until_unix_ms } if former == digest => Some(format!(
-                "{repository}:{tag} has a new image at the other registry, which waits until {}: this is the former one",
+                "{repository}:{tag} has a new upstream image, which is in cooldown until {}: this is the former one",
                 end_of_wait(*until_unix_ms)
             )),
             ToldTag::Former { .. } | ToldTag::DryRun { .. } => None,
@@ -218,7 +218,7 @@ fn log_held_back(source: &UpstreamRepository, held: &HeldTag, has_former: bool) 
     let upstream = &source.upstream.name;
     let until = end_of_wait(*until_unix_ms);
     let meanwhile = if has_former { "the former image" } else { "an error" };
-    tracing::info!(%repository, %tag, %digest, upstream, "{repository}:{tag} has a new image at {upstream}, {digest}, which waits until {until}: clients get {meanwhile}");
+    tracing::info!(%repository, %tag, %digest, upstream, "{repository}:{tag} has a new image at {upstream}, {digest}, which is in cooldown until {until}: clients get {meanwhile}");
 }
 
 /// Returns the words after "waits until".

@@ -246,7 +246,7 @@ impl UpstreamImages {
             let accepted = ReadState { state, version };
             if self.cooldowns.write(repository, &reference, &accepted, rule, None).await? {
                 let until = date(accepted.state.accepted_unix_ms + milliseconds(ACCEPTED_FOR));
-                tracing::info!(target: AUDITED, module = "sync", %repository, %digest, "an administrator accepted {digest} of {repository}: it need not wait, which is remembered until {until}");
+                tracing::info!(target: AUDITED, module = "sync", %repository, %digest, "an administrator accepted {digest} of {repository}: it is exempt from the cooldown until {until}");
                 return Ok(());
             }
         }

@@ -360,7 +360,7 @@ impl RegistryCopier {
         let Ok(outcome) = timeout(COPY_MAX, copy).await else {
             return CopyOutcome::without(
                 "the rest of the repository",
-                "a copy ends after a day, and the next one continues",
+                "a sync run ends after a day, and the next one continues",
             );
         };
         turn.end(&self.upstream.name, &outcome, interval);

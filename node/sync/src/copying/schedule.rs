@@ -313,7 +313,7 @@ fn fail(
 fn reason(error: &RegistryError) -> String {
     match error {
         RegistryError::NameUnknown { .. } => {
-            "the registry has no such repository, or does not let us have it".to_owned()
+            "the upstream has no such repository, or denies access to it".to_owned()
         }
         error => chain(error).to_string(),
     }

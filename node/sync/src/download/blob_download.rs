@@ -85,7 +85,7 @@ pub(super) fn expected(digest: &Digest, found: Digest) -> Result<(), UpstreamFai
         Ok(())
     } else {
         Err(UpstreamFailure::unavailable(format!(
-            "a blob has the digest {found}, not {digest} as asked for"
+            "a blob has the digest {found}, not {digest} as requested"
         )))
     }
 }

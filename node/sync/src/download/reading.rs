@@ -52,7 +52,7 @@ impl RunningDownload {
     /// Waits until the blob is stored here.
     pub(crate) async fn land(&self) -> Result<(), UpstreamFailure> {
         let stored = self.task.result().await;
-        stored.unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process ends")))
+        stored.unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
     }
 }
 
@@ -84,7 +84,7 @@ impl DownloadReader {
         };
         let mut bytes = direct.next().await.map_err(RegistryError::internal)?;
         if bytes.is_empty() {
-            return Err(RegistryError::internal("a blob is shorter than the other registry said"));
+            return Err(RegistryError::internal("a blob is shorter than the upstream announced"));
         }
         bytes.truncate(usize::try_from(self.end - self.at).unwrap_or(usize::MAX));
         self.direct = Some(direct);

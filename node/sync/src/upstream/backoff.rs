@@ -136,10 +136,10 @@ impl BackoffScope {
 impl fmt::Display for BackoffScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Host => write!(f, "does not answer"),
+            Self::Host => write!(f, "does not respond"),
             Self::Kind(kind) => write!(f, "refuses requests for {kind}"),
             Self::Repository(kind, repository) => {
-                write!(f, "fails to give {}", kind.of(repository))
+                write!(f, "fails to serve {}", kind.of(repository))
             }
         }
     }

@@ -127,7 +127,7 @@ impl UpstreamHost {
             }
             None => question,
         };
-        let late = || Err(UpstreamFailure::unavailable("no answer came in time").into());
+        let late = || Err(UpstreamFailure::unavailable("timed out waiting for a response").into());
         let answer = timeout_at(question.patience.until, self.follow(question))
             .await
             .unwrap_or_else(|_| late());
@@ -190,7 +190,7 @@ impl UpstreamHost {
     fn answered(&self, question: &UpstreamRequest<'_>) {
         if self.rests.end(question) {
             let (host, what) = (self.name(), question.kind.of(question.repository));
-            tracing::info!(host, "{host} answers requests for {what} again");
+            tracing::info!(host, "{host} serves requests for {what} again");
         }
     }
 
@@ -227,7 +227,7 @@ impl UpstreamHost {
         let (status, headers) = (answer.status(), answer.headers());
         let is_elsewhere = answer.url().origin() != self.url.origin();
         let unavailable =
-            |extent| HostFailure::answered(extent, headers, format!("the answer is {status}"));
+            |extent| HostFailure::answered(extent, headers, format!("the response is {status}"));
         match (question.kind, status) {
             // ghcr.io has no list of referrers, and sends such requests on to a page for people.
             (UpstreamRequestKind::Referrers, _)

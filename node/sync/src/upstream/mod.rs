@@ -120,7 +120,7 @@ pub enum InvalidUpstreamRegistry {
     #[error("read the regular expressions of its `content`")]
     Expression(#[from] regex::Error),
     /// The client cannot be made from its certificates or other settings.
-    #[error("make a client for it")]
+    #[error("create a client for it")]
     Client(#[from] ClientError),
 }
 

@@ -164,7 +164,7 @@ impl UpstreamRepository {
         let (answer, host) = self.upstream.ask(&question).await?;
         let (first, size) = extent(&answer);
         let skipped = from.checked_sub(first).ok_or_else(|| {
-            UpstreamFailure::unavailable("it sends another part of the blob than requested")
+            UpstreamFailure::unavailable("it sends a different range of the blob than requested")
         })?;
         let (bytes_min, window) = PACE;
         let bytes = answer
@@ -204,11 +204,11 @@ pub(super) async fn read_manifest(
     let media_type = header::<MediaType>(answer.headers(), &CONTENT_TYPE).unwrap_or(OCTET_STREAM);
     if media_type.as_str().starts_with("text/html") {
         return Err(UpstreamFailure::unavailable(
-            "it answers with a web page instead of a manifest",
+            "it responds with a web page instead of a manifest",
         ));
     }
     if media_type.as_str().starts_with(SCHEMA_1) {
-        tracing::debug!(%reference, "{reference} counts as missing, because it is in Docker's first format (schema 1)");
+        tracing::debug!(%reference, "{reference} counts as missing, because it is a Docker schema 1 manifest");
         return Err(UpstreamFailure::Absent);
     }
     let promised = match reference {
@@ -222,7 +222,7 @@ pub(super) async fn read_manifest(
     let digest = hasher.finish();
     if promised.is_some_and(|promised| promised != digest) {
         return Err(UpstreamFailure::unavailable(
-            "the manifest does not have the digest that the registry says",
+            "the manifest does not match the digest that the upstream announced",
         ));
     }
     Ok(StoredManifest {

@@ -88,7 +88,7 @@ impl UpstreamRequestKind {
 impl fmt::Display for UpstreamRequestKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Digest => "digests of manifests",
+            Self::Digest => "manifest digests",
             Self::Manifest => "manifests",
             Self::Blob => "blobs",
             Self::Referrers => "referrers",

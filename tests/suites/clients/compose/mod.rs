@@ -110,8 +110,8 @@ impl Cluster {
                 "{service} says nothing of itself: {said}"
             );
             let times = |message| said.matches(message).count();
-            if times("upload sessions are out of reach")
-                != times("upload sessions can be reached again")
+            if times("the upload session store is unreachable")
+                != times("the upload session store is reachable again")
             {
                 return false;
             }

@@ -123,7 +123,7 @@ pub async fn read_to_end(mut body: ReceivedBody, bytes_max: usize) -> Result<Byt
     while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
         read.extend_from_slice(&frame?.into_data().unwrap_or_default());
         if read.len() > bytes_max {
-            return Err(format!("the answer has more than {bytes_max} bytes").into());
+            return Err(format!("the response exceeds {bytes_max} bytes").into());
         }
     }
     Ok(read.freeze())

@@ -57,7 +57,7 @@ impl StagedUpload {
         } else {
             Err(Error::damaged(
                 format!("object {place}"),
-                "another process completed it with other bytes",
+                "another process completed it with different content",
             ))
         }
     }
@@ -81,6 +81,6 @@ impl StagedUpload {
         let range = ByteRange::whole(size).ok_or_else(|| damaged("it is empty"))?;
         let opened = read::open(&self.store, self.store.keys.of(place), range).await?;
         let (found, pieces) = opened.ok_or_else(|| damaged("it is missing"))?;
-        if found == size { Ok(pieces) } else { Err(damaged("it has another size")) }
+        if found == size { Ok(pieces) } else { Err(damaged("it has a different size")) }
     }
 }

@@ -214,7 +214,7 @@ async fn refusals_that_pass_are_waited_for() {
     let error = put(&store, tag("passing", "v1"), RowCondition::Present, "2").await.unwrap_err();
     assert_eq!(
         told(&error),
-        "call TransactWriteItems of DynamoDB: DynamoDB refused: AccessDeniedException: not now"
+        "call TransactWriteItems in DynamoDB: DynamoDB refused: AccessDeniedException: not now"
     );
     assert_eq!(store.calls().of(DynamoOperation::TransactWriteItems), 10);
 }
@@ -235,7 +235,7 @@ async fn rows_that_a_batch_leaves_unread_are_not_taken_for_absent() {
     assert_eq!(store.calls().of(DynamoOperation::BatchGetItem), 3);
     proxy.plan(&vec![Fault::LeaveUnread; 10_000]);
     let error = store.get_many(&keys).await.unwrap_err();
-    assert_eq!(told(&error), "metadata is not available: DynamoDB answered only a part of a batch");
+    assert_eq!(told(&error), "metadata is not available: DynamoDB processed only part of a batch");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -325,7 +325,7 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
     server.kill();
     let error = store.get(&tag("kept", "v3")).await.unwrap_err();
     assert!(
-        matches!(error, Error::Unavailable { .. }) && told(&error).contains("did not answer"),
+        matches!(error, Error::Unavailable { .. }) && told(&error).contains("did not respond"),
         "{}",
         told(&error)
     );

@@ -173,11 +173,11 @@ async fn what_is_too_much_for_one_call_is_refused_and_nothing_written() {
     };
     let store = open(&one_table(&server.endpoint())).await;
     let error = store.commit(many(0, 101, 1)).await.unwrap_err();
-    assert_eq!(crate::told(&error), "commit a transaction: it has 101 changes, of 100 at most");
+    assert_eq!(crate::told(&error), "commit a transaction: it has 101 changes, the limit is 100");
     let error = put(&store, tag("large", "v1"), RowCondition::Anything, vec![0; 400 << 10])
         .await
         .unwrap_err();
-    assert!(crate::told(&error).contains("DynamoDB takes 409600"), "{}", crate::told(&error));
+    assert!(crate::told(&error).contains("DynamoDB allows 409600"), "{}", crate::told(&error));
     let calls = store.calls();
     // DynamoDB accepts the largest row that the store allows.
     let largest =

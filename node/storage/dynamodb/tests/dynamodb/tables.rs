@@ -213,7 +213,7 @@ async fn an_endpoint_of_https_is_spoken_to_in_tls() {
         tokio::spawn(async move { listener.accept().await.unwrap().0.read_u8().await.unwrap() });
     let once = DynamoOptions { call_timeout: Duration::ZERO, ..options() };
     let error = told(&DynamoMetadata::open(&tables(&endpoint), once).await.unwrap_err());
-    assert!(error.starts_with("metadata is not available: DynamoDB did not answer: "), "{error}");
+    assert!(error.starts_with("metadata is not available: DynamoDB did not respond: "), "{error}");
     // The first byte of a TLS handshake (RFC 8446, 5.1).
     assert_eq!(heard.await.unwrap(), 22);
 }

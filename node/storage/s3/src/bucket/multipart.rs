@@ -24,8 +24,9 @@ impl S3Bucket {
             .set_acl(acl);
         let act = || format!("begin multipart upload of {key}");
         let created = request.send().await.map_err(|error| self.write_failed(act(), error))?;
-        let id =
-            created.upload_id.ok_or_else(|| Error::remote(act(), "the answer has no upload id"))?;
+        let id = created
+            .upload_id
+            .ok_or_else(|| Error::remote(act(), "the response has no upload id"))?;
         Ok(MultipartUpload { key, id })
     }
 
@@ -53,7 +54,7 @@ impl S3Bucket {
                 .send()
         };
         let sent = self.checksums.send(&body, send).await.map_err(|error| failed(act(), error))?;
-        sent.e_tag.ok_or_else(|| Error::remote(act(), "the answer has no ETag"))
+        sent.e_tag.ok_or_else(|| Error::remote(act(), "the response has no ETag"))
     }
 
     /// S3 refuses if a part has another ETag than the given one.

@@ -154,7 +154,7 @@ impl GoogleCredentials {
             .body(ResendableBody::from(bytes::Bytes::from(body)));
         let answer = request_json(client, built(request, &url)?).await?;
         let signature = answer.get("signedBlob").and_then(Value::as_str);
-        let signature = signature.ok_or_else(|| failed("the answer has no signature".into()))?;
+        let signature = signature.ok_or_else(|| failed("the response has no signature".into()))?;
         BASE64_STANDARD.decode(signature).map_err(|error| failed(error.into()))
     }
 }
@@ -176,9 +176,9 @@ impl GoogleIdentity {
         match field("type")? {
             "service_account" => {
                 let der = PrivatePkcs8KeyDer::from_pem_slice(field("private_key")?.as_bytes())
-                    .map_err(|error| format!("`private_key` is no key in PEM: {error}"))?;
+                    .map_err(|error| format!("`private_key` is not a PEM-encoded key: {error}"))?;
                 let key = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der())
-                    .map_err(|error| format!("`private_key` is no RSA key: {error}"))?;
+                    .map_err(|error| format!("`private_key` is not an RSA key: {error}"))?;
                 let (email, id) = (field("client_email")?.to_owned(), field("private_key_id")?);
                 Ok(Self::Key(ServiceAccountKey { email, id: id.to_owned(), key }))
             }
@@ -191,7 +191,7 @@ impl GoogleIdentity {
             }
             "external_account" => Ok(Self::External(Box::new(ExternalAccount::parse(&file)?))),
             other => Err(format!(
-                "credentials of the type `{other}` are not supported; use the key of a service account"
+                "credentials of the type `{other}` are not supported; use a service account key"
             )
             .into()),
         }
@@ -232,7 +232,7 @@ impl ServiceAccountKey {
         let signed = format!("{header}.{claims}");
         let signature = self.sign(signed.as_bytes()).map_err(failed)?;
         let token = format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature));
-        AccessToken::new(&token, SIGNED_FOR).ok_or_else(|| failed("it signs no token".into()))
+        AccessToken::new(&token, SIGNED_FOR).ok_or_else(|| failed("it cannot sign a token".into()))
     }
 
     /// Signs a message with RSA and SHA-256.
@@ -266,7 +266,7 @@ mod tests {
             json!({"type": "service_account", "client_email": "a@b", "private_key_id": "1"});
         assert_eq!(refused(key.clone()), "`private_key` is missing");
         key["private_key"] = "secret".into();
-        assert!(refused(key).starts_with("`private_key` is no key in PEM"));
+        assert!(refused(key).starts_with("`private_key` is not a PEM-encoded key"));
     }
 
     #[tokio::test]

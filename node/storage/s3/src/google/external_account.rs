@@ -101,7 +101,7 @@ impl ExternalAccount {
             .header("authorization", exchanged.header())
             .body(ResendableBody::from(Bytes::from(body)));
         let answer = request_json(client, built(request, url)?).await?;
-        impersonated(&answer).ok_or_else(|| wrong(url, "the answer has no access token".into()))
+        impersonated(&answer).ok_or_else(|| wrong(url, "the response has no access token".into()))
     }
 
     /// Reads the current token of the provider, which renews it.

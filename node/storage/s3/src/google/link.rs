@@ -71,7 +71,7 @@ impl GoogleLinks {
             Err(error) => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
-                    "could not sign a link to a blob: clients get blobs from the registry, and the next attempt is in a minute. \
+                    "could not presign a blob URL: clients get blobs from the registry, and the next attempt is in a minute. \
                      A service account without a key file needs the role `Service Account Token Creator` for itself, and a VM the access scope `cloud-platform`"
                 );
                 *self.failed.lock() = Some(Instant::now());

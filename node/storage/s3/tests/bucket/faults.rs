@@ -205,7 +205,7 @@ async fn an_upload_that_is_gone_is_not_taken_for_a_blob() {
         assert!(error_chain(&dropped).contains("it is missing"), "{dropped:?}");
     }
     // Another process has completed the upload with other bytes, of the same or another size.
-    for (size, reason) in [(1 << 20, "with other bytes"), (2 << 20, "another size")] {
+    for (size, reason) in [(1 << 20, "with different content"), (2 << 20, "a different size")] {
         let meeting = Arc::new(Barrier::new(2));
         let completions = [Completion::Held(meeting.clone()), Completion::Unknown];
         let other = overtaken(completions, async |other, upload, state| {

@@ -82,7 +82,7 @@ impl BlobCache {
             tracing::warn!(
                 removed = evicted.len(),
                 bytes,
-                "the disk of the blob cache is getting full: the cache gives room back"
+                "the disk of the blob cache is getting full: evicting blobs to free space"
             );
         }
         Ok(fits)

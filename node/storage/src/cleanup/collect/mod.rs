@@ -223,7 +223,7 @@ impl GarbageCollector {
                 self.content.expect_sole_writer().await?;
                 if !self.content.has_all_rows() {
                     return Err(Error::Interrupted(
-                        "the metadata may have lost their last changes".into(),
+                        "the metadata may have lost its last changes".into(),
                     ));
                 }
                 if self.content.is_collection_held().await? {

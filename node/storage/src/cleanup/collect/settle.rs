@@ -58,7 +58,7 @@ impl GarbageCollector {
         self.try_settle(facts, rows).await.unwrap_or_else(|error| {
             tracing::warn!(
                 repository = %facts.name, digest = %candidate.digest, error = %chain(&error),
-                "garbage collection could not decide about content; it stays, and is looked at again later"
+                "garbage collection could not decide about content; it stays, and is checked again later"
             );
             GarbageCandidateOutcome { later: Some(self.content.wall.unix_ms()), ..GarbageCandidateOutcome::kept(candidate) }
         })

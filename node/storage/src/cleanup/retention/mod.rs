@@ -270,7 +270,7 @@ impl GarbageCollector {
                     let run = date(begun);
                     tracing::info!(
                         target: AUDITED, module = "retention", %run, tags = retained.tags,
-                        "removed tags: until their images are collected, `zot tags restore FILE --removed-since {run}` brings them back"
+                        "removed tags: until their images are collected, `zot tags restore FILE --removed-since {run}` restores them"
                     );
                 }
                 return failed.map_or(Ok(retained), Err);

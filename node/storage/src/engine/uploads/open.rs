@@ -217,10 +217,10 @@ impl OpenUploads {
                 let error = crate::error::chain(error);
                 tracing::warn!(
                     error,
-                    "upload sessions are out of reach; uploads continue in the memory of this process"
+                    "the upload session store is unreachable; uploads continue in the memory of this process"
                 );
             }
-            (true, None) => tracing::info!("upload sessions can be reached again"),
+            (true, None) => tracing::info!("the upload session store is reachable again"),
             _ => {}
         }
     }

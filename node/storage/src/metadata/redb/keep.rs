@@ -35,7 +35,7 @@ pub async fn keep_users(path: &Path) -> Result<()> {
         Ok(()) => fs::rename(&beside, path).map_err(Error::file("replace", path))?,
         Err(error @ (Error::File { .. } | Error::InUse { .. })) => return Err(error),
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "the metadata file is damaged: the records of users are lost, including their API keys");
+            tracing::warn!(error = %chain(&error), "the metadata file is damaged: user records are lost, including API keys");
             remove(&beside)?;
             remove(path)?;
             remove(&journal_path(path))?;

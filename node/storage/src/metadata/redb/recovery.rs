@@ -62,7 +62,7 @@ fn saved(database: &Database) -> Result<Option<JournalStart>> {
         })
     });
     saved.map(Some).ok_or_else(|| {
-        Error::damaged("what the metadata knows of its journal", "it has another length")
+        Error::damaged("the journal position in the metadata", "it has the wrong length")
     })
 }
 

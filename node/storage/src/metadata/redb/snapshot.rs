@@ -46,7 +46,7 @@ impl MetadataStore for RowsSnapshot {
     }
 
     async fn commit(&self, _: Transaction) -> Result<CommitOutcome> {
-        Err(Error::metadata("change")("these are the rows of an earlier moment"))
+        Err(Error::metadata("change")("a snapshot is read-only"))
     }
 
     async fn close(&self) -> Result<()> {

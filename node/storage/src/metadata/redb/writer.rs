@@ -181,7 +181,7 @@ impl RedbWriter {
                 return self.commit(others);
             }
             Ok(GroupCommitOutcome::Refused(error)) => {
-                tracing::warn!(error = %chain(&error), transactions = group.len(), "the disk rejects writes of metadata: pushes and deletions fail until it accepts them");
+                tracing::warn!(error = %chain(&error), transactions = group.len(), "the disk rejects metadata writes: pushes and deletions fail until it accepts them");
                 refuse(group, &error);
                 return true;
             }

@@ -151,9 +151,9 @@ pub(crate) fn record(row: UserRow, key: &RowKey) -> Result<UserRecord> {
         groups: row.groups,
         api_keys: row.api_keys.into_iter().map(api_key).collect::<Result<_>>()?,
         starred: names(row.starred)
-            .map_err(|_| damaged("it has a star for what is no repository"))?,
+            .map_err(|_| damaged("it has a star for an invalid repository name"))?,
         bookmarked: names(row.bookmarked)
-            .map_err(|_| damaged("it has a bookmark for what is no repository"))?,
+            .map_err(|_| damaged("it has a bookmark for an invalid repository name"))?,
         sessions_valid_from_unix_ms: row.sessions_valid_from_unix_ms,
         trusted_keys: row.trusted_keys.into_iter().map(TrustedKey::from).collect(),
         sessions: row

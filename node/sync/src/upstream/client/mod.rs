@@ -78,7 +78,7 @@ pub enum ClientError {
         source: url::ParseError,
     },
     /// The HTTP library refuses the settings.
-    #[error("make a client")]
+    #[error("create a client")]
     Client(#[source] reqwest::Error),
 }
 
@@ -164,9 +164,7 @@ pub(super) async fn read_whole(
         answer.chunk().await.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?
     {
         if whole.len() + piece.len() > most {
-            return Err(UpstreamFailure::unavailable(format!(
-                "an answer has more than {most} bytes"
-            )));
+            return Err(UpstreamFailure::unavailable(format!("a response exceeds {most} bytes")));
         }
         whole.extend_from_slice(&piece);
     }

@@ -37,7 +37,7 @@ pub(super) struct PublicHostResolver {
 /// A registry on the internet named a host inside.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the registry sends us to {host}, which is inside this network; only a registry that is inside itself may do so"
+    "the upstream refers to {host}, which is inside this network; only an upstream with an internal address may do so"
 )]
 pub(super) struct PrivateHostError {
     host: String,

@@ -61,7 +61,9 @@ impl UpstreamAuthorization {
 
 fn sensitive(text: &str) -> Result<HeaderValue, UpstreamFailure> {
     let mut header = HeaderValue::from_str(text).map_err(|_| {
-        UpstreamFailure::unavailable("a password or token has characters that a header cannot have")
+        UpstreamFailure::unavailable(
+            "a password or token has characters that are not allowed in an HTTP header",
+        )
     })?;
     header.set_sensitive(true);
     Ok(header)

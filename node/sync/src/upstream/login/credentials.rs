@@ -79,7 +79,7 @@ impl UpstreamCredentials {
                 })
             }
             Err(error) => {
-                tracing::warn!(file = %file.display(), error = %chain(&error), "could not read `credentialsFile`: sending requests to other registries without credentials");
+                tracing::warn!(file = %file.display(), error = %chain(&error), "could not read `credentialsFile`: sending requests to upstreams without credentials");
                 None
             }
         }

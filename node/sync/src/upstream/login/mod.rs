@@ -183,11 +183,11 @@ impl HostLogin {
         match shown.map(|shown| (shown.is_password, shown.user.as_deref())) {
             Some((true, Some(user))) => return Err(HostFailure::refused(&host, user, status)),
             Some((false, Some(user))) => self.tell_once(repository, || {
-                tracing::warn!(host, "{host} knows the credentials of {user}, but has no {repository} that this user may pull");
+                tracing::warn!(host, "{host} accepts the credentials of {user}, but has no {repository} that this user may pull");
             }),
             None if self.credentials.is_some() && *self.demanded.lock() == Some(UpstreamChallenge::Basic) => {
                 self.tell_once(repository, || {
-                    tracing::warn!(host, "{host} demands a password for {repository}, and `credentialsFile` has no entry `{host}`");
+                    tracing::warn!(host, "{host} requires a password for {repository}, and `credentialsFile` has no entry `{host}`");
                 })
             }
             _ => {}

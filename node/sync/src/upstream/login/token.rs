@@ -100,7 +100,7 @@ impl HostLogin {
         let answer = request.send().await.map_err(|error| {
             let reason = chain(&error.without_url()).to_string();
             UpstreamFailure::unavailable(format!(
-                "the token service {name} does not answer: {reason}"
+                "the token service {name} does not respond: {reason}"
             ))
         })?;
         match answer.status() {
@@ -118,12 +118,12 @@ impl HostLogin {
         let answer: RegistryTokenResponse =
             serde_json::from_slice(&read_whole(answer, ANSWER_BYTES_MAX).await?).map_err(|_| {
                 UpstreamFailure::unavailable(format!(
-                    "the token service {name} sends an answer that is not a token"
+                    "the token service {name} sends a response that is not a token"
                 ))
             })?;
         let token = answer.token().ok_or_else(|| {
             UpstreamFailure::unavailable(format!(
-                "the token service {name} sends an answer without a token"
+                "the token service {name} sends a response without a token"
             ))
         })?;
         Ok(UpstreamAuthorization::token(
@@ -152,7 +152,7 @@ impl HostLogin {
                     self.tell_once(repository, || {
                         tracing::warn!(
                             service,
-                            "{service} gives no token for {repository} to {user}: {status}. Either the credentials are wrong, or there is no such repository for this user"
+                            "{service} issues no token for {repository} to {user}: {status}. Either the credentials are wrong, or there is no such repository for this user"
                         );
                     });
                 }
@@ -167,7 +167,7 @@ impl HostLogin {
                 HostFailure::answered(
                     extent,
                     headers,
-                    format!("the token service {service} answers {status}"),
+                    format!("the token service {service} responds with {status}"),
                 )
             }
         }

@@ -39,7 +39,7 @@ const REFUSAL_SHOWN_MAX: usize = 300;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// It does not have the content.
-    #[error("the other registry does not have it")]
+    #[error("the site or target does not have it")]
     Absent,
     /// The account of this site may not use the repository.
     #[error("{0}")]
@@ -165,7 +165,7 @@ impl PeerRequests {
     async fn answer(&self, request: RequestBuilder) -> Result<Response, PeerError> {
         request.send().await.map_err(|error| {
             let cause = chain(&error.without_url()).to_string();
-            PeerError::unreachable(format!("{} does not answer: {cause}", self.host()))
+            PeerError::unreachable(format!("{} does not respond: {cause}", self.host()))
         })
     }
 
@@ -176,13 +176,13 @@ impl PeerRequests {
             return Ok(answer);
         }
         let body = read_whole(answer, REFUSAL_BYTES_MAX).await.unwrap_or_default();
-        let reason = format!("{host} answers {status}{}", explanation(&body));
+        let reason = format!("{host} responds with {status}{}", explanation(&body));
         Err(match status {
             StatusCode::FORBIDDEN => PeerError::Denied(format!(
-                "{reason}; give this site's account rights for {repository}"
+                "{reason}; give this site's account permissions for {repository}"
             )),
             StatusCode::UNAUTHORIZED => PeerError::Denied(format!(
-                "{reason}; check the entry `{host}` in `credentialsFile`, and its rights for {repository}"
+                "{reason}; check the entry `{host}` in `credentialsFile`, and its permissions for {repository}"
             )),
             StatusCode::TOO_MANY_REQUESTS => {
                 PeerError::Unreachable { reason, pause: REFUSED_PAUSE }

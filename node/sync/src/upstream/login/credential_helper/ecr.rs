@@ -82,7 +82,7 @@ impl EcrCredentialHelper {
         if !status.is_success() {
             let reason: String = String::from_utf8_lossy(&text).chars().take(300).collect();
             return Err(UpstreamFailure::unavailable(format!(
-                "Amazon gives no password for its registry in {}: {status} {reason}",
+                "Amazon ECR issued no password in {}: {status} {reason}",
                 self.region
             )));
         }
@@ -117,7 +117,7 @@ impl EcrCredentialHelper {
 }
 
 fn strange() -> UpstreamFailure {
-    UpstreamFailure::unavailable("Amazon's answer has no password for its registry")
+    UpstreamFailure::unavailable("the response from Amazon ECR has no password")
 }
 
 /// Returns the region of a registry's host, and the endpoint that issues its passwords. Each

@@ -92,7 +92,7 @@ impl UpstreamCredentialHelper {
         };
         let issued = timeout(PATIENCE, issuing).await;
         let issued = issued.unwrap_or_else(|_| {
-            Err(UpstreamFailure::unavailable("no password came in time from the credential helper"))
+            Err(UpstreamFailure::unavailable("the credential helper timed out"))
         })?;
         let account = issued.account.clone();
         *last = Some(issued);

@@ -69,7 +69,7 @@ impl OAuth2 {
         if !status.is_success() {
             let reason: String = String::from_utf8_lossy(&text).chars().take(300).collect();
             return Err(UpstreamFailure::unavailable(format!(
-                "the token service {} answers {status}: {reason}",
+                "the token service {} responds with {status}: {reason}",
                 host_and_port(&self.url)
             )));
         }
@@ -78,7 +78,7 @@ impl OAuth2 {
             .filter(|answer: &OAuth2TokenResponse| !answer.access_token.is_empty());
         let OAuth2TokenResponse { access_token, expires_in } = answer.ok_or_else(|| {
             UpstreamFailure::unavailable(format!(
-                "the answer of the token service {} has no access token",
+                "the response from the token service {} has no access token",
                 host_and_port(&self.url)
             ))
         })?;

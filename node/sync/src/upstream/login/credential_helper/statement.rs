@@ -62,7 +62,7 @@ pub(super) async fn sign(file: &Path, mut claims: Value) -> Result<String, Upstr
     let key_id = Some(signing.key_id).filter(|id| !id.is_empty());
     let no_key = || {
         wrong(format!(
-            "`{}` has no private key in PEM for {}",
+            "`{}` has no PEM-encoded private key for {}",
             signing.private_key_file.display(),
             signing.algorithm
         ))
@@ -176,7 +176,7 @@ mod tests {
                 .verify(content.as_bytes(), &decoded(&token, 2))
                 .unwrap();
             let wrong = signed(&text, "RS256").await.unwrap_err();
-            assert!(wrong.contains("has no private key in PEM for RS256"), "{wrong}");
+            assert!(wrong.contains("has no PEM-encoded private key for RS256"), "{wrong}");
         }
     }
 
