@@ -1,5 +1,5 @@
-//! The work of a process in the background, as administrators see it. Times are milliseconds since
-//! the Unix epoch.
+//! The background work of a process, as administrators see it. Times are milliseconds since the
+//! Unix epoch.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub struct BackgroundActivity {
     pub forecast: Option<RemovalForecast>,
     /// The registries from which images are copied.
     pub upstreams: Vec<UpstreamActivity>,
-    /// The new images of other registries that wait, at most [`HELD_BACK_MAX`].
+    /// The new upstream images that wait, at most [`HELD_BACK_MAX`].
     pub held_back: Vec<HeldBackTag>,
     /// Whether more may wait.
     pub is_held_back_cut: bool,
@@ -59,7 +59,7 @@ pub struct AuditedChange {
     pub action: String,
     /// Its path.
     pub object: String,
-    /// The status of the answer.
+    /// The status of the response.
     pub status: u32,
 }
 
@@ -102,7 +102,7 @@ pub struct JobRun {
 pub struct RemovalForecast {
     /// When it was made.
     pub made_unix_ms: u64,
-    /// Whether all repositories were looked at. That can take too long.
+    /// Whether all repositories were examined. That can take too long.
     pub is_whole: bool,
     /// Whether nothing is removed, because `retention.dryRun` is set.
     pub is_dry_run: bool,
@@ -149,12 +149,12 @@ pub struct RepositoryRemovals {
     pub held_until_unix_ms: u64,
 }
 
-/// The copies of another registry.
+/// The copies of an upstream.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UpstreamActivity {
     /// The registry.
     pub name: String,
-    /// Repositories that are copied by schedule.
+    /// Repositories that are mirrored by scheduled sync.
     pub repositories: u64,
     /// Those that are being copied now.
     pub running: u64,
@@ -170,7 +170,7 @@ pub struct UpstreamActivity {
     pub requests_left: Option<u64>,
 }
 
-/// A tag whose new image at another registry waits.
+/// A tag whose new image at an upstream waits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HeldBackTag {
     /// The repository here.

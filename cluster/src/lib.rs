@@ -1,6 +1,6 @@
-//! Types that all processes of a cluster share: the members and their numbered views, the owner of
-//! each repository, the claims and proofs by which processes recognise each other, and the
-//! descriptions of their work for administrators. Pure.
+//! Types that all processes of a cluster share: members and their numbered views, repository
+//! ownership, the signed claims and proofs with which processes authenticate each other, and
+//! activity reports for administrators. No I/O.
 
 mod activity;
 mod claim;

@@ -53,9 +53,9 @@ pub enum MemberState {
     Joining,
     /// It owns its share of the repositories.
     Up,
-    /// It owns no repositories and finishes requests under way.
+    /// It owns no repositories and finishes requests in progress.
     Draining,
-    /// It sends no signs of life.
+    /// It sends no heartbeats.
     Down,
 }
 

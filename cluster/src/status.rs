@@ -7,7 +7,7 @@ use crate::{ClusterView, NodeId};
 /// The state of the cluster, as one node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// The node that answered.
+    /// The node that responded.
     pub node: NodeId,
     /// The leader, if it knows one.
     pub leader: Option<NodeId>,
@@ -17,7 +17,8 @@ pub struct ClusterState {
     pub view: ClusterView,
     /// The jobs that run on one node at a time, sorted by name.
     pub jobs: Vec<JobStatus>,
-    /// The version and commit of the node that answered. Releases before this one do not tell it.
+    /// The version and commit of the node that responded. Releases before this one do not report
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }

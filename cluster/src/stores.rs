@@ -12,7 +12,7 @@ pub struct UsedStores(pub BTreeMap<String, UsedStore>);
 /// A shared store, as a configuration names it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsedStore {
-    /// The identifier that its bucket and its metadata have.
+    /// The identifier that its bucket and its metadata share.
     pub id: String,
     /// Its places: values by settings within the section, such as `storageDriver.bucket`.
     pub places: BTreeMap<String, String>,

@@ -52,7 +52,7 @@ impl ClusterView {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Returns the name by which people tell a member from the others: with its address if another
+    /// Returns the name that distinguishes a member from the others: with its address if another
     /// one has the same name, as machines of one image have. A member that is gone has only its
     /// identity.
     pub fn name_of(&self, id: NodeId) -> String {

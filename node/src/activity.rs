@@ -1,4 +1,4 @@
-//! Describes the work of this process in the background, for administrators.
+//! Reports the background work of this process to administrators.
 
 use std::{
     path::Path,
@@ -20,7 +20,7 @@ use zot_sync::RegistryCopier;
 
 use crate::StorageNode;
 
-/// How long a page waits for the list of images that wait.
+/// How long the web UI waits for the list of images that wait.
 const LISTED_WITHIN: Duration = Duration::from_secs(1);
 /// How long a store may take to respond to a probe.
 const PROBED_WITHIN: Duration = Duration::from_secs(2);
@@ -66,7 +66,7 @@ impl StorageNode {
         join_all(probes).await.into_iter().flatten().collect()
     }
 
-    /// Returns the new images of other registries that wait, and whether there may be more.
+    /// Returns the new upstream images that wait, and whether there may be more.
     async fn held_back(&self) -> (Vec<HeldBackTag>, bool) {
         let (mut held, mut is_cut) = (Vec::new(), false);
         let (owns, end) = (|name: &RepositoryName| self.owns(name), Instant::now() + LISTED_WITHIN);

@@ -57,7 +57,7 @@ pub struct StorageNode {
     stores: Vec<OpenedStore>,
     /// The number of the store of each route.
     routes: BTreeMap<String, usize>,
-    /// The copies of other registries.
+    /// The copies of upstreams.
     copies: Vec<Arc<RegistryCopier>>,
     /// The replication with other sites and targets, if that is configured.
     replicator: Option<Arc<Replicator>>,
@@ -79,7 +79,7 @@ pub struct StorageNode {
 
 impl StorageNode {
     /// Opens every store of `config`. In a cluster, `ownership` says which repositories this node
-    /// owns. Copying from other registries runs among `tasks`.
+    /// owns. Copying from upstreams runs among `tasks`.
     #[boxed]
     pub async fn open(
         config: &Config,
@@ -186,7 +186,7 @@ impl StorageNode {
     }
 
     /// Returns once this process has to end, because it turned out to run on a copy of the database
-    /// or the bucket of another registry.
+    /// or the bucket of an upstream.
     #[boxed]
     pub async fn refused(&self) -> OpenStoreError {
         let refusals = self.stores.iter().filter_map(|store| {
@@ -311,8 +311,8 @@ fn serving(opened: &OpenedStore, store: &StoreConfig) -> Engine {
     opened.engine.clone().with_links(store.redirect_blob_url.then_some(LINK_VALID_FOR))
 }
 
-/// Wraps the registry so that it pulls missing images from other registries. Returns the copies of
-/// whole repositories too.
+/// Wraps the registry so that it pulls missing images from upstreams. Returns the copies of whole
+/// repositories too.
 fn pulling_through(
     registry: Arc<dyn Registry>,
     stores: Arc<RoutedRegistry>,
@@ -335,8 +335,8 @@ fn pulling_through(
 }
 
 /// Says that every bucket of a configuration and the metadata beside it belong together from now
-/// on. Returns for each store, by its place, whether its metadata are empty, so that the next start
-/// reads them from the image layouts.
+/// on. Returns for each store, by its place, whether its metadata is empty, so that the next start
+/// rebuilds it from the image layouts.
 #[boxed]
 pub async fn pair(config: &Config) -> Result<BTreeMap<String, bool>, OpenStoreError> {
     let mut paired = BTreeMap::new();

@@ -1,8 +1,8 @@
-//! Refuses calls that no gateway has authorized. Each call brings a *claim*, sealed by a gateway,
-//! which lists what the client may do.
+//! Rejects calls that no gateway has authorized. Each call carries a *signed claim* from a gateway,
+//! which lists the client's permissions.
 //!
-//! Every method of the contract passes here and states the right that it needs. Gateways decide the
-//! finer points, such as which tags a push may move and which repositories a list shows.
+//! Every method of the contract passes here and states the permission that it needs. Gateways
+//! decide the finer points, such as which tags a push may move and which repositories a list shows.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use zot_contract::{
 use zot_oci::RepositoryName;
 use zot_storage::WallClock;
 
-/// A registry that serves only calls with a valid claim.
+/// A registry that serves only calls with a valid signed claim.
 #[derive(Debug)]
 pub struct AuthorizedRegistry {
     registry: Arc<dyn Registry>,
@@ -26,7 +26,7 @@ pub struct AuthorizedRegistry {
 enum ClaimRefusal {
     #[error(transparent)]
     Disbelieved(#[from] UntrustedCaller),
-    /// A gateway has a fault, or a stranger sends a claim that was read off the network.
+    /// A gateway has a fault, or a signed claim that was read off the network is replayed.
     #[error("the signed claim was issued for another user")]
     Subject,
     #[error("the signed claim does not allow the gateway to {act}")]
@@ -36,7 +36,7 @@ enum ClaimRefusal {
 impl From<ClaimRefusal> for RegistryError {
     fn from(refused: ClaimRefusal) -> Self {
         match refused {
-            // The gateway is told why, and sends the request to another node.
+            // The gateway gets the reason, and sends the request to another node.
             ClaimRefusal::Disbelieved(why) => Self::internal(why),
             refused => Self::internal(refused),
         }
@@ -64,7 +64,7 @@ impl AuthorizedRegistry {
         Ok(claim)
     }
 
-    /// The registry, if the claim of the call grants the `needed` right on `repository`. `act`
+    /// The registry, if the claim of the call grants the `needed` permission on `repository`. `act`
     /// describes it in the log.
     fn on(
         &self,
@@ -115,7 +115,7 @@ impl RegistryGate for AuthorizedRegistry {
     }
 }
 
-/// The name of a call in the log, and the rights that its claim must grant.
+/// The name of a call in the log, and the permissions that its claim must grant.
 fn needed(call: RepositoryCall<'_>) -> (&'static str, fn(GrantedActions) -> bool) {
     match call {
         // A client that may only push or only delete still learns what is there, so that it can

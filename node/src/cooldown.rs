@@ -1,5 +1,4 @@
-//! New images of other registries that wait before clients get them (`cooldown`). `zot_sync`
-//! decides which ones.
+//! The job that tracks new upstream images in `cooldown`. `zot_sync` decides which images wait.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

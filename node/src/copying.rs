@@ -1,5 +1,5 @@
-//! Scheduled copies of other registries' images (`extensions.sync`), and jobs that remove copies
-//! when there are too many. `zot_sync` decides what is copied.
+//! Scheduled sync (`extensions.sync`), and the jobs that evict images from a full pull-through
+//! cache. `zot_sync` decides what is copied.
 
 use std::{sync::Arc, time::Duration};
 
@@ -51,7 +51,7 @@ impl DeletedImages for RoutedRegistry {
 }
 
 /// Begins to copy the repositories of one registry that are due. The copies go on after the run, so
-/// that a long one does not hold up the next look.
+/// that a long one does not hold up the next check.
 struct CopyImages {
     node: Arc<StorageNode>,
     copying: Arc<RegistryCopier>,

@@ -145,7 +145,7 @@ impl Job for ReapUploads {
     }
 }
 
-/// Sums up what the job did. It looks at every store, even if one fails.
+/// Sums up what the job did. It examines every store, even if one fails.
 fn report(given_up: Vec<zot_storage::Result<usize>>) -> Result<JobReport, BoxError> {
     let ended = given_up.into_iter().sum::<zot_storage::Result<usize>>()?;
     metrics::ended_uploads(ended);

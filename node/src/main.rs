@@ -1,4 +1,4 @@
-//! The `zot-node` program: a storage node that stores content and serves it to gateways.
+//! The `zot-node` binary: a storage node that stores content and serves it to gateways.
 
 use std::process::ExitCode;
 

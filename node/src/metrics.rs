@@ -1,5 +1,4 @@
-//! Metrics of garbage collection, of the repositories' sizes, and of the cluster as this node knows
-//! it.
+//! Metrics for garbage collection, repository sizes, and this node's view of the cluster.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -104,7 +103,7 @@ pub(crate) fn placed(placement: &RepositoryPlacement, node: NodeId) {
     SHARE.set([], placement.shares().get(&node).map_or(0.0, |share| *share as f64 / 1000.0));
 }
 
-/// Reads who leads the cluster before each answer. A node that was removed needs no leader, and
+/// Reads who leads the cluster before each response. A node that was removed needs no leader, and
 /// does not say whether it has one.
 pub(crate) fn follow_leader(consensus: Consensus) {
     zot_metrics::before_each_answer(move || {

@@ -1,5 +1,5 @@
-//! How much space groups of repositories may use (`storage.quotas`), each repository
-//! (`storage.maxRepoBytes`), and copies of other registries' images.
+//! Storage quotas for groups of repositories (`storage.quotas`) and for each repository
+//! (`storage.maxRepoBytes`), and the size limit of the pull-through cache.
 
 use std::{io, sync::Arc, time::Duration};
 

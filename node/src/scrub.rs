@@ -1,4 +1,4 @@
-//! Checks stored content (`extensions.scrub`). `zot_storage` reads it and decides what is damaged.
+//! The scrub job (`extensions.scrub`). `zot_storage` reads the content and decides what is damaged.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Measures the space that repositories take, and that local disks have left, for the metrics.
+//! Measures repository sizes and free disk space, for the metrics.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ const MEASURE_EVERY: Duration = Duration::from_secs(30);
 const RUN_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// After repositories were measured, this many times the duration passes until the next time. So
-/// large stores spend at most a hundredth of a processor on it.
+/// large stores spend at most a hundredth of a CPU on it.
 const REST: u32 = 100;
 
 /// Starts to measure, if metrics are on.

@@ -1,4 +1,4 @@
-//! Makes a span of every call that a gateway or another node sends.
+//! Creates a trace span for every call from a gateway or another node.
 
 use std::sync::Arc;
 

@@ -94,7 +94,7 @@ async fn write(
     Ok(())
 }
 
-/// Prints the best of the rounds, in wall and processor time of both ends together.
+/// Prints the best of the rounds, in wall and CPU time of both ends together.
 async fn measured(name: &str, act: impl AsyncFn() -> Outcome<()>) -> Outcome<()> {
     if env::args().nth(1).is_some_and(|word| !name.contains(&word)) {
         return Ok(());
@@ -115,8 +115,7 @@ async fn measured(name: &str, act: impl AsyncFn() -> Outcome<()>) -> Outcome<()>
     Ok(())
 }
 
-/// The processor time of this process so far, from `/proc` (Linux counts it in hundredths of a
-/// second).
+/// The CPU time of this process so far, from `/proc` (Linux counts it in hundredths of a second).
 fn cpu_seconds() -> Outcome<f64> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let after_name = stat.rsplit_once(')').ok_or("no name")?.1;

@@ -11,19 +11,19 @@
 //!   with its causes as text. If the connection fails, the error is
 //!   [`zot_contract::RegistryError::Unavailable`] because of [`UnreachablePeer`].
 //! - **A truncated transfer is an error.** An upload marks its end, the bytes of a blob are
-//!   counted, and a page of referrers marks its last part.
+//!   counted, and a result page of referrers marks its last part.
 //! - **Sizes are limited.** A message has at most [`MESSAGE_BYTES_MAX`] bytes and a manifest at
 //!   most [`MANIFEST_BYTES_MAX`]. Flow control limits what is in flight. When a process has no free
 //!   lane, it uses gRPC.
 //! - **Calls time out.** A call without a stream ends at its
 //!   [deadline](RemoteRegistry::with_deadline), which the server knows too. A stream may take as
 //!   long as it needs, but a download ends after [`READ_IDLE_MAX`] without data, an upload after
-//!   five minutes, and every call on a connection after three seconds without an answer to a ping.
-//! - **Both ends know each other.** Every call carries a claim or a proof that its sender knows the
-//!   cluster's secret. With TLS, both ends also check certificates, and the node's must name the
-//!   host that was dialed. New certificate files apply to the next connection.
-//! - **A node that starts says what it does** ([`serve_start`]). It is as unreachable as one that
-//!   does not run, so that callers ask another one.
+//!   five minutes, and every call on a connection after three seconds without a response to a ping.
+//! - **Both ends know each other.** Every call carries a signed claim or a proof that its sender
+//!   knows the cluster secret. With TLS, both ends also check certificates, and the node's must
+//!   name the host that was dialed. New certificate files apply to the next connection.
+//! - **A starting node reports its progress** ([`serve_start`]). It is as unreachable as one that
+//!   does not run, so that callers fail over to another one.
 //! - **Neighbouring releases understand each other.** A process that does not know lanes is read by
 //!   gRPC. An error of an unknown kind arrives as unavailable or internal, as its sender marked it.
 

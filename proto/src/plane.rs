@@ -23,7 +23,7 @@ pub trait ClusterPlane: Send + Sync + 'static {
         caller: Option<SocketAddr>,
     ) -> Result<(), UntrustedCaller>;
 
-    /// Answers a message of another node. Only nodes know its content, of at most
+    /// Responds to a message of another node. Only nodes know its content, of at most
     /// [`MESSAGE_BYTES_MAX`](crate::MESSAGE_BYTES_MAX).
     async fn peer(&self, message: Bytes) -> Result<Bytes, PlaneError>;
 
@@ -48,7 +48,7 @@ pub trait ClusterPlane: Send + Sync + 'static {
     /// all gateways.
     fn note_audited(&self, changes: Vec<AuditedChange>);
 
-    /// Moves a member's repositories to the others. It finishes requests under way.
+    /// Moves a member's repositories to the others. It finishes requests in progress.
     async fn drain(&self, node: NodeId) -> Result<(), PlaneError>;
 
     /// Gives a draining member its share again.
@@ -74,7 +74,7 @@ pub enum PlaneError {
     /// The node refuses calls of this process.
     #[error(transparent)]
     Disbelieved(UntrustedCaller),
-    /// The members cannot agree at the moment, or the node does not answer. The same call may
+    /// The members cannot agree at the moment, or the node does not respond. The same call may
     /// succeed later.
     #[error("the cluster does not respond")]
     Unavailable(#[source] BoxError),

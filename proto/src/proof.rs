@@ -1,6 +1,6 @@
-//! How a call proves that its sender knows the cluster's secret: in its metadata, which older
-//! releases ignore. While the cluster changes its secret, there is a proof for each one that the
-//! sender knows.
+//! How a call proves that its sender knows the cluster secret: in its gRPC metadata, which older
+//! releases ignore. During a secret rotation, there is a proof for each secret that the sender
+//! knows.
 
 use bytes::Bytes;
 use tonic::{Request, metadata::MetadataValue};

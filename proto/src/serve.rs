@@ -31,13 +31,13 @@ pub struct ServeError(#[source] tonic::transport::Error);
 /// How serving ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServeOutcome {
-    /// Every call was answered.
+    /// Every call got a response.
     Drained,
     /// Some calls were cut off when their time was over.
     CutOff,
 }
 
-/// Serves until `stop` is cancelled. Calls and transfers under way may then finish for as long as
+/// Serves until `stop` is cancelled. Calls and transfers in progress may then finish for as long as
 /// `drain_within` says. Callers learn that they must make new calls elsewhere, or over a new
 /// connection.
 pub async fn serve(
@@ -50,8 +50,7 @@ pub async fn serve(
     serve_connections(transport::incoming(listener.into(), tls), services, drain_within, stop).await
 }
 
-/// Serves connections that the caller brings: those of a
-/// [`PlaneNetwork`](crate::PlaneNetwork).
+/// Serves connections that the caller provides: those of a [`PlaneNetwork`](crate::PlaneNetwork).
 pub async fn serve_connections(
     incoming: impl Stream<Item = io::Result<PlaneConnection>> + Send,
     services: PlaneServices,

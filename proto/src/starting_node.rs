@@ -1,4 +1,5 @@
-//! Answers the callers of a node that starts. They learn what it does, and ask another node.
+//! Responds to the callers of a starting node. They learn its progress, and fail over to another
+//! node.
 
 use std::{convert::Infallible, future, sync::Arc, time::Duration};
 
@@ -12,7 +13,7 @@ use zot_runtime::tls::TlsSource;
 
 use crate::{UnreachablePeer, status, transport};
 
-/// How long callers may take to close their connections. They have an answer already.
+/// How long callers may take to close their connections. They have a response already.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 
 /// The other process is a node that starts. It did nothing that it was asked.
@@ -38,7 +39,7 @@ impl From<StartingNode> for RegistryError {
     }
 }
 
-/// Answers every call with what `doing` returns, until `stop` is cancelled.
+/// Responds to every call with what `doing` returns, until `stop` is cancelled.
 #[boxed]
 pub async fn serve_start(
     listener: Arc<TcpListener>,

@@ -1,4 +1,4 @@
-//! The clock that signs requests to AWS. It corrects this machine's time by that of the service.
+//! The clock that signs AWS requests. It corrects the skew between this machine and the service.
 //!
 //! AWS refuses signatures that are more than a quarter of an hour off (DynamoDB: five minutes).
 //! Without the correction, a machine with a wrong clock could not use AWS.

@@ -1,4 +1,5 @@
-//! Signed requests to services of AWS of which one call is needed. Their SDKs take long to compile.
+//! Signed requests to AWS services of which only one call is needed. Their SDKs are slow to
+//! compile.
 
 use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_credential_types::provider::ProvideCredentials as _;

@@ -1,5 +1,5 @@
-//! Shared by all clients of services of AWS: the clock that their requests are signed with, the
-//! HTTP client, and requests to services without an SDK here.
+//! Shared by all AWS clients: the request signing clock, the HTTP client, and requests to services
+//! whose SDK is not used.
 
 mod clock;
 mod http;

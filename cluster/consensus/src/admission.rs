@@ -45,7 +45,7 @@ impl ConsensusNode {
         let membership = self.membership();
         match membership.get_node(&id) {
             Some(known) if *known == peer => return Ok(ConsensusResponse::Done),
-            // Changing the address is safe, because a node answers only messages for its own
+            // Changing the address is safe, because a node accepts only messages for its own
             // identity.
             Some(_) => self.change(ChangeMembers::SetNodes([(id, peer)].into()), true).await?,
             None if storage == MemberStorage::Local => return Err(ConsensusError::FixedMembers),
@@ -85,7 +85,7 @@ impl ConsensusNode {
         }
     }
 
-    /// Removes a member and tells it.
+    /// Removes a member and notifies it.
     pub(crate) async fn remove_member(
         &self,
         id: NodeId,
@@ -159,8 +159,8 @@ impl ConsensusNode {
         }
     }
 
-    /// Fails unless a majority of the remaining voters answers: without one, the cluster could
-    /// never change anything again.
+    /// Fails unless a quorum of the remaining voters responds: without one, the cluster could never
+    /// change anything again.
     fn expect_majority_without(&self, id: NodeId) -> Result<(), ConsensusError> {
         let stay: Vec<NodeId> =
             self.membership().voter_ids().filter(|voter| *voter != id).collect();
@@ -215,11 +215,11 @@ impl ConsensusNode {
             .find(|id| is_there(id) && lag(id).is_some_and(|lag| lag <= LAG_ENTRIES_MAX))
     }
 
-    /// Tells a member that it was removed. If the message is lost, the member finds out when it
-    /// next sends a sign of life.
+    /// Notifies a member of its removal. If the message is lost, the member finds out when it next
+    /// sends a heartbeat.
     async fn let_go(&self, member: NodeContact) {
         if member.id == self.id {
-            // This node is the leader: it must first tell the others that the change is final.
+            // This node is the leader: it must first notify the others that the change is final.
             tokio::time::sleep(self.timings().heartbeat * 3).await;
             self.end_as(ClusterParticipation::Removed).await;
         } else {

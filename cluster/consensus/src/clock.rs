@@ -60,12 +60,12 @@ pub(crate) struct MemberLiveness {
 pub(crate) struct LivenessLimits {
     /// How long a member may be silent before it counts as down.
     pub(crate) silence: Duration,
-    /// How often members send signs of life.
+    /// How often members send heartbeats.
     pub(crate) presence: Duration,
 }
 
 impl MemberLiveness {
-    /// Notes a sign of life.
+    /// Notes a heartbeat.
     pub(crate) fn hear(&mut self, id: NodeId, now: Instant) {
         self.heard.insert(id, now);
         self.left.remove(&id);

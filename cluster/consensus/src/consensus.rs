@@ -1,4 +1,4 @@
-//! The interface of this crate: opens, asks and closes a node.
+//! The public interface of this crate: opens, queries and closes a node.
 
 use std::{
     fmt,
@@ -141,7 +141,7 @@ impl Consensus {
         self.0.standing.subscribe()
     }
 
-    /// Returns the cluster's status as the leader knows it. If the leader does not answer, returns
+    /// Returns the cluster's status as the leader knows it. If the leader does not respond, returns
     /// what this node knows.
     ///
     /// # Errors
@@ -171,7 +171,7 @@ impl Consensus {
     ///
     /// # Errors
     /// It does not, which is [`ConsensusError::OtherStorage`] or [`ConsensusError::OtherStore`], or
-    /// the leader does not answer.
+    /// the leader does not respond.
     #[boxed]
     pub async fn confirm_stores(&self) -> Result<(), ConsensusError> {
         self.0.request(self.0.join_request(true)).await.map(drop)
@@ -234,7 +234,7 @@ impl Consensus {
         let known =
             self.0.applied.with(|agreed| agreed.membership.membership().get_node(&id).is_some());
         match self.0.request(LeaderRequest::Remove { id, loss }).await {
-            // The answer to the first attempt was lost: that attempt removed the member.
+            // The response to the first attempt was lost: that attempt removed the member.
             Err(ConsensusError::UnknownMember(_)) if known => Ok(()),
             other => other.map(drop),
         }
@@ -243,7 +243,7 @@ impl Consensus {
     /// Invites the node at an address, which must not belong to a cluster yet.
     ///
     /// # Errors
-    /// The node does not answer, or belongs to a cluster already.
+    /// The node does not respond, or belongs to a cluster already.
     #[boxed]
     pub async fn join(&self, address: &str) -> Result<(), ConsensusError> {
         self.0.outbound.cluster().ok_or(ConsensusError::NoCluster)?;

@@ -1,10 +1,9 @@
 //! Decides when to hold an election.
 //!
-//! openraft 0.9 has no pre-vote. A node that is cut off would raise its term with every election of
-//! its own, and depose the leader when it comes back. So openraft's elections are off. A node
-//! stands for election only after a majority has confirmed that it hears no leader either and would
-//! vote for the node. A node that is cut off never gets a majority: it keeps its term, and its
-//! return disturbs no one.
+//! openraft 0.9 has no pre-vote. A partitioned node would raise its term with every election of its
+//! own, and depose the leader when it comes back. So openraft's elections are off. A node starts an
+//! election only after a quorum has confirmed that it hears no leader either and would vote for the
+//! node. A partitioned node never gets a quorum: it keeps its term, and its return disturbs no one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -101,7 +100,7 @@ impl ConsensusNode {
             && (voters == [self.id] || self.has_lost_leader())
     }
 
-    /// Asks the voters, and stops once a majority agrees.
+    /// Asks the voters, and stops once a quorum agrees.
     async fn would_be_elected(&self, membership: &Membership) -> bool {
         let last = self.raft.data_metrics().borrow().last_log;
         let others = membership.nodes().filter(|(id, _)| **id != self.id);
@@ -140,8 +139,8 @@ impl ConsensusNode {
     }
 }
 
-/// Returns whether nodes are a majority of every set of voters. During a change of members there
-/// are two sets.
+/// Returns whether nodes are a quorum of every set of voters. During a change of members there are
+/// two sets.
 pub(crate) fn is_majority(membership: &Membership, nodes: &[NodeId]) -> bool {
     membership
         .get_joint_config()

@@ -51,7 +51,7 @@ pub enum ConsensusError {
         do_not(silent)
     )]
     NoMajority {
-        /// The names of the voters that do not answer.
+        /// The names of the voters that do not respond.
         silent: Vec<String>,
     },
     /// This node does not lead.
@@ -92,7 +92,7 @@ pub enum ConsensusError {
     KeepsRepositories {
         /// The name of the member.
         name: String,
-        /// Whether it keeps the records of users, too.
+        /// Whether it keeps the user records, too.
         users: bool,
     },
     /// No other member can take over what a member has on its own disk.
@@ -148,7 +148,7 @@ pub struct NodeContact {
     pub address: String,
 }
 
-/// Begins "… not answer" with the names of those that do not.
+/// Begins "… not respond" with the names of those that do not.
 pub(crate) fn do_not(names: &[String]) -> String {
     match names {
         [] => "others do".to_owned(),

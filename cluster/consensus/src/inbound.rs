@@ -1,4 +1,4 @@
-//! Answers messages from other nodes.
+//! Handles messages from other nodes.
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
@@ -16,10 +16,10 @@ use crate::{
 };
 
 impl Consensus {
-    /// Handles a message that arrived from another node, and returns the answer.
+    /// Handles a message that arrived from another node, and returns the response.
     ///
     /// # Errors
-    /// The answer cannot be encoded. All other errors are part of the answer.
+    /// The response cannot be encoded. All other errors are part of the response.
     #[boxed]
     pub async fn handle(&self, message: Bytes) -> Result<Bytes, ConsensusError> {
         let answer = match wire::read(&message) {

@@ -1,5 +1,5 @@
-//! The leader's work: it carries out requests, watches which members are alive, and makes joined
-//! nodes voters.
+//! The leader's work: it executes requests, tracks which members are alive, and promotes new nodes
+//! to voters.
 
 use std::{
     future::Future,
@@ -75,7 +75,7 @@ impl ConsensusNode {
         self.raft.metrics().borrow().state == ServerState::Leader
     }
 
-    /// Returns whether a majority answered recently. `None` stands for a leader that has just been
+    /// Returns whether a quorum responded recently. `None` stands for a leader that has just been
     /// elected.
     pub(crate) fn has_majority(&self, millis_since_quorum_ack: Option<u64>) -> bool {
         millis_since_quorum_ack
@@ -94,7 +94,7 @@ impl ConsensusNode {
         Ok(ConsensusResponse::Held(self.write(command).await? != RaftCommandOutcome::Refused))
     }
 
-    /// Limits the time of a change to the log. A leader without a majority does not even begin one,
+    /// Limits the time of a change to the log. A leader without a quorum does not even begin one,
     /// because it would stay in its log unconfirmed.
     pub(crate) async fn within_operation<F: Future<Output = WriteResult>>(
         &self,
@@ -109,7 +109,7 @@ impl ConsensusNode {
         }
     }
 
-    /// Returns whether a majority answered recently. A leader without any answer yet waits for it:
+    /// Returns whether a quorum responded recently. A leader without any response yet waits for it:
     /// it may have started again alone, still as leader.
     async fn is_followed(&self) -> bool {
         let mut metrics = self.raft.metrics();
@@ -201,7 +201,7 @@ impl ConsensusNode {
         }
     }
 
-    /// Returns whether a majority answers this leader but sends it no signs of life. Those members
+    /// Returns whether a quorum responds to this leader but sends it no heartbeats. Those members
     /// can elect another leader without it.
     fn is_out_of_reach(&self) -> bool {
         let (membership, now, silence) =
@@ -213,8 +213,8 @@ impl ConsensusNode {
         is_majority(&membership, &missed.collect::<Vec<_>>())
     }
 
-    /// Pauses the heartbeats until the others have elected another leader. They answer this one but
-    /// cannot reach it, so that it would mark them as down and they could not send it requests.
+    /// Pauses the heartbeats until the others have elected another leader. They respond to this one
+    /// but cannot reach it, so that it would mark them as down and they could not send it requests.
     async fn give_way(&self) {
         tracing::warn!(
             "this node is the leader, but the others cannot reach it: it pauses until they have elected another leader"

@@ -22,7 +22,7 @@ use crate::{
 /// The others wait this part of a lease longer, in case their clocks run faster than the holder's.
 const CLOCK_DRIFT_PARTS: u32 = 10;
 
-/// The right to run a job for a limited time.
+/// A lease: the exclusive right to run a job for a limited time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobLease {
     /// The name of the job.
@@ -43,7 +43,7 @@ impl JobLease {
 }
 
 impl Consensus {
-    /// Asks for the right to run a job for a time. Returns `None` if another node has it.
+    /// Requests the lease of a job. Returns `None` if another node has it.
     ///
     /// # Errors
     /// The cluster cannot agree. The lease may have been granted all the same; it ends by itself.
@@ -129,7 +129,7 @@ impl ConsensusNode {
     ) -> Result<ConsensusResponse, ConsensusError> {
         let known = self.applied.with(|agreed| agreed.jobs.get(&job).cloned()).unwrap_or_default();
         if known.is_held(known.turn.epoch, &holder) {
-            // It is the same request again, because the first answer was lost.
+            // It is the same request again, because the first response was lost.
             return Ok(ConsensusResponse::Leased(Some(known.turn.epoch)));
         }
         if !self.is_free(&job, &known, &holder) {

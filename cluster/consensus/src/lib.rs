@@ -1,8 +1,8 @@
-//! How the nodes of a cluster agree on their members, the members' states and the leases of jobs:
-//! Raft, with its log on each node's disk.
+//! Consensus on cluster membership, member states and job leases: Raft, with its log on each node's
+//! disk.
 //!
 //! [`Consensus::open`] starts a node. In the background it joins its cluster, or forms one. The
-//! caller brings a [`ConsensusTransport`] that carries messages between nodes, and passes those
+//! caller provides a [`ConsensusTransport`] that carries messages between nodes, and passes those
 //! that arrive to [`Consensus::handle`].
 
 mod admission;

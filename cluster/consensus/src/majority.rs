@@ -1,4 +1,4 @@
-//! Tells operators in the log that the cluster has lost its majority.
+//! Logs when the cluster loses or regains its quorum.
 
 use std::sync::Arc;
 

@@ -44,7 +44,7 @@ pub(crate) struct ConsensusNode {
     pub(crate) tasks: BackgroundTasks,
     pub(crate) leader_contact: Mutex<LeaderContact>,
     pub(crate) attendance: Mutex<MemberLiveness>,
-    /// Whether this node is about to stop: it then sends no more signs of life to the leader.
+    /// Whether this node is about to stop: it then sends no more heartbeats to the leader.
     pub(crate) aside: AtomicBool,
     /// Held while the members change.
     pub(crate) changing: tokio::sync::Mutex<()>,
@@ -120,7 +120,7 @@ impl ConsensusNode {
 
     /// Sends a request to the leader, directly or through the node that this one takes for the
     /// leader. Tries again until the operation's time is up if there is no leader or it does not
-    /// answer.
+    /// respond.
     pub(crate) async fn request(
         &self,
         request: LeaderRequest,

@@ -46,12 +46,12 @@ impl ConsensusOptions {
 /// Intervals and time limits. All nodes of a cluster should have the same.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsensusTimings {
-    /// How often the leader sends a heartbeat, and how long it waits for the answer to an entry.
+    /// How often the leader sends a heartbeat, and how long it waits for the response to an entry.
     pub heartbeat: Duration,
     /// How long after a heartbeat a follower neither stands for election nor votes. It must be
     /// several heartbeats.
     pub leadership: Duration,
-    /// How often a node sends the leader a sign of life.
+    /// How often a node sends the leader a heartbeat.
     pub presence: Duration,
     /// How long a member may be silent before the leader marks it as down.
     pub silence: Duration,
@@ -82,7 +82,7 @@ impl Default for ConsensusTimings {
 ///   gets.
 #[async_trait]
 pub trait ConsensusTransport: Send + Sync + Debug {
-    /// Sends a message to the node at an address and returns its answer.
+    /// Sends a message to the node at an address and returns its response.
     async fn call(
         &self,
         address: &str,
@@ -91,7 +91,7 @@ pub trait ConsensusTransport: Send + Sync + Debug {
     ) -> Result<Bytes, TransportError>;
 }
 
-/// Why a message got no answer.
+/// Why a message got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
     /// The node refuses messages of this one and did not handle it.

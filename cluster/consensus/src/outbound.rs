@@ -27,7 +27,7 @@ use crate::{
     wire::{self, ConsensusMessage, ConsensusRequest, ConsensusResponse},
 };
 
-/// The first and the longest pause before replication tries a node again that does not answer, in
+/// The first and the longest pause before replication tries a node again that does not respond, in
 /// milliseconds.
 const BACKOFF_MILLIS: (u64, u64) = (100, 1000);
 
@@ -80,7 +80,7 @@ impl ConsensusSender {
         }
     }
 
-    /// Sends a request to the node at an address. With `to`, only that node answers it.
+    /// Sends a request to the node at an address. With `to`, only that node responds to it.
     pub(crate) async fn ask(
         &self,
         address: &str,
@@ -134,9 +134,8 @@ impl ConsensusSender {
         self.addresses.lock().get(&node.id).unwrap_or(&node.address).clone()
     }
 
-    /// Sends a sign of life to the node at an address, and to the leader that it names if it does
-    /// not lead. Returns whether this node is a member; only a leader that a majority follows can
-    /// say so.
+    /// Sends a heartbeat to the node at an address, and to the leader that it names if it does not
+    /// lead. Returns whether this node is a member; only a leader that a quorum follows can say so.
     pub(crate) async fn say_present(
         &self,
         address: &str,

@@ -1,4 +1,4 @@
-//! Signs of life: how the leader knows which members are alive, and how a node learns that it was
+//! Heartbeats: how the leader knows which members are alive, and how a node learns that it was
 //! removed.
 
 use std::sync::{Arc, atomic::Ordering};
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl ConsensusNode {
-    /// Sends signs of life to the leader for as long as the node is a member.
+    /// Sends heartbeats to the leader for as long as the node is a member.
     pub(crate) async fn be_present(self: Arc<Self>) {
         let mut round = 0;
         loop {
@@ -36,7 +36,7 @@ impl ConsensusNode {
             {
                 continue;
             }
-            // The known leader does not answer: another member may know a newer one.
+            // The known leader does not respond: another member may know a newer one.
             round += 1;
             if self.leader_id() == known
                 && let Some(member) = self.other_member(round)
@@ -49,8 +49,8 @@ impl ConsensusNode {
         }
     }
 
-    /// Tells the leader that this node is about to stop. If the message is lost, the leader notices
-    /// the silence.
+    /// Notifies the leader that this node is about to stop. If the message is lost, the leader
+    /// notices the silence.
     pub(crate) async fn take_leave(&self) {
         if let Some(leader) = self.leader().filter(|leader| leader.id != self.id) {
             let told = self
@@ -64,8 +64,8 @@ impl ConsensusNode {
         }
     }
 
-    /// Notes a sign of life. Only a leader that a majority still follows may say that the sender is
-    /// no member.
+    /// Notes a heartbeat. Only a leader that a quorum still follows may say that the sender is no
+    /// member.
     pub(crate) async fn present(
         &self,
         from: &NodeContact,
@@ -91,8 +91,8 @@ impl ConsensusNode {
         self.raft.metrics().borrow().current_leader
     }
 
-    /// Waits for an answer, but not once this node follows another leader: a new leader that a
-    /// majority does not greet soon gives way.
+    /// Waits for a response, but not once this node follows another leader: a new leader steps down
+    /// unless a quorum soon sends it heartbeats.
     async fn unless_another_leads<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
         let (known, mut metrics) = (self.leader_id(), self.raft.metrics());
         let another = metrics.wait_for(|metrics| {
@@ -104,8 +104,8 @@ impl ConsensusNode {
         }
     }
 
-    /// Sends a sign of life to a node, and to the leader that it names if it does not lead. Returns
-    /// whether the leader answered.
+    /// Sends a heartbeat to a node, and to the leader that it names if it does not lead. Returns
+    /// whether the leader responded.
     pub(crate) async fn check_membership(&self, asked: &NodeContact) -> bool {
         let address = self.outbound.address_of(asked);
         let asking =

@@ -1,4 +1,4 @@
-//! Decides under which identity a node starts again.
+//! Decides which identity a node has after a restart.
 //!
 //! A node that its cluster removed in the meantime takes a new identity and asks to join. The
 //! members know that the old identity is gone, and the old state is useless.
@@ -45,7 +45,7 @@ pub(crate) async fn identify(
     Ok(ConsensusSender::new(contact(new), None, transport))
 }
 
-/// Asks the leader whether this node is still a member. If no leader answers soon, the node finds
+/// Asks the leader whether this node is still a member. If no leader responds soon, the node finds
 /// out later.
 async fn was_removed(outbound: &ConsensusSender, options: &ConsensusOptions) -> bool {
     if outbound.cluster().is_none() {

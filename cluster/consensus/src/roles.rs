@@ -30,7 +30,8 @@ struct ClusterLease {
 }
 
 impl ClusterRoles {
-    /// Returns the roles of a node. `owns` tells whether the node owns a repository at the moment.
+    /// Returns the roles of a node. `owns` returns whether the node owns a repository at the
+    /// moment.
     pub fn new(consensus: Consensus, owns: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self { consensus, owns: Box::new(owns) }
     }

@@ -1,4 +1,4 @@
-//! The settings of openraft. Its own elections are off: see `election.rs`.
+//! The openraft settings. Its own elections are disabled: see `election.rs`.
 
 use std::time::Duration;
 

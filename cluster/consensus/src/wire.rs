@@ -16,7 +16,7 @@ use crate::{
     state::LeaseHolder,
 };
 
-/// A message with its sender and receiver. A node answers only messages for its own identity and
+/// A message with its sender and receiver. A node accepts only messages for its own identity and
 /// cluster, so that a new node at an old address cannot be mistaken for the old one.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ConsensusMessage {
@@ -44,11 +44,11 @@ pub(crate) enum ConsensusRequest {
     Snapshot { vote: Vote, meta: SnapshotMeta, state: String },
     /// Asks whether the node would vote for the sender, whose log ends at `last`.
     MayLead { last: Option<LogId> },
-    /// Tells the leader that the sender is alive.
+    /// Notifies the leader that the sender is alive.
     Present,
-    /// Tells the leader that the sender is about to stop.
+    /// Notifies the leader that the sender is about to stop.
     Leave,
-    /// Tells the node that it was removed.
+    /// Notifies the node of its removal.
     Removed,
     /// Asks the leader to do something.
     Lead(LeaderRequest),
@@ -103,7 +103,7 @@ pub(crate) enum LeaderRequest {
     Status,
 }
 
-/// The answer to a [`ConsensusRequest`].
+/// The response to a [`ConsensusRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ConsensusResponse {

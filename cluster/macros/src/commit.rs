@@ -1,6 +1,5 @@
-//! The commit that a program is built from. After a commit, only the sources that use the macro are
-//! compiled again. A build script would cause that for its whole crate and everything that depends
-//! on it.
+//! The commit that a binary is built from. After a commit, only the sources that use the macro are
+//! recompiled. A build script would recompile its whole crate and everything that depends on it.
 
 use std::{
     env, iter,
@@ -13,7 +12,7 @@ use proc_macro::TokenStream;
 /// Names the commit where git cannot, as in a container or an unpacked archive.
 const VARIABLE: &str = "ZOT_COMMIT";
 
-/// Stands for the commit if nothing tells it.
+/// Stands for the commit if it is unknown.
 const UNKNOWN: &str = "unknown";
 
 /// The most directories from a crate up to the workspace.

@@ -16,7 +16,7 @@ pub fn commit(_: TokenStream) -> TokenStream {
 /// crate.
 ///
 /// Otherwise the compiler translates the body of an `async fn` where it is first awaited, together
-/// with all that it awaits itself: in each program and in each test. Use this for functions that
+/// with all that it awaits itself: in each binary and in each test. Use this for functions that
 /// other crates await and that do much.
 #[proc_macro_attribute]
 pub fn boxed(_: TokenStream, function: TokenStream) -> TokenStream {

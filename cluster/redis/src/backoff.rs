@@ -1,4 +1,4 @@
-//! Pauses between attempts to connect.
+//! Backoff between connection attempts.
 
 use std::time::Duration;
 

@@ -118,7 +118,7 @@ impl RedisConnection {
         &self.0.prefix
     }
 
-    /// Returns how often it has connected. After a new connection, another server may answer, or
+    /// Returns how often it has connected. After a new connection, another server may respond, or
     /// the same one after a restart. A connection to a cluster changes its servers without being
     /// counted.
     #[must_use]
@@ -126,7 +126,7 @@ impl RedisConnection {
         self.0.links.load(Ordering::Acquire)
     }
 
-    /// Returns whether a server answers now.
+    /// Returns whether a server responds now.
     pub async fn is_reachable(&self) -> bool {
         self.ping().await.is_ok()
     }
@@ -137,7 +137,7 @@ impl RedisConnection {
     }
 
     /// Returns a setting of the server, or of any server of a cluster; `None` if the server does
-    /// not tell it, as with many managed services.
+    /// not report it, as with many managed services.
     pub async fn setting(&self, name: &str) -> Result<Option<String>> {
         let mut command = redis::cmd("CONFIG");
         command.arg("GET").arg(name);
@@ -175,7 +175,7 @@ impl RedisConnection {
         self.command("take a value", redis::cmd("EVAL").arg(TAKE).arg(1).arg(key.as_str())).await
     }
 
-    /// Sends a command that may run twice, and parses its answer.
+    /// Sends a command that may run twice, and parses its response.
     pub(crate) async fn command<T: FromRedisValue>(
         &self,
         act: &'static str,

@@ -1,4 +1,4 @@
-//! Opens links. Errors in the settings show before the first connection.
+//! Opens connections. Errors in the settings show before the first connection.
 
 use std::{fmt, fs, io, path::Path, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Errors of Redis.
+//! Redis errors.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -10,7 +10,7 @@ pub enum RedisOpenError {
     /// The settings are invalid.
     #[error("configure Redis: {0}")]
     Settings(String),
-    /// The file of certificate authorities cannot be read.
+    /// The file of CA certificates cannot be read.
     #[error("read `{path}`", path = path.display())]
     ReadAuthorities {
         /// The file.
@@ -19,7 +19,7 @@ pub enum RedisOpenError {
         #[source]
         source: io::Error,
     },
-    /// The file of certificate authorities has no certificate, or an invalid one.
+    /// The file of CA certificates has no certificate, or an invalid one.
     #[error("find certificates in `{path}`", path = path.display())]
     Authorities {
         /// The file.
@@ -45,13 +45,13 @@ pub enum RedisCommandError {
         #[source]
         source: Arc<RedisError>,
     },
-    /// No answer came in time. Trying later may help.
+    /// No response came in time. Trying later may help.
     #[error("{act} in Redis: timed out")]
     TimedOut {
         /// The action that failed, as a verb with its object.
         act: &'static str,
     },
-    /// The server refused the command, or gave an unexpected answer.
+    /// The server refused the command, or gave an unexpected response.
     #[error("{act} in Redis")]
     Refused {
         /// The action that failed, as a verb with its object.

@@ -4,11 +4,11 @@
 //! <prefix>:uploads:{<id>}            one upload in progress
 //! <prefix>:uploads:<store>:{<id>}    the same, where a process has several stores
 //! <prefix>:rate:<limit>:{<client>}   when the next request of a client is due
-//! <prefix>:sessions:{<id>}           one session of a browser
-//! <prefix>:logins:{<id>}             one login in a browser that is under way
+//! <prefix>:sessions:{<id>}           one browser session
+//! <prefix>:logins:{<id>}             one single sign-on login in progress
 //! <prefix>:rows:{<store>}            the metadata of a store
-//! <prefix>:order:{<store>}           the order of these metadata
-//! <prefix>:commits:<id>:{<store>}    the outcome of a change to these metadata
+//! <prefix>:order:{<store>}           the sort order of this metadata
+//! <prefix>:commits:<id>:{<store>}    the outcome of a change to this metadata
 //! <prefix>:members:{<nodes>}         the last known members of the cluster that was found by the nodes of a configuration
 //! ```
 //!

@@ -6,7 +6,7 @@ use zot_config::redis::RedisConfig;
 
 /// The time to connect, for all servers of a list together, unless `dial_timeout` sets it.
 const DIAL: Duration = Duration::from_secs(2);
-/// The time for an answer, unless `read_timeout` or `write_timeout` sets it.
+/// The time for a response, unless `read_timeout` or `write_timeout` sets it.
 const ANSWER: Duration = Duration::from_secs(2);
 /// The longest timeout. A longer one would hold requests for longer than clients wait.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct RedisLimits {
     /// The time to connect, for all servers together.
     pub(crate) dial: Duration,
-    /// The time for one answer.
+    /// The time for one response.
     pub(crate) answer: Duration,
     /// The most attempts of a command.
     pub(crate) attempts: u32,
@@ -56,7 +56,7 @@ impl RedisLimits {
     }
 
     /// Returns the time for a whole command: waiting for another caller that connects, connecting,
-    /// and the answer.
+    /// and the response.
     pub(crate) fn command(&self) -> Duration {
         2 * self.dial + self.answer
     }

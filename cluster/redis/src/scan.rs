@@ -1,4 +1,4 @@
-//! Lists the keys of a room on all primaries.
+//! Lists the keys of a namespace on all primaries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::{
     link::OpenRedisConnection,
 };
 
-/// The number of keys that a server scans for one page.
+/// The number of keys that a server scans for one result page.
 const PAGE_KEYS: usize = 1000;
 /// The action in errors.
 const ACT: &str = "list keys";

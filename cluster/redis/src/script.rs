@@ -1,4 +1,4 @@
-//! Scripts over several keys. The server runs each as one step.
+//! Lua scripts over several keys. The server runs each atomically.
 
 use bytes::Bytes;
 use redis::{Cmd, ErrorKind, ServerErrorKind};

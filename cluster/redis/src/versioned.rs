@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Writes if the stored revision is the expected one; empty stands for no value. A writer that got
-/// no answer repeats the same `call`, and learns the result of the first attempt. The server's
+/// no response repeats the same `call`, and learns the result of the first attempt. The server's
 /// clock sets the time of writing.
 const WRITE: &str = "
 local held = redis.call('HMGET', KEYS[1], 'revision', 'call')

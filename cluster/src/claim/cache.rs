@@ -1,5 +1,5 @@
-//! Remembers claims that were sealed or opened recently. One pull makes a dozen requests with the
-//! same claim, and a fleet pulls all day, so that sealing and checking it once saves work.
+//! Caches signed claims that were sealed or opened recently. One pull makes a dozen requests with
+//! the same claim, and a fleet pulls all day, so sealing and verifying it once saves work.
 
 use std::{
     num::NonZeroUsize,
@@ -33,7 +33,7 @@ struct CachedSeal {
     by: u64,
 }
 
-/// Opens the claims of gateways.
+/// Opens the signed claims of gateways.
 #[derive(Debug)]
 pub struct ClaimOpener {
     keys: ClaimKeys,

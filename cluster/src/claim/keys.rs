@@ -1,5 +1,4 @@
-//! The secrets of a cluster that are valid now: one, or several while the cluster changes from one
-//! to the next.
+//! The cluster secrets that are currently valid: one, or several during a rotation.
 //!
 //! Members learn a new secret at different times. So a process seals each call with every secret
 //! that it knows, and accepts a call if one of the seals is right. No order of the members can then
@@ -11,7 +10,7 @@ use parking_lot::RwLock;
 
 use super::{Claim, ClaimKey, ClusterCall, SEAL_BYTES, UntrustedCaller, code, read, split};
 
-/// The most seals of a call that are looked at.
+/// The most seals of a call that are examined.
 const SEALS_MAX: usize = 8;
 
 /// Begins the text of a claim that has several seals. A process that knows the oldest secret skips
@@ -72,7 +71,7 @@ impl ClaimKeys {
     }
 
     /// Proves a call that is made now, once with each secret. The oldest comes first: a release
-    /// that knows no changes of the secret looks only at that.
+    /// without secret rotation checks only that one.
     pub fn prove(&self, call: ClusterCall<'_>) -> Vec<Vec<u8>> {
         self.ring().keys.iter().rev().map(|key| key.prove(call)).collect()
     }

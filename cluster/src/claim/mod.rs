@@ -1,7 +1,8 @@
-//! How the processes of a cluster recognise each other: by a secret that only they know.
+//! Signed claims: how the processes of a cluster authenticate each other with the cluster secret.
+//! They are unrelated to JWT claims.
 //!
-//! A gateway decides who may do what to which repository, and tells the node in a [`Claim`] sealed
-//! with that secret. The node refuses what the claim does not grant. All other calls on the
+//! A gateway authorizes each request, and passes the granted permissions to the node in a [`Claim`]
+//! sealed with that secret. The node refuses what the claim does not grant. All other calls on the
 //! internal plane carry a [proof](ClusterCall). Without the secret, a process that reaches the
 //! internal plane can do nothing there.
 
@@ -38,7 +39,7 @@ const PURPOSE: &[u8] = b"zot internal claim, version 1";
 pub struct Claim {
     /// The user; empty for an anonymous one.
     pub subject: String,
-    /// The rights that the gateway grants.
+    /// The permissions that the gateway grants.
     pub grants: GrantedRights,
     /// When the gateway decided, in seconds since 1970.
     issued_s: u64,
@@ -47,7 +48,7 @@ pub struct Claim {
     proves_calls: bool,
 }
 
-/// The rights that a claim grants.
+/// The permissions that a claim grants.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum GrantedRights {
     /// Some acts on one repository.
@@ -61,7 +62,7 @@ pub enum GrantedRights {
     },
     /// The list of repositories. The gateway removes those that the user may not see.
     Catalog,
-    /// The records of users, for the gateway itself.
+    /// The user records, for the gateway itself.
     Users,
 }
 
@@ -81,18 +82,18 @@ pub struct GrantedActions {
 /// Why a node refuses a call: it does not believe that a process of its cluster sent it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UntrustedCaller {
-    /// The call carries neither a claim nor a proof.
+    /// The call carries neither a signed claim nor a proof.
     #[error(
         "the call does not prove that its sender knows `cluster.claimKey`: upgrade the sender if it runs an older release than the cluster"
     )]
     Unproven,
-    /// The claim or proof was sealed with another key, or changed on the way.
+    /// The signed claim or proof was sealed with another key, or changed on the way.
     #[error("the sender and the node have different values of `cluster.claimKey`")]
     Seal,
     /// The seal is right, but the claim has an unknown form.
     #[error("the sender runs a release that the node does not understand")]
     Unreadable,
-    /// The claim or proof is too old, or comes from a clock that is too far off.
+    /// The signed claim or proof is too old, or comes from a clock that is too far off.
     #[error("the clocks of the sender and of the node are more than 90 minutes apart")]
     Time,
 }
@@ -113,12 +114,12 @@ impl UntrustedCaller {
 }
 
 impl Claim {
-    /// Makes a claim now.
+    /// Creates a signed claim at the current time.
     pub fn new(subject: impl Into<String>, grants: GrantedRights) -> Self {
         Self::made_at(SystemTime::now(), subject, grants)
     }
 
-    /// Makes a claim at a time.
+    /// Creates a signed claim at a given time.
     pub fn made_at(time: SystemTime, subject: impl Into<String>, grants: GrantedRights) -> Self {
         Self { subject: subject.into(), grants, issued_s: seconds(time), proves_calls: true }
     }

@@ -1,9 +1,9 @@
-//! Proof that the sender of a call knows the cluster's secret.
+//! Proof that the sender of a call knows the cluster secret.
 //!
 //! Calls for images carry a [`Claim`](super::Claim). Every other call on the internal plane carries
 //! a proof: a seal over everything that the call asks for, and the time. A proof that was read off
-//! the network is therefore useless for any other call. It can repeat the same call for as long as
-//! claims live; only `cluster.tls` prevents that.
+//! the network is therefore useless for any other call. It can replay the same call until it
+//! expires; only `cluster.tls` prevents that.
 
 use std::time::SystemTime;
 

@@ -23,11 +23,11 @@ pub(crate) const CALLS_AT_A_TIME: usize = 16;
 const RETRIES_MAX: u32 = 10;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The name of no upstream registry. A cache that is asked for content of this origin answers with
+/// The name of no upstream registry. A cache that is asked for content of this origin responds with
 /// what it stores, and fetches nothing.
 const NO_UPSTREAM: &str = "(stored)";
 
-/// A registry, with the rights of its operator. Clones share it.
+/// A registry, with the permissions of its operator. Clones share it.
 #[derive(Debug, Clone)]
 pub struct RegistryAccess {
     registry: Arc<dyn Registry>,
@@ -47,7 +47,7 @@ impl RegistryAccess {
         Self { user: user.into(), ..self.clone() }
     }
 
-    /// Makes a context for one call: a claim expires before a long import ends.
+    /// Makes a context for one call: a signed claim expires before a long import ends.
     fn granted(&self, grants: GrantedRights) -> CallContext {
         let claim = self.claims.as_ref().map(|claims| claims.seal(&*self.user, grants));
         let cx = CallContext::new(CallSubject::of_name(&self.user), RequestId::new("archive"));

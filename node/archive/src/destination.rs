@@ -1,6 +1,6 @@
 //! The files that an export writes: an open file or pipe, a new file, or its parts.
 //!
-//! New files get their names only when all of them are complete and on the medium.
+//! New files get their names only when all of them are complete and synced to disk.
 
 use std::{
     fs::{self, File},
@@ -17,7 +17,7 @@ use crate::{
     parts::{PARTS_MAX, directory_of, part_path, parts_beside},
 };
 
-/// The system is asked to write to the medium after so many bytes. So the medium works while the
+/// The kernel is asked to write to the medium after so many bytes. So the medium works while the
 /// next bytes are read, and the progress is true.
 const WRITTEN_BACK_BYTES: u64 = 8 << 20;
 
@@ -39,7 +39,7 @@ pub enum ArchiveDestination {
 #[derive(Debug)]
 pub(crate) struct ArchiveWriter {
     file: File,
-    /// The bytes in `file`, and those of them that the system was asked to write back.
+    /// The bytes in `file`, and those of them that the kernel was asked to write back.
     written: u64,
     written_back: u64,
     part_bytes: u64,
@@ -102,7 +102,7 @@ impl ArchiveWriter {
     }
 
     fn check_room(&self) -> Result<()> {
-        // Some file systems do not tell their size. Writing finds out then.
+        // Some file systems do not report their size. Writing finds out then.
         let disk = fstatvfs(&self.file).ok().filter(|disk| disk.f_blocks > 0 && self.is_regular());
         match disk.map(|disk| disk.f_bfree.saturating_mul(disk.f_frsize)) {
             Some(free) if free < self.bytes => Err(self.no_room(&format!("has {free} bytes free"))),

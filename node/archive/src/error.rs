@@ -1,4 +1,4 @@
-//! The reasons why an export or an import ends early.
+//! Errors of exports and imports.
 
 use std::{io, path::Path};
 

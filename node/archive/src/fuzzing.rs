@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` read archives that it makes up.
+//! Lets `tests/fuzz` read generated archives.
 
 use std::io::Cursor;
 

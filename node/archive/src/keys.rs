@@ -1,4 +1,4 @@
-//! Signs the list of an archive, and verifies that. The signature has the form of `cosign
+//! Signs the list of an archive, and verifies the signature. The signature has the form of `cosign
 //! sign-blob`: base64 of ECDSA P-256 with SHA-256, or of Ed25519.
 
 use std::{fs::File, io::Read as _, path::Path};

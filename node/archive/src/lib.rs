@@ -1,4 +1,5 @@
-//! Carries images from one registry to another in a file: `zot export` and `zot import`.
+//! Air-gapped transfer: moves images between registries in an archive, with `zot export` and `zot
+//! import`.
 //!
 //! An archive is an OCI image layout in a tar. It begins with a list of its content (`list`), which
 //! fixes the name, size and digest of every entry that follows. So a signature of the list covers

@@ -16,7 +16,7 @@ use crate::{ArchiveError, Result};
 pub(crate) const LIST_NAME: &str = "zot-export.json";
 pub(crate) const SIGNATURE_NAME: &str = "zot-export.json.sig";
 
-/// The names of the files for other programs, in the order in which an archive has them.
+/// The names of the files for other tools, in the order in which an archive has them.
 pub(crate) const LAYOUT_NAMES: [&str; 3] = ["oci-layout", "index.json", "manifest.json"];
 
 /// The format that this release writes, and the newest that it reads.

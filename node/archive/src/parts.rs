@@ -69,7 +69,7 @@ pub(crate) fn files_of(named: &[PathBuf]) -> Result<Vec<PathBuf>> {
         None => one.clone(),
     };
     let parts = parts_beside(&archive)?;
-    // Opening the file tells why it is not there.
+    // Opening the file shows why it is not there.
     if parts.is_empty() { Ok(named.to_vec()) } else { in_order(&parts) }
 }
 

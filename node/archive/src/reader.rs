@@ -1,4 +1,4 @@
-//! Reads an archive, and holds each entry against the list.
+//! Reads an archive, and validates each entry against the list.
 //!
 //! No name in an archive ever becomes a path. An entry has exactly the name and size that the list
 //! gives to its place, or the archive is refused.
@@ -214,7 +214,7 @@ impl EntryReader {
         Ok(bytes)
     }
 
-    /// Reads the end of the tar. Other programs would read entries that the list does not cover.
+    /// Reads the end of the tar. Other tools would read entries that the list does not cover.
     pub(crate) fn end_archive(&mut self) -> Result<()> {
         let position = self.source.position();
         if self.source.read(END.len() as u64)? != END {

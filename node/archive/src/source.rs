@@ -1,4 +1,4 @@
-//! The bytes of an archive that is read: a file, its parts, or a pipe.
+//! The input of an import: a file, its parts, or a pipe.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! The headers of a tar. An archive has regular files and nothing else.
+//! Tar headers. An archive has only regular files.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Names of sinks: one for people, and one for the rows of events that wait.
+//! Sink names: one for display, and one for the rows of queued events.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use url::Url;

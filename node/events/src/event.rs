@@ -1,4 +1,4 @@
-//! An event, and its form in JSON.
+//! An event and its JSON form.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,5 +1,5 @@
-//! Sends each event as a POST: its attributes are headers, its data is the body (CloudEvents, "HTTP
-//! Protocol Binding", binary mode).
+//! Webhooks: sends each event as a POST: its attributes are headers, its data is the body
+//! (CloudEvents, "HTTP Protocol Binding", binary mode).
 
 use std::{
     str::FromStr,
@@ -26,7 +26,7 @@ use crate::{
 /// The `User-Agent`.
 const USER_AGENT: &str = concat!("zot/", env!("CARGO_PKG_VERSION"));
 
-/// The most bytes of an answer that are read, so that the connection can be used again.
+/// The most bytes of a response that are read, so that the connection can be used again.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
 
 /// The statuses that refuse the event itself.

@@ -1,7 +1,8 @@
-//! Sends [CloudEvents](https://cloudevents.io) to the sinks of `extensions.events`: over HTTP, and
-//! to NATS.
+//! Sends [CloudEvents](https://cloudevents.io) to the sinks of `extensions.events`: webhooks and
+//! NATS.
 //!
-//! A sink sends one event at a time and says whether it arrived. The caller repeats what did not.
+//! A sink sends one event at a time and reports whether it was delivered. The caller retries failed
+//! deliveries.
 
 mod address;
 mod event;
@@ -44,7 +45,7 @@ pub enum SendError {
     /// The sink wants no event before a pause is over, whatever the event is about.
     #[error("the sink asks for a pause: {reason}")]
     Busy {
-        /// Its answer.
+        /// Its response.
         reason: String,
         /// The pause.
         pause: Duration,
@@ -86,7 +87,7 @@ impl SendError {
     }
 }
 
-/// Prepares a sink. It need not answer yet. The files of its certificates may change while it is
+/// Prepares a sink. It need not respond yet. The files of its certificates may change while it is
 /// used.
 pub fn open(settings: &EventSink) -> Result<Arc<dyn CloudEventSink>, OpenSinkError> {
     Ok(Arc::new(renewed::RenewedSink::open(settings)?))

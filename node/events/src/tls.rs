@@ -1,11 +1,11 @@
-//! TLS towards a sink (`tlsconfig`).
+//! TLS for connections to a sink (`tlsconfig`).
 
 use rustls::ClientConfig;
 use zot_config::extensions::EventTls;
 use zot_runtime::tls::{TlsError, TrustedCertificates, with_certificate};
 
-/// Returns the configuration of a client, without ALPN protocols. Without an authority in the
-/// settings, those of the system count.
+/// Returns the configuration of a client, without ALPN protocols. Without a CA in the settings,
+/// those of the system count.
 pub(crate) fn client(settings: Option<&EventTls>) -> Result<ClientConfig, TlsError> {
     let authority = settings.and_then(|tls| tls.ca_cert_file.as_deref());
     let builder = authority

@@ -1,4 +1,4 @@
-//! Sinks against real receivers: logins, TLS, refusals and receivers that do not answer.
+//! Sinks against real receivers: authentication, TLS, rejections and unresponsive receivers.
 
 #![cfg(test)]
 
@@ -236,7 +236,7 @@ fn the_error_about_a_proxy_does_not_show_its_password() {
     );
 }
 
-/// Returns whether a server of NATS can run here. If not, reports that the test is skipped.
+/// Returns whether a NATS server can run here. If not, reports that the test is skipped.
 fn available(test: &str) -> bool {
     Nats::available().inspect_err(|reason| skip(&format!("zot-events::{test}"), reason)).is_ok()
 }

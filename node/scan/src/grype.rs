@@ -16,7 +16,7 @@ use crate::{
 
 const PROGRAM: &str = "grype";
 
-/// The program that lists the content of images for Grype's makers.
+/// The SBOM generator from Grype's makers.
 const LISTER: &str = "syft";
 
 /// The format of the databases that are published, and the first release that reads it. Earlier

@@ -35,7 +35,7 @@ pub enum UnscannableImage {
         /// The free bytes.
         free: u64,
     },
-    /// The store does not answer.
+    /// The store does not respond.
     #[error("read the image")]
     Read(#[from] RegistryError),
     /// The files cannot be written.

@@ -1,12 +1,12 @@
-//! Finds known vulnerabilities in images. Programs that users install do the work:
+//! Finds known vulnerabilities in images. An external scanner does the work:
 //! [Trivy](https://trivy.dev) or [Grype](https://github.com/anchore/grype).
 //!
 //! | file | does |
 //! |---|---|
 //! | `layout.rs` | writes an image to a directory that scanners read |
-//! | `memory.rs` | says how much memory a scanner may use |
-//! | `program.rs` | runs a program that may hang, crash, or want all of the machine |
-//! | `trivy.rs`, `grype.rs` | say how to call each scanner, and read what it prints |
+//! | `memory.rs` | computes a scanner's memory limit |
+//! | `program.rs` | runs a process that may hang, crash, or exhaust the machine |
+//! | `trivy.rs`, `grype.rs` | invoke each scanner, and parse its output |
 //!
 //! Another scanner is another implementation of [`Scanner`].
 
@@ -32,7 +32,7 @@ pub trait Scanner: Debug + Send + Sync {
     /// Its name for people.
     fn name(&self) -> &'static str;
 
-    /// Brings the database up to date.
+    /// Updates the database.
     async fn update(&self) -> Result<(), ProgramError>;
 
     /// The version of the database; nothing if there is none yet.

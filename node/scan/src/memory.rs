@@ -1,5 +1,5 @@
-//! The memory that a scanner may use: a part of what there is, so that a scan which needs more
-//! fails alone. If a container runs out of memory, the system ends the registry too.
+//! The memory limit of a scanner: a fraction of the available memory, so that only the scan fails
+//! if it needs more. If a container runs out of memory, the kernel kills the registry too.
 
 use std::{fs, path::Path};
 

@@ -1,5 +1,5 @@
-//! Runs a scanner: without the registry's credentials, after all other work of the machine, and
-//! with limits on time, memory and output.
+//! Runs a scanner: without the registry's credentials, at the lowest priority, and with limits on
+//! time, memory and output.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -25,10 +25,10 @@ use crate::memory;
 /// The longest run.
 const RUN_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// The largest file that the program may write, in bytes. Databases take one or two GiB.
+/// The largest file that the process may write, in bytes. Databases take one or two GiB.
 const FILE_BYTES_MAX: u64 = 8 << 30;
 
-/// The most bytes that the program may print.
+/// The most bytes that the process may print.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 /// The most bytes of its last message that are kept.
 const MESSAGE_BYTES_MAX: usize = 500;
@@ -42,7 +42,7 @@ const NO_MEMORY: [&str; 2] = ["out of memory", "cannot allocate memory"];
 /// A part of Trivy's error when another process has locked its directory.
 const IN_USE: &str = "in use by another process";
 
-/// A program failed.
+/// A process failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramError {
     /// It is not installed.
@@ -118,7 +118,7 @@ impl ProgramError {
     }
 }
 
-/// Ends a program with all that it started.
+/// Kills a process and its children.
 struct ProcessGroup(Option<Pid>);
 
 impl Drop for ProcessGroup {
@@ -136,7 +136,7 @@ pub fn scratch(directory: &Path) -> PathBuf {
     directory.join("scratch")
 }
 
-/// Runs a program whose `directory` is its home, and returns what it prints.
+/// Runs a process whose `directory` is its home, and returns what it prints.
 pub(crate) async fn run(
     program: &Path,
     arguments: &[&OsStr],
@@ -170,7 +170,7 @@ pub(crate) async fn run(
     let mut child = command.spawn().map_err(failed)?;
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     let _group = ProcessGroup(pid);
-    // `Data` counts memory that the program can write to. Its address space says little: Go
+    // `Data` counts memory that the process can write to. Its address space says little: Go
     // reserves much of it, and maps the database there.
     for (resource, bytes) in [(Resource::Data, memory), (Resource::Fsize, FILE_BYTES_MAX)] {
         prlimit(pid, resource, Rlimit { current: Some(bytes), maximum: Some(bytes) })
@@ -190,9 +190,9 @@ pub(crate) async fn run(
     Err(failure(name, status, &String::from_utf8_lossy(&messages), memory))
 }
 
-/// Says why a program failed that could use `limit` bytes of memory.
+/// Says why a process failed that could use `limit` bytes of memory.
 fn failure(program: String, status: ExitStatus, messages: &str, limit: u64) -> ProgramError {
-    // The system kills programs when it runs out of memory.
+    // The kernel kills processes when it runs out of memory.
     if status.signal() == Some(Signal::KILL.as_raw())
         || NO_MEMORY.iter().any(|words| messages.contains(words))
     {
@@ -204,7 +204,7 @@ fn failure(program: String, status: ExitStatus, messages: &str, limit: u64) -> P
     ProgramError::Failed { program, status, message: last(messages) }
 }
 
-/// Reads everything that a program prints. What is beyond the limit is lost, and then the program
+/// Reads everything that a process prints. What is beyond the limit is lost, and then the process
 /// ends because nobody reads it.
 async fn read(from: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();

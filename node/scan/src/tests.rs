@@ -1,4 +1,4 @@
-//! The scanners, played by scripts that answer as the real programs do.
+//! Tests with scripts that behave like the real scanners.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, sync::Arc};
 

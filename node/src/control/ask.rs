@@ -1,4 +1,5 @@
-//! The command line's end: asks the running process, or opens the stores if none runs.
+//! The command line's side of the control socket: sends a request to the running process, or opens
+//! the stores if none runs.
 
 use std::{io, path::PathBuf};
 
@@ -73,7 +74,7 @@ impl From<OpenStoreError> for ControlError {
 }
 
 /// Has a request executed by the process that runs with this configuration on this host, or here if
-/// there is none. Calls `take` with each answer.
+/// there is none. Calls `take` with each response.
 #[boxed]
 pub async fn ask(
     config: &Config,
@@ -128,7 +129,7 @@ pub(super) async fn connect(
     }
 }
 
-/// Sends a request to a process, and takes its answers. The inner error is the reason that the
+/// Sends a request to a process, and takes its responses. The inner error is the reason that the
 /// process gives.
 pub(super) async fn ask_process(
     stream: UnixStream,

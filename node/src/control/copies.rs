@@ -1,4 +1,4 @@
-//! Copies of other registries' images, on request.
+//! `zot sync`: on-request sync from upstreams, and its status.
 
 use serde::{Deserialize, Serialize};
 use zot_contract::RegistryError;
@@ -20,7 +20,7 @@ use crate::activity::unix_ms;
 /// that does not list its repositories, there is one without a repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopiedRepository {
-    /// The other registry.
+    /// The upstream.
     pub upstream: String,
     /// The requests that it still allows, if it says so.
     pub requests_left: Option<u64>,
@@ -30,7 +30,7 @@ pub struct CopiedRepository {
     pub requests_period_s: Option<u64>,
     /// The repository here.
     pub repository: Option<String>,
-    /// Its name at the other registry.
+    /// Its name at the upstream.
     pub there: Option<String>,
     /// Whether it is being copied.
     pub is_running: bool,
@@ -54,7 +54,7 @@ pub struct CopiedRepository {
     pub waiting: Vec<WaitingTag>,
 }
 
-/// A tag whose new image at the other registry waits.
+/// A tag whose new image at the upstream waits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitingTag {
     /// The repository here, with the tag.

@@ -36,8 +36,8 @@ impl ControlExecutor {
         Self { node, format: Arc::new(move || format), owns: Arc::new(|_| true), is_running: false }
     }
 
-    /// Executes a request. Returns its answers, and the work, which has to be polled until it ends.
-    /// Dropping the work stops it.
+    /// Executes a request. Returns its responses, and the work, which has to be polled until it
+    /// ends. Dropping the work stops it.
     pub(super) fn execute(
         &self,
         request: ControlRequest,

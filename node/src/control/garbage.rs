@@ -1,4 +1,4 @@
-//! Garbage collection on request.
+//! `zot gc`: garbage collection on request.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Opens the stores for one command, if no process answers on the socket.
+//! Opens the stores for one command, if no process listens on the control socket.
 
 use std::{
     fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration,
@@ -145,8 +145,8 @@ pub fn check_owners(config: &Config) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Refuses remote stores whose metadata are on the disk of another host or container. Opening such
-/// a store would make new metadata from the bucket. They would lack what the registry stores later,
+/// Refuses remote stores whose metadata is on the disk of another host or container. Opening such a
+/// store would make new metadata from the bucket. They would lack what the registry stores later,
 /// which the next command would remove as garbage.
 fn check_metadata(config: &Config) -> Result<(), ControlError> {
     for file in

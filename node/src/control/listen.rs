@@ -1,4 +1,4 @@
-//! Executes the requests that arrive on the socket.
+//! Executes the requests that arrive on the control socket.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -112,7 +112,7 @@ async fn serve(
     }
 }
 
-/// Writes answers as they arrive, and a sign of life while there are none.
+/// Writes responses as they arrive, and a heartbeat while there are none.
 async fn write(
     writer: &mut OwnedWriteHalf,
     mut answers: Receiver<ControlResponse>,

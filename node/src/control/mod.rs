@@ -1,11 +1,11 @@
-//! Commands that look into the stores and act on them, also while the registry runs.
+//! Administrative commands that inspect and change the stores, also while the registry runs.
 //!
-//! A store on the local disk is locked by its process. So the command line asks that process over a
-//! socket beside the lock (`ask.rs`, `listen.rs`). If none listens, it opens the stores itself
+//! A store on the local disk is locked by its process. So the command line calls that process over
+//! a socket beside the lock (`client.rs`, `listen.rs`). If none listens, it opens the stores itself
 //! (`here.rs`). Either way, `ControlExecutor::execute` does the work.
 //!
 //! A new command is a variant of [`ControlRequest`] and an arm of `ControlExecutor::execute`. Its
-//! answers can have any type that serializes.
+//! responses can have any type that serializes.
 
 mod ask;
 mod backup;
@@ -54,25 +54,25 @@ pub use tags::{EarlierTag, RestoredTag, RestoredTagCounts};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ControlRequest {
-    /// Names what garbage collection removes, now and later. Answers with [`PlannedContent`].
+    /// Names what garbage collection removes, now and later. Responds with [`PlannedContent`].
     PlanCollection,
-    /// Collects garbage now. Answers with a [`CollectedRepository`] for each repository that had
+    /// Collects garbage now. Responds with a [`CollectedRepository`] for each repository that had
     /// any.
     CollectGarbage,
-    /// Says which tags retention keeps, and why. Answers with [`DecidedTag`]s.
+    /// Says which tags retention keeps, and why. Responds with [`DecidedTag`]s.
     PlanRetention {
         /// The repository; all of them without it.
         repository: Option<TextValue<RepositoryName>>,
     },
-    /// Lets the next run of retention remove what it is held for. Answers with a
+    /// Lets the next run of retention remove what it is held for. Responds with a
     /// [`ConfirmedRetention`] for each repository whose run was held.
     ConfirmRetention {
         /// The repository; all of them without it.
         repository: Option<TextValue<RepositoryName>>,
     },
-    /// Reads and hashes everything that is stored. Answers with a [`CheckedImage`] for each image.
+    /// Reads and hashes everything that is stored. Responds with a [`CheckedImage`] for each image.
     Scrub,
-    /// Lists earlier values of the tags of a repository, or of one tag. Answers with
+    /// Lists earlier values of the tags of a repository, or of one tag. Responds with
     /// [`EarlierTag`]s, the oldest of each tag first.
     ListEarlierTags {
         /// The repository.
@@ -80,7 +80,7 @@ pub enum ControlRequest {
         /// The tag; all tags without it.
         tag: Option<TextValue<Tag>>,
     },
-    /// Points a tag to a manifest that it, or another tag, pointed to before. Answers with a
+    /// Points a tag to a manifest that it, or another tag, pointed to before. Responds with a
     /// [`RestoredTag`].
     RestoreTag {
         /// The repository.
@@ -90,7 +90,7 @@ pub enum ControlRequest {
         /// The manifest; the last earlier value of the tag without it.
         digest: Option<TextValue<Digest>>,
     },
-    /// Brings back deleted tags. Answers with a [`RestoredTagCounts`] for each repository that has
+    /// Restores deleted tags. Responds with a [`RestoredTagCounts`] for each repository that has
     /// lost any.
     RestoreTags {
         /// The repository; all of them without it.
@@ -99,40 +99,39 @@ pub enum ControlRequest {
         /// epoch.
         removed_since_unix_ms: Option<u64>,
     },
-    /// Finds the known vulnerabilities of an image. Answers with [`FoundVulnerability`]s, the worst
-    /// first.
+    /// Finds the known vulnerabilities of an image. Responds with [`FoundVulnerability`]s, the
+    /// worst first.
     ScanImage {
         /// The image.
         image: ImageName,
     },
-    /// Says how the scheduled copies of other registries went. Answers with [`CopiedRepository`]s.
-    /// Needs a running registry.
+    /// Says how the scheduled copies of upstreams went. Responds with [`CopiedRepository`]s. Needs
+    /// a running registry.
     ListCopies,
-    /// Copies images from other registries now. Answers with [`CopyResult`]s.
+    /// Copies images from upstreams now. Responds with [`CopyResult`]s.
     CopyImages {
-        /// The images; all that are copied by schedule if there are none.
+        /// The images; all that are mirrored by scheduled sync if there are none.
         images: Vec<ImageName>,
     },
-    /// Says how far other sites and targets are. Answers with [`ReplicationLine`]s. Needs a running
-    /// registry.
+    /// Reports the replication progress of sites and targets. Responds with [`ReplicationLine`]s.
+    /// Needs a running registry.
     ShowReplication,
     /// Serves the registry to the caller from then on, over the connection of this request.
     OpenRegistry,
-    /// Lets new images of other registries in that wait, and copies them. Answers with
-    /// [`CopyResult`]s.
+    /// Releases new upstream images from cooldown, and copies them. Responds with [`CopyResult`]s.
     AcceptImages {
         /// The images.
         images: Vec<AcceptedName>,
     },
     /// Lists everything that a backup copies, and then keeps garbage collection back until the
-    /// caller is gone. Answers with [`ContentPart`](zot_storage::backup::ContentPart)s.
+    /// caller is gone. Responds with [`ContentPart`](zot_storage::backup::ContentPart)s.
     ListContent,
-    /// Restores content from a backup. Answers with [`RestoredRepository`]s.
+    /// Restores content from a backup. Responds with [`RestoredRepository`]s.
     Restore(RestoreRequest),
 }
 
 impl ControlRequest {
-    /// Whether other registries take part.
+    /// Whether upstreams take part.
     pub(crate) fn needs_upstreams(&self) -> bool {
         matches!(self, Self::ListCopies | Self::CopyImages { .. } | Self::AcceptImages { .. })
     }
@@ -152,7 +151,7 @@ pub struct ImageName {
 pub struct AcceptedName {
     /// The repository.
     pub repository: TextValue<RepositoryName>,
-    /// A tag, which stands for the image that it has at the other registry now, or a digest.
+    /// A tag, which stands for the image that it has at the upstream now, or a digest.
     pub reference: TextValue<ManifestReference>,
 }
 

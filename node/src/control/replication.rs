@@ -1,4 +1,4 @@
-//! `zot replication status`: how far other sites and targets are.
+//! `zot replication status`: the progress of sites and targets.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::replication::{PeerStatus, RepositoryStatus};
 
-/// A line of the status: a site or a target, or one of its repositories.
+/// A row of the status: a site or a target, or one of its repositories.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "camelCase")]
 pub enum ReplicationLine {

@@ -1,14 +1,14 @@
-//! Answers to a request, in the order in which they are found.
+//! Responses to a request, streamed in the order in which they are produced.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use zot_contract::BoxError;
 
-/// The most answers that wait for the caller to read them.
+/// The most responses that wait for the caller to read them.
 const WAITING_MAX: usize = 64;
 
-/// A part of the answer to a request.
+/// A part of the response to a request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ControlResponse {
@@ -31,12 +31,12 @@ pub struct ControlProgress {
     pub all: u64,
 }
 
-/// Sends the answers to one request.
+/// Sends the responses to one request.
 #[derive(Debug, Clone)]
 pub(super) struct ControlResponseSender(mpsc::Sender<ControlResponse>);
 
 impl ControlResponseSender {
-    /// Returns answers, and the end at which they arrive.
+    /// Returns responses, and the end at which they arrive.
     pub(super) fn new() -> (Self, mpsc::Receiver<ControlResponse>) {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         (Self(sender), receiver)
@@ -51,7 +51,7 @@ impl ControlResponseSender {
         self.send(ControlResponse::Remark(remark.into())).await
     }
 
-    /// Tells how far the work is, unless the caller still has to read earlier answers.
+    /// Reports how far the work is, unless the caller still has to read earlier responses.
     pub(super) fn progress(&self, progress: ControlProgress) {
         self.0.try_send(ControlResponse::Progress(progress)).ok();
     }

@@ -1,4 +1,4 @@
-//! Decisions of retention on request.
+//! `zot retention`: retention decisions on request.
 
 use serde::{Deserialize, Serialize};
 use zot_contract::{CallContext, Catalog, PageRequest};
@@ -51,7 +51,7 @@ pub struct ConfirmedRetention {
     pub tags: usize,
     /// All tags.
     pub all_tags: usize,
-    /// The images without tags that go.
+    /// The untagged images that go.
     pub untagged: usize,
 }
 

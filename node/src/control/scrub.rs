@@ -1,4 +1,4 @@
-//! A check of all content on request.
+//! `zot scrub`: verifies all content on request.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,7 +11,7 @@ use super::{
     response::ControlResponseSender,
 };
 
-/// The progress is told in so many steps.
+/// Progress is reported in so many steps.
 const STEPS: usize = 1000;
 
 /// An image after a check, with zot's names.

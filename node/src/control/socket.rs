@@ -1,4 +1,5 @@
-//! The address of the socket: a file beside the lock of a store that only one process can open.
+//! The address of the control socket: a file beside the lock of a store that only one process can
+//! open.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -25,8 +26,8 @@ const NAME: &str = "control.sock";
 const PATH_BYTES_MAX: usize = 100;
 
 /// Returns the directory of the socket: that of the first store that only one process can open, or
-/// of downloads from other registries. There is none if other processes can open all stores, and
-/// need no socket.
+/// of downloads from upstreams. There is none if other processes can open all stores, and need no
+/// socket.
 pub(super) fn directory(config: &Config) -> Option<PathBuf> {
     let own = config.storage.stores().find_map(|(_, store)| stores::own_directory(config, store));
     let downloads =
@@ -61,7 +62,7 @@ impl ControlSocket {
         Ok(socket)
     }
 
-    /// Waits for a caller that has the rights of this process.
+    /// Waits for a caller that has the permissions of this process.
     pub(super) async fn accept(&self) -> io::Result<UnixStream> {
         loop {
             let (stream, _) = self.listener.accept().await?;

@@ -1,4 +1,4 @@
-//! Earlier values of tags.
+//! `zot tags`: tag history and restore.
 
 use serde::{Deserialize, Serialize};
 use zot_contract::{CallContext, CallSubject, PastTag, RequestId};
@@ -115,8 +115,8 @@ impl ControlExecutor {
         answers.item(&RestoredTag { digest: digest.to_string(), held_until_unix_ms }).await
     }
 
-    /// Brings back all deleted tags of a repository, or those that retention has removed since a
-    /// time, from one repository or from all.
+    /// Restores all deleted tags of a repository, or those that retention has removed since a time,
+    /// from one repository or from all.
     pub(super) async fn restore_tags(
         &self,
         only: Option<RepositoryName>,

@@ -1,4 +1,4 @@
-//! Requests and answers on the socket: one JSON object a line.
+//! The protocol of the control socket: requests and responses as JSON Lines.
 //!
 //! The caller sends one [`SocketRequest`]. The process sends [`SocketResponse`]s, the last of which
 //! is [`SocketResponse::Done`] or [`SocketResponse::Failed`]. While it has nothing to say, it sends
@@ -14,10 +14,10 @@ use tokio::io::{
 
 use super::{ControlRequest, ControlResponse, execute::BoxError};
 
-/// The version of this protocol. New requests and answers need no new one.
+/// The version of this protocol. New requests and responses need no new one.
 const VERSION: u32 = 1;
 
-/// The longest line. Requests have a few names, and answers are sent in parts.
+/// The longest line. Requests have a few names, and responses are sent in parts.
 pub(super) const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// The longest time between two lines, for both ends.

@@ -1,14 +1,14 @@
-//! Sends the events of a store to a sink.
+//! Delivers the events of a store to a sink.
 //!
-//! A round goes through all events that wait. Several repositories are sent at a time, each in the
+//! A round goes through all queued events. Several repositories are sent at a time, each in the
 //! order of its events. If one event fails, the later ones of its repository wait for the next
 //! round. If several repositories fail in a row, the sink does not work, and the round ends. The
 //! next one begins after them, and ends with them: the sink may only refuse what these have. A
 //! round also ends if the sink asks for a pause.
 //!
-//! Events are removed after the sink has taken them, several in one transaction: pushes wait for
-//! the disk too. If this process dies in between, or another one looks after the repository from
-//! now on, these events are sent again.
+//! Events are removed after the sink has accepted them, several in one transaction: pushes wait for
+//! the disk too. If this process dies in between, or another one takes over the repository, these
+//! events are sent again.
 
 use std::{
     sync::{
@@ -38,7 +38,7 @@ const PAUSE_TO_GATHER: Duration = Duration::from_millis(200);
 /// How long events may stay after the sink has taken them.
 const FORGET_WITHIN: Duration = Duration::from_secs(1);
 
-/// How often to look for events that other processes have written.
+/// How often to poll for events that other processes have written.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Repositories whose events are sent at a time. If as many fail in a row, the round ends.

@@ -1,4 +1,4 @@
-//! Events in the form that zot gives them.
+//! Events in zot's format.
 
 use serde::Serialize;
 use zot_config::extensions::EventsConfig;

@@ -1,4 +1,4 @@
-//! Metrics of events, by the type of their sink.
+//! Event metrics, by sink type.
 
 use zot_metrics::{Counters, Gauges};
 

@@ -1,5 +1,5 @@
-//! Events about changes (`extensions.events`): opens the sinks, and sends them what the stores have
-//! noted.
+//! Webhooks and events (`extensions.events`): opens the sinks, and delivers the events that the
+//! stores have recorded.
 
 mod delivery;
 mod message;

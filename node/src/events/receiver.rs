@@ -1,5 +1,5 @@
-//! A sink as all stores of this process see it: whether it works, and whether it wants events at
-//! the moment.
+//! The state of a sink that all stores of this process share: whether it is healthy, and whether it
+//! currently accepts events.
 
 use std::{
     future::pending,
@@ -47,7 +47,7 @@ impl EventReceiver {
         Self { id, kind, place, naming, sink, is_failing, paused_until: Mutex::default(), is_gone }
     }
 
-    /// Sends an event. If the answer is about all events, it counts for all stores.
+    /// Sends an event. If the response is about all events, it counts for all stores.
     pub(super) async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
         let sent = self.sink.send(event).await;
         match &sent {

@@ -1,4 +1,4 @@
-//! Events for sinks of which some fail.
+//! Event delivery when some sinks fail.
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
@@ -19,13 +19,13 @@ use super::{EventReceiver, delivery::EventDelivery};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Take,
-    /// It takes the event, and the answer is lost.
+    /// It takes the event, and the response is lost.
     Lose,
     Fail,
     Refuse,
 }
 
-/// A sink with prepared answers. It takes all further events.
+/// A sink with prepared responses. It takes all further events.
 #[derive(Debug, Default)]
 struct Prepared {
     answers: Mutex<Vec<Answer>>,
@@ -47,7 +47,7 @@ impl CloudEventSink for Prepared {
     }
 }
 
-/// A sink that never answers.
+/// A sink that never responds.
 #[derive(Debug, Default)]
 struct Hanging(Notify);
 
@@ -129,7 +129,7 @@ async fn a_sink_that_hangs_delays_neither_pushes_nor_other_sinks() {
     let (hanging, working) = (Arc::<Hanging>::default(), Arc::<Prepared>::default());
     let stuck = tokio::spawn(delivery(&engine, 1, hanging.clone()).run());
     push(&engine, "a", "v1").await;
-    // From here on, the first sink has an event that it never answers.
+    // From here on, the first sink has an event that it never responds.
     hanging.0.notified().await;
     push(&engine, "a", "v2").await;
     push(&engine, "b", "v1").await;

@@ -1,9 +1,9 @@
 //! Refuses requests for repositories that another member of the cluster owns.
 //!
 //! - *With shared storage*, every member can serve every repository. Ownership only helps caches
-//!   and locality; safety rests on the stores' conditional writes. A caller with an older view is
-//!   told to look up the owner again, unless the request has a body, which cannot be sent twice.
-//! - *With local storage*, only the owner has the repository. Any other node must not answer that
+//!   and locality; safety rests on the stores' conditional writes. A caller with an older view has
+//!   to look up the owner again, unless the request has a body, which cannot be sent twice.
+//! - *With local storage*, only the owner has the repository. Any other node must not report that
 //!   something is absent.
 
 use std::{fmt, sync::Arc, time::Duration};

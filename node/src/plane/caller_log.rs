@@ -1,5 +1,5 @@
 //! Logs callers of the internal plane whose secret is wrong or old. They may call several times a
-//! second, so not each call is logged.
+//! second, so the log is rate-limited.
 
 use std::{
     collections::BTreeMap,

@@ -45,13 +45,13 @@ impl ConsensusTransport for GrpcConsensusTransport {
     ) -> Result<Bytes, TransportError> {
         self.0.call(address, message, within).await.map_err(|error| match error {
             PeerError::Disbelieved { why, .. } => TransportError::Disbelieved(why),
-            // The wire cannot tell whether a message without an answer was handled.
+            // The wire cannot tell whether a message without a response was handled.
             error => TransportError::Failed(error.into()),
         })
     }
 }
 
-/// Answers calls for consensus.
+/// Responds to calls for consensus.
 pub struct ConsensusPlane {
     consensus: Consensus,
     keys: ClaimKeys,
@@ -73,7 +73,7 @@ type ActivityOf = Box<dyn Fn() -> BoxFuture<'static, BackgroundActivity> + Send 
 type StoreProbe = Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync>;
 
 impl ConsensusPlane {
-    /// Answers callers that know one of the cluster's secrets.
+    /// Responds to callers that know one of the cluster secrets.
     pub fn new(consensus: Consensus, keys: impl Into<ClaimKeys>) -> Self {
         let (changes, activity) = (
             Box::new(|| stream::pending().boxed()),
@@ -90,7 +90,7 @@ impl ConsensusPlane {
         }
     }
 
-    /// Tells gateways what this node changes in its stores.
+    /// Reports the changes in this node's stores to gateways.
     #[must_use]
     pub fn telling(
         self,
@@ -99,7 +99,7 @@ impl ConsensusPlane {
         Self { changes: Box::new(changes), ..self }
     }
 
-    /// Tells gateways what this node does in the background.
+    /// Reports this node's background work to gateways.
     #[must_use]
     pub fn describing(
         self,

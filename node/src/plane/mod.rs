@@ -64,7 +64,7 @@ pub struct ClusteredNode {
 
 impl ClusteredNode {
     /// Starts to listen at the address of the internal plane, so that a conflict with another
-    /// process shows at once. Until the stores are open, callers are told to ask another member.
+    /// process shows at once. Until the stores are open, callers are referred to another member.
     #[boxed]
     pub async fn bind(
         process: &ServerProcess,
@@ -205,7 +205,7 @@ impl ClusteredNode {
         error
     }
 
-    /// Returns a function that tells whether the node was removed from its cluster.
+    /// Returns a function that reports whether the node was removed from its cluster.
     pub fn is_removed(&self) -> impl Fn() -> bool + Send + Sync + use<> {
         let standing = self.consensus.standing();
         move || *standing.borrow() == ClusterParticipation::Removed

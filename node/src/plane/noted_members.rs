@@ -1,7 +1,7 @@
 //! Finds the cluster of a node that lost its disk, where the configuration names no other node.
 //!
-//! Such a node would form a second cluster over the same stores. Gateways note the members in
-//! Redis, sealed with the cluster's secret.
+//! Such a node would form a second cluster over the same stores. Gateways record the members in
+//! Redis, signed with the cluster secret.
 
 use std::time::Duration;
 

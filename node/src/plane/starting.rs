@@ -1,4 +1,4 @@
-//! The address of a node's internal plane, before the node can serve there.
+//! Listens on the address of a node's internal plane while the node starts.
 
 use std::{borrow::Cow, io, sync::Arc};
 
@@ -11,7 +11,7 @@ use zot_runtime::{listening, tls::TlsSource};
 
 use super::address::NodeEndpoint;
 
-/// Tells whoever calls a node that starts what the node does. Gateways ask another member then, and
+/// Reports the progress of a starting node to its callers. Gateways ask another member then, and
 /// show the progress if there is none.
 #[derive(Debug)]
 pub struct StartingPlane {
@@ -51,7 +51,7 @@ impl StartingPlane {
         &self.place
     }
 
-    /// Stops answering. Connections that come now wait for whoever accepts them next.
+    /// Stops responding. Connections that come now wait for whoever accepts them next.
     pub(super) async fn end(self) -> anyhow::Result<(NodeEndpoint, Arc<TcpListener>)> {
         self.stop.cancel();
         self.answering.await.context("report the startup progress to callers")?;

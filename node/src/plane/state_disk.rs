@@ -1,4 +1,4 @@
-//! Space for this node's part of the cluster's state. Without any, a node cannot take part.
+//! Disk space for this node's cluster state. Without it, a node cannot take part in its cluster.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

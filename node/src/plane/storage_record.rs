@@ -1,9 +1,8 @@
-//! A node's memory of the storage of its cluster, in `stores.json` in the directory of the
-//! cluster's state.
+//! A node's record of its cluster's storage, in `stores.json` in the cluster state directory.
 //!
-//! A node whose configuration leads elsewhere would acknowledge images that no other node finds. So
-//! it refuses to start, before it opens any store. A node that remembers nothing, because it is new
-//! or was upgraded, asks the leader.
+//! A node whose configuration points to other storage would acknowledge images that no other node
+//! finds. So it refuses to start, before it opens any store. A node without a record, because it is
+//! new or was upgraded, asks the leader.
 
 use std::{
     fs::{self, File},

@@ -6,11 +6,11 @@ use clap::{Args, Parser, Subcommand};
 use zot_config::cluster::ClusterConfig;
 use zot_process::{ReferenceCommand, VerifyArguments};
 
-/// The storage node of a clustered registry: stores images, and gives them to gateways.
+/// The storage node of a clustered registry: stores images and serves them to gateways.
 #[derive(Debug, Parser)]
 #[command(name = "zot-node", disable_version_flag = true)]
 pub(crate) struct NodeArguments {
-    /// Show the versions of the program and of the OCI distribution specification.
+    /// Show the versions of this binary and of the OCI distribution specification.
     #[arg(short = 'v', long, global = true)]
     pub(crate) version: bool,
     #[command(subcommand)]
@@ -27,7 +27,7 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         place: PlaceArguments,
     },
-    /// Check a configuration file, and the files and services that it names. Nothing is changed.
+    /// Validate a configuration file, and the files and services that it names. Changes nothing.
     Verify {
         #[command(flatten)]
         arguments: VerifyArguments,

@@ -1,4 +1,4 @@
-//! Answers the messages of other sites.
+//! Handles messages from other sites.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::text_value::TextValue;
 
-/// How long the answer to a notice waits for its changes. Then the sender asks again, so that no
+/// How long the response to a notice waits for its changes. Then the sender asks again, so that no
 /// request lasts as long as a large blob takes.
 const TAKEN_WITHIN: Duration = Duration::from_secs(2);
 /// The most notices that are worked on at a time.
@@ -44,7 +44,7 @@ impl TakingJobs {
 }
 
 impl Replicator {
-    /// Answers a message of another site.
+    /// Responds to a message of another site.
     pub(super) async fn answer(
         self: &Arc<Self>,
         sender: &CallSubject,
@@ -118,7 +118,7 @@ impl Replicator {
         })
     }
 
-    /// Begins to take changes of a site, unless that is under way for the same `number`.
+    /// Begins to take changes of a site, unless that is in progress for the same `number`.
     pub(super) fn begin_taking(
         self: &Arc<Self>,
         site: &Arc<OtherSite>,

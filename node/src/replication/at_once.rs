@@ -1,7 +1,7 @@
-//! Finds images at other sites that have not arrived here, so that clients can pull them at once.
+//! Pull at once: fetches images from other sites before replication has delivered them.
 //!
-//! A site that does not answer is not asked until it is back, and clients get what is here: a site
-//! has to work while its lines are cut.
+//! An unresponsive site is skipped until it is back, and clients get the local state: a site has to
+//! work during a network partition.
 
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 
@@ -26,12 +26,12 @@ const MISSING_PATIENCE: Duration = Duration::from_secs(5);
 /// The most blobs and manifests whose site is remembered.
 const LISTED_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 
-/// The content that clients are about to pull, because it is listed in an answer that came from
+/// The content that clients are about to pull, because it is listed in a response that came from
 /// another site.
 #[derive(Debug)]
 pub(super) struct ListedContent(Mutex<LruCache<(RepositoryName, Digest), Arc<OtherSite>>>);
 
-/// The answer for a manifest after other sites were asked.
+/// The response for a manifest after other sites were asked.
 pub(super) enum ManifestAtOnce {
     /// No site has a later change.
     AsHere,
@@ -235,7 +235,7 @@ impl Replicator {
                 Err(error) => failure = error,
             }
         }
-        // Another process may have answered for the manifest.
+        // Another process may have responded for the manifest.
         for site in self.sites_to_ask(repository, false) {
             if takes_new_content(site) && !site.peer.selection.is_partial() {
                 let reading = site.link.read_blob(repository, digest, range);
@@ -302,7 +302,7 @@ fn takes_new_content(site: &OtherSite) -> bool {
     site.peer.actions.contains(&ReplicationAction::Create)
 }
 
-/// Waits for the answer of a site as long as a client may. Later clients do not wait for a site
+/// Waits for the response of a site as long as a client may. Later clients do not wait for a site
 /// that was silent.
 async fn in_time<T>(
     site: &OtherSite,

@@ -1,6 +1,6 @@
-//! Goes through all repositories, for the changes that no queue has: those from before replication
-//! was configured, those that were dropped from a full queue, and those that a site lost with its
-//! disk.
+//! Compares all repositories, to find the changes that are in no queue: those from before
+//! replication was configured, those that were dropped from a full queue, and those that a site
+//! lost with its disk.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -20,7 +20,7 @@ use super::{
 
 /// The most repositories that are compared at a time.
 const REPOSITORIES_AT_A_TIME: usize = 8;
-/// How often to look for repositories that this node has got from another one.
+/// How often to poll for repositories that this node has got from another one.
 const OWNED_EVERY: Duration = Duration::from_secs(3);
 
 type CompareResult = Result<Vec<FailedChange>, PeerError>;
@@ -152,7 +152,7 @@ impl Replicator {
 }
 
 impl ComparisonPass<'_> {
-    /// Compares each repository of this process once. Waits while the other registry is away.
+    /// Compares each repository of this process once. Waits while the peer is away.
     async fn finish(&mut self) {
         let mut tried = BTreeSet::new();
         while let Some(pause) = self.round(&mut tried).await {
@@ -177,12 +177,12 @@ impl ComparisonPass<'_> {
     }
 
     /// Compares what is left, except for what was `tried`. Ends early with the time to wait if the
-    /// other registry cannot be reached.
+    /// peer cannot be reached.
     async fn round(&mut self, tried: &mut BTreeSet<RepositoryName>) -> Option<Duration> {
         let (replicator, compare) = (self.replicator, self.compare);
         let is_due = |name: &&RepositoryName| !tried.contains(*name) && replicator.owns(name);
         let mut due: Vec<RepositoryName> = self.left.iter().filter(is_due).cloned().collect();
-        // One request finds out whether the other registry is there.
+        // One request finds out whether the peer is there.
         let others = due.split_off(due.len().min(1));
         for names in [due, others] {
             let comparing =

@@ -31,7 +31,7 @@ pub(super) struct SiteMessage {
 pub(super) enum SiteRequest {
     /// Asks for the last changes of these tags and manifests.
     Read(Vec<TextValue<ManifestReference>>),
-    /// Asks for a page of all last changes.
+    /// Asks for a result page of all last changes.
     List(TextValue<ChangeCursor>),
     /// Says that there are changes to read. The sender repeats it until they are taken.
     Notice(ChangeNotice),
@@ -42,15 +42,15 @@ pub(super) enum SiteRequest {
 pub(super) struct ChangeNotice {
     /// Any may have changed if this is absent.
     pub(super) references: Option<Vec<TextValue<ManifestReference>>>,
-    /// Tells a repetition from a notice of later changes of the same tags.
+    /// Distinguishes a retry from a notification of later changes of the same tags.
     pub(super) number: u64,
 }
 
-/// The answer to a [`SiteMessage`].
+/// The response to a [`SiteMessage`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SiteAnswer {
-    /// The name of the site that answers.
+    /// The name of the site that responds.
     pub(super) site: String,
     /// The time of its machine.
     pub(super) now_unix_ms: u64,
@@ -60,7 +60,7 @@ pub(super) struct SiteAnswer {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum SiteResult {
-    /// The answer to [`SiteRequest::Read`] and [`SiteRequest::List`].
+    /// The response to [`SiteRequest::Read`] and [`SiteRequest::List`].
     Changes(ChangePage),
     /// The changes of a notice are being fetched.
     Pending,
@@ -70,7 +70,7 @@ pub(super) enum SiteResult {
     NotShared,
     /// The changes of this repository could not be read, for this reason.
     Failed(String),
-    /// No message can be answered at the moment, for this reason.
+    /// No message can be handled at the moment, for this reason.
     Unavailable(String),
 }
 
@@ -79,7 +79,7 @@ pub(super) enum SiteResult {
 #[serde(rename_all = "camelCase")]
 pub(super) struct ChangePage {
     pub(super) changes: Vec<ChangeEntry>,
-    /// The place of the next page, if there is one.
+    /// The place of the next result page, if there is one.
     pub(super) next: Option<TextValue<ChangeCursor>>,
     /// Whether the site shares only some tags.
     pub(super) is_partial: bool,
@@ -182,7 +182,7 @@ impl ChangeEntry {
     }
 }
 
-/// Reads bytes as a message and as an answer, for `tests/fuzz`.
+/// Reads bytes as a message and as a response, for `tests/fuzz`.
 #[cfg(any(test, fuzzing))]
 pub fn read_any(bytes: &[u8]) {
     serde_json::from_slice::<SiteMessage>(bytes).ok();

@@ -1,4 +1,4 @@
-//! Metrics of replication, by the name of the site or target.
+//! Replication metrics, by site or target.
 
 use zot_metrics::{Counters, Gauges};
 

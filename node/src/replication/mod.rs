@@ -1,20 +1,20 @@
-//! Keeps this registry in step with other sites, and pushes to targets (`extensions.replication`).
+//! Multi-site replication, and push replication to targets (`extensions.replication`).
 //!
-//! A site only tells another one *that* tags changed. The other site reads their state and the
-//! content with its own account, and applies what is later than its own. So no request can bring in
-//! a change. `docs/design/replication.md` has the reasons.
+//! A site only notifies another one *that* tags changed. The other site reads their state and the
+//! content with its own account, and applies what is later than its own. So no request can inject a
+//! change. `docs/design/replication.md` has the reasons.
 //!
 //! | file | has |
 //! |---|---|
-//! | `peer.rs`, `site.rs` | another registry, and what is replicated with it |
+//! | `peer.rs`, `site.rs` | a site or target, and what is replicated with it |
 //! | `message.rs` | the messages between sites |
-//! | `sending.rs` | works off the queue of changes for a site or a target |
-//! | `answering.rs` | answers the messages of other sites |
+//! | `sending.rs` | processes the queue of changes for a site or a target |
+//! | `answering.rs` | handles messages from other sites |
 //! | `taking.rs`, `content.rs` | reads, fetches and applies the changes of another site |
-//! | `comparing.rs` | goes through all repositories, for what no queue has |
+//! | `comparing.rs` | compares all repositories, for changes that are in no queue |
 //! | `at_once.rs`, `registry.rs` | serves images that have not arrived yet |
 //! | `target.rs` | pushes to a registry of any kind |
-//! | `progress.rs`, `status.rs`, `metrics.rs` | how far everything is |
+//! | `progress.rs`, `status.rs`, `metrics.rs` | progress and lag |
 
 mod answering;
 mod at_once;
@@ -59,7 +59,7 @@ use self::{
 };
 use crate::{RepositoryOwnership, routed_registry::RoutedRegistry};
 
-/// Makes the line to a site of the configuration.
+/// Creates the client for a configured site.
 pub type SiteConnector<'a> = &'a dyn Fn(&ReplicationSite) -> Result<Arc<dyn SiteLink>, BoxError>;
 
 /// The replication of one process.
@@ -185,7 +185,7 @@ impl Replicator {
         }))
     }
 
-    /// Returns `registry` as a site: it answers other sites, and serves their images at once.
+    /// Returns `registry` as a site: it responds to other sites, and serves their images at once.
     pub fn around(self: &Arc<Self>, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
         Arc::new(ReplicatedRegistry { registry, replicator: Arc::clone(self) })
     }

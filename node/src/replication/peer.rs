@@ -23,7 +23,7 @@ pub(super) struct ReplicationPeer {
     /// The changes that a site may make here, or that are made at a target.
     pub(super) actions: Vec<ReplicationAction>,
     pub(super) compare_interval: Duration,
-    /// Tells that its queue lacks changes.
+    /// Reports that its queue lacks changes.
     pub(super) has_lost_track: Notify,
     pub(super) progress: PeerProgress,
 }

@@ -1,4 +1,4 @@
-//! Remembers the results of the work with a site or a target. Each failure is logged once, when it
+//! Tracks the replication results of a site or a target. Each failure is logged once, when it
 //! begins.
 
 use std::collections::HashMap;

@@ -1,4 +1,5 @@
-//! The registry of a site. It answers other sites, and serves their images before they have arrived.
+//! The registry of a site. It responds to other sites, and serves their images before replication
+//! has delivered them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +33,7 @@ impl ReplicatedRegistry {
             && cx.request != CallContext::internal().request
     }
 
-    /// Returns the manifest of another site, if that is the answer.
+    /// Returns the manifest of another site, if that is the response.
     async fn at_once(
         &self,
         cx: &CallContext,

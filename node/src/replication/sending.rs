@@ -1,7 +1,7 @@
-//! Works off the queue of changes for a site or a target.
+//! Processes the queue of changes for a site or a target.
 //!
-//! Repositories go side by side, each in the order of its changes, so that a large blob holds up
-//! only its own repository. A change leaves the queue when the other registry has stored it. One
+//! Repositories are replicated concurrently, each in the order of its changes, so that a large blob
+//! holds up only its own repository. A change leaves the queue when the peer has stored it. One
 //! that fails stays, and does not hold up changes of other tags.
 
 use std::{
@@ -21,9 +21,9 @@ use super::{Replicator, message::FailedChange, metrics, peer::ReplicationPeer, s
 
 /// The most repositories whose changes are sent at a time.
 const REPOSITORIES_AT_A_TIME: usize = 32;
-/// The shortest time between two looks at the queue, in which changes accumulate.
+/// The shortest time between two polls of the queue, in which changes accumulate.
 const LOOK_AT_MOST_EVERY: Duration = Duration::from_millis(50);
-/// How often to look for changes that other processes have queued.
+/// How often to poll for changes that other processes have queued.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// The pause after a repository failed. It doubles with each further failure, up to the longest.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -37,8 +37,8 @@ pub(super) trait ChangeRecipient: Send + Sync {
     /// The pause after which all repositories are offered again, if they are.
     fn offer_interval(&self) -> Option<Duration>;
 
-    /// Brings some tags and manifests of a repository up to date there, or all. Returns those that
-    /// failed. `number` differs for later changes.
+    /// Replicates some tags and manifests of a repository, or all. Returns those that failed.
+    /// `number` differs for later changes.
     async fn deliver(
         &self,
         replicator: &Replicator,

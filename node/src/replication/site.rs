@@ -21,7 +21,7 @@ use super::{
 };
 use crate::text_value::TextValue;
 
-/// How long the answer to a message may take, and a page of all changes.
+/// How long the response to a message may take, and a result page of all changes.
 const PATIENCE: Duration = Duration::from_secs(10);
 const PAGE_PATIENCE: Duration = Duration::from_secs(60);
 /// The most blobs that replication fetches from a site at a time.
@@ -39,7 +39,7 @@ pub(super) struct OtherSite {
     pub(super) user: Option<String>,
     pub(super) pull_at_once: PullAtOnce,
     pub(super) downloads: Semaphore,
-    /// The repository of the last message, if that got no answer.
+    /// The repository of the last message, if that got no response.
     unanswered: watch::Sender<Option<RepositoryName>>,
 }
 
@@ -74,12 +74,12 @@ impl OtherSite {
         self.direction != ReplicationDirection::Send
     }
 
-    /// Whether it answered the last message. Clients do not wait for a site that did not.
+    /// Whether it responded to the last message. Clients do not wait for a site that did not.
     pub(super) fn is_connected(&self) -> bool {
         self.unanswered.borrow().is_none()
     }
 
-    /// Notes that it did not answer a request about a repository.
+    /// Notes that it did not respond to a request about a repository.
     pub(super) fn note_silence(&self, repository: &RepositoryName) {
         self.unanswered.send_replace(Some(repository.clone()));
     }
@@ -159,7 +159,8 @@ impl Replicator {
         }
     }
 
-    /// Asks a site that did not answer until it does, so that clients get its images at once again.
+    /// Asks a site that did not respond until it does, so that clients get its images at once
+    /// again.
     pub(super) async fn keep_looking_for(&self, site: &OtherSite) {
         let mut unanswered = site.unanswered.subscribe();
         loop {

@@ -1,4 +1,4 @@
-//! How far replication is, what waits, and what fails.
+//! Replication status: progress, queued changes and failures.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,8 +12,8 @@ use zot_runtime::telemetry::chain;
 
 use super::{Replicator, metrics, peer::ReplicationPeer};
 
-/// How often the metrics are brought up to date. Each change that waits makes that a millisecond
-/// rarer, because they are counted.
+/// How often the metrics are updated. Each change that waits makes that a millisecond rarer,
+/// because they are counted.
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// How long the status waits for the lists of repositories.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ pub struct PeerStatus {
     pub conflicts: u64,
     /// The last of them in words.
     pub last_conflict: Option<String>,
-    /// The repositories, by name. Each has a line of its own in the answer to a command.
+    /// The repositories, by name. Each has a line of its own in the response to a command.
     #[serde(skip)]
     pub repositories: Vec<RepositoryStatus>,
 }
@@ -57,11 +57,11 @@ pub struct PeerStatus {
 pub struct RepositoryStatus {
     /// Its name.
     pub name: String,
-    /// Its changes that the other registry has not taken yet.
+    /// Its changes that the peer has not taken yet.
     pub waiting: u64,
     /// When the first of them was made.
     pub waiting_since_unix_ms: Option<u64>,
-    /// When the other registry last had all of its changes.
+    /// When the peer last had all of its changes.
     pub sent_unix_ms: Option<u64>,
     /// When changes of the other site were last taken.
     pub received_unix_ms: Option<u64>,

@@ -24,7 +24,7 @@ use crate::text_value::TextValue;
 
 /// The most images of a repository that are fetched ahead of the change that is applied.
 const IMAGES_AHEAD: usize = 16;
-/// The most pages of one repository's changes: 25 million changes.
+/// The most result pages of one repository's changes: 25 million changes.
 const PAGES_MAX: usize = 100_000;
 /// The most deletions that are tried again after the others.
 const BLOCKED_MAX: usize = 10_000;
@@ -76,7 +76,7 @@ impl Replicator {
     }
 
     /// Whether a site may make a change here, where its tag or manifest leads to `current`. A
-    /// change that another site passes on also needs the rights of the site that made it.
+    /// change that another site passes on also needs the permissions of the site that made it.
     pub(super) fn may_make(
         &self,
         site: &OtherSite,

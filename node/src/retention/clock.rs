@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 /// The largest difference that is no jump. Time servers correct a clock in smaller steps.
 const STEADY_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// Compares the machine's clock with the time that has passed since the last look. Remembers
+/// Compares the machine's clock with the time that has passed since the last check. Remembers
 /// whether the clock had jumped then.
 #[derive(Debug)]
 pub(crate) struct ClockWatch(Mutex<(SystemTime, Instant, bool)>);

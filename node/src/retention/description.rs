@@ -1,4 +1,4 @@
-//! Says in words what a policy keeps and removes, for administrators.
+//! Describes in words what a retention policy keeps and removes, for administrators.
 
 use std::time::Duration;
 

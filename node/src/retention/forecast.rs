@@ -1,7 +1,6 @@
-//! Says what garbage collection and retention are going to remove.
+//! Forecasts what garbage collection and retention will remove.
 //!
-//! This may look at every repository, so it is worked out in the background when someone asks, and
-//! then kept for a while.
+//! This may read every repository, so it is computed in the background on request, and then cached.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +32,7 @@ const WAIT: Duration = Duration::from_millis(15);
 /// The tags of a repository that are named.
 const NAMED_TAGS: usize = 5;
 
-/// How long repositories may be looked at for one forecast.
+/// How long repositories may be examined for one forecast.
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
 /// The last forecast, and the one that is being made.
@@ -90,7 +89,7 @@ struct ForecastInProgress<'n> {
     removals: BTreeMap<RepositoryName, RepositoryRemovals>,
 }
 
-/// Looks at everything that may go from the repositories of this node.
+/// Examines everything that may go from the repositories of this node.
 async fn foresee(node: &StorageNode) -> Result<RemovalForecast, BoxError> {
     let begun = Instant::now();
     let mut forecast = RemovalForecast {

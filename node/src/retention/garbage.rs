@@ -14,7 +14,7 @@ use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, Re
 use super::{ClockWatch, RetentionPolicies};
 use crate::{StorageNode, activity::unix_ms, metrics};
 
-/// How often all content is looked at, to find what has no note that it may be unneeded.
+/// How often all content is examined, to find what has no note that it may be unneeded.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The longest pause between two checks whether a sweep is due or was interrupted.
@@ -23,7 +23,7 @@ const SWEEP_LOOK_EVERY: Duration = Duration::from_secs(60 * 60);
 /// The pause after the only run, if `gcInterval` is zero.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// How often to look whether `gcTimeWindow` is open.
+/// How often to check whether `gcTimeWindow` is open.
 const WINDOW_LOOK_EVERY: Duration = Duration::from_secs(60);
 
 /// The time within which the next run is foreseen, in minutes.
@@ -58,7 +58,7 @@ impl GarbageSettings {
         }))
     }
 
-    /// The pause after a run; with a window, after a look at the clock.
+    /// The pause after a run; with a window, after a check of the clock.
     fn period(&self) -> Duration {
         if self.window.is_some() { self.interval.min(WINDOW_LOOK_EVERY) } else { self.interval }
     }

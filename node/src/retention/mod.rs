@@ -1,4 +1,4 @@
-//! `storage.retention`: what repositories keep.
+//! Retention policies (`storage.retention`).
 //!
 //! The first policy that matches a repository decides. In it, the first entry of `keepTags` that
 //! matches a tag decides, and one of its rules is enough to keep the tag. [`rules`] has these.
@@ -46,7 +46,7 @@ pub(crate) struct RetentionPolicies {
     descriptions: Vec<AppliedPolicy>,
     /// The policy of repositories that no other one matches. It keeps all tags.
     others: RetentionPolicyRules,
-    /// How long manifests without tags stay.
+    /// How long untagged manifests stay.
     delay: Duration,
     /// How long a run is held that a mistake may have caused.
     held_for: Duration,

@@ -1,4 +1,4 @@
-//! The rules of retention, against zot's documented examples and against a naive model.
+//! The retention rules, against zot's documented examples and against a naive model.
 
 use std::{path::Path, time::Duration};
 

@@ -85,8 +85,8 @@ impl Images for RoutedRegistry {
     }
 }
 
-/// The first `entries_max` entries of all pages. Each page has that many entries of its store, so
-/// none is missing.
+/// The first `entries_max` entries of all result pages. Each page has that many entries of its
+/// store, so none is missing.
 fn merge(pages: Vec<ListPage<RepositoryName>>, entries_max: usize) -> ListPage<RepositoryName> {
     let more = pages.iter().any(|page| page.more);
     let mut entries: Vec<RepositoryName> =

@@ -226,7 +226,7 @@ impl Manifests for RoutedRegistry {
     }
 }
 
-/// Records of users belong to no repository, so the default store has them.
+/// User records belong to no repository, so the default store has them.
 #[deny(clippy::missing_trait_methods)]
 #[async_trait::async_trait]
 impl Users for RoutedRegistry {

@@ -1,4 +1,4 @@
-//! The scanner's database of vulnerabilities.
+//! The scanner's vulnerability database.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl VulnerabilityDatabase {
         }
     }
 
-    /// Brings the database up to date. Returns whether it has changed.
+    /// Updates the database. Returns whether it has changed.
     pub(super) async fn update(&mut self, scans: &ImageScanner) -> bool {
         let pause = match scans.update().await {
             Ok(()) => {

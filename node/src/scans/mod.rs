@@ -44,7 +44,7 @@ const SCAN_LEFT_AFTER: Duration = Duration::from_secs(30);
 /// then.
 const SCAN_AGAIN: Duration = Duration::from_secs(6 * 60 * 60);
 
-/// How often a process looks whether another one has finished with the scanner's directory.
+/// How often a process checks whether another one has finished with the scanner's directory.
 const LOOK_FOR_TURN_EVERY: Duration = Duration::from_millis(100);
 
 /// The scanner, and how it is used.
@@ -102,7 +102,7 @@ impl ImageScanner {
         }
     }
 
-    /// Brings the database of vulnerabilities up to date.
+    /// Updates the vulnerability database.
     pub(crate) async fn update(&self) -> Result<(), BoxError> {
         let _turn = self.turn().await?;
         Ok(self.scanner.update().await?)

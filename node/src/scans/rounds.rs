@@ -1,4 +1,4 @@
-//! Finds the images that need a scan, and has them scanned one after the other.
+//! Finds the images that need a scan, and scans them one at a time.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque},
@@ -21,14 +21,14 @@ use super::{
 };
 use crate::{StorageNode, activity::unix_ms};
 
-/// How often all repositories are looked at, because another node may have been lost that had some
+/// How often all repositories are examined, because another node may have been lost that had some
 /// of them.
 const LOOK_EVERY: Duration = Duration::from_secs(15 * 60);
 
 /// How often the results of all images are read again. A failed scan may be due by then, and
 /// garbage collection may have removed the result of an image that another repository still has.
-/// DynamoDB bills such a read by the size of the findings, so the looks in between read the results
-/// of new images only.
+/// DynamoDB bills such a read by the size of the findings, so the checks in between read the
+/// results of new images only.
 const READ_AGAIN_EVERY: Duration = SCAN_AGAIN;
 
 /// The pause after the repositories could not be listed.
@@ -57,7 +57,7 @@ pub(crate) fn start(node: &Arc<StorageNode>, tasks: &BackgroundTasks) {
     });
 }
 
-/// The repositories to look at, and the images to scan.
+/// The repositories to examine, and the images to scan.
 struct ScanRounds<'n> {
     node: &'n StorageNode,
     scans: &'n ImageScanner,
@@ -171,7 +171,7 @@ impl<'n> ScanRounds<'n> {
         }
     }
 
-    /// Tells administrators how many images wait.
+    /// Reports to administrators how many images wait.
     fn tell(&self, next: Option<&WaitingImage>) {
         let state = match next.map(WaitingImage::name) {
             None => "no image waits".to_owned(),
@@ -184,7 +184,7 @@ impl<'n> ScanRounds<'n> {
         self.node.journal().note(NAME, next.is_some(), state);
     }
 
-    /// Brings the database up to date. After a change, all images are due.
+    /// Updates the database. After a change, all images are due.
     async fn update_database(&mut self) {
         if self.database.update(self.scans).await {
             (self.is_all_due, self.read_again_at) = (true, Instant::now());

@@ -1,10 +1,10 @@
-//! Keeps a second process away from a bucket whose metadata are on the disk of a running one.
+//! Keeps a second process away from a bucket whose metadata is on the disk of a running one.
 //!
-//! Such a disk is locked, but another disk knows nothing of the lock. So the process leaves a *sign
-//! of life* in the bucket, again and again. A process with another disk starts only once the sign
-//! is old, or says that the process has ended. If both run all the same, because the first was
-//! paused for too long, the first one notices that the sign is not its own, and removes nothing any
-//! more: it does not know what the other one has stored.
+//! Such a disk is locked, but another disk knows nothing of the lock. So the process periodically
+//! writes a *heartbeat* to the bucket. A process with another disk starts only once the heartbeat
+//! is stale, or says that the process has stopped. If both run all the same, because the first was
+//! paused for too long, the first one notices that the heartbeat is not its own, and removes
+//! nothing any more: it does not know what the other one has stored.
 
 use std::{
     fs,
@@ -29,7 +29,7 @@ use zot_storage::{
 
 use super::locked_directory::LockedDirectory;
 
-/// The pause between two signs of life.
+/// The pause between two heartbeats.
 const SIGN_EVERY: Duration = Duration::from_secs(15);
 
 /// How long a process waits for the next sign of another one until that counts as ended. Two signs
@@ -40,13 +40,13 @@ const SILENT_MAX: Duration = Duration::from_secs(45);
 /// S3 refuses requests whose time is more than 15 minutes off.
 const OLD: Duration = Duration::from_secs(60 * 60);
 
-/// How often a process that waits looks for a new sign.
+/// How often a process that waits polls for a new heartbeat.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The file with the identifier of the last process that used a directory.
 const FILE: &str = "holder";
 
-/// A sign of life in a bucket.
+/// A heartbeat in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct SignOfLife {
     /// Identifies a run of a process.
@@ -69,7 +69,7 @@ pub(super) struct HeldBucket {
     host: String,
 }
 
-/// The right of this process to a bucket whose metadata it has on its disk.
+/// The lease of this process on a bucket whose metadata it has on its disk.
 #[derive(Debug)]
 pub(crate) struct BucketLease {
     bucket: Arc<dyn ImageBucket>,
@@ -78,8 +78,8 @@ pub(crate) struct BucketLease {
     is_replaced: AtomicBool,
 }
 
-/// Makes sure that no other process has the metadata of a bucket on its disk. Returns the right to
-/// the bucket if this process has them there.
+/// Makes sure that no other process has the metadata of a bucket on its disk. Returns the bucket's
+/// lease if this process has the metadata there.
 pub(super) async fn hold(
     store: &StoreConfig,
     disk: Option<&LockedDirectory>,
@@ -112,7 +112,7 @@ impl BucketLease {
         Ok(holder)
     }
 
-    /// Leaves signs of life until the future is dropped, and notices when another process has taken
+    /// Writes heartbeats until the future is dropped, and notices when another process has taken
     /// the bucket.
     pub(crate) async fn keep(&self) {
         loop {

@@ -19,14 +19,14 @@ use super::{
     identity::{StoreIdentityRecords, WrongStore, expect_lost},
 };
 
-/// The longest wait for a bucket and its metadata. Amazon's services may be out of reach here.
+/// The longest wait for a bucket and its metadata. Amazon's services may be unreachable here.
 const BUCKET_WITHIN: Duration = Duration::from_secs(10);
 
 /// The warning about a database without metadata, beside a bucket that had some.
 const EMPTIED: &str = "points to an empty database, but this bucket's metadata was in a database: correct the address if it still is. If it is lost, the next start rebuilds it from the image layouts in the bucket";
 
 /// Checks the bucket and the database of every store. Services whose addresses are in the file are
-/// asked only if they answer.
+/// asked only if they respond.
 #[boxed]
 pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> ConfigFindings {
     let mut findings = ConfigFindings::default();
@@ -59,9 +59,9 @@ pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> Con
 /// Whether the service of a driver may be asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ServiceReach {
-    /// Its address is in the file, and it answers.
+    /// Its address is in the file, and it responds.
     Answers,
-    /// Its address is in the file, and it does not answer.
+    /// Its address is in the file, and it does not respond.
     IsSilent,
     /// Its address follows from other settings, such as a region.
     IsElsewhere,
@@ -88,7 +88,7 @@ impl ServiceReach {
     }
 }
 
-/// Looks whether a bucket exists, and whether it belongs to the metadata of its section and to the
+/// Checks whether a bucket exists, and whether it belongs to the metadata of its section and to the
 /// cluster of this node.
 async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -> ConfigFindings {
     let found = async {

@@ -30,7 +30,7 @@ pub(super) async fn open_bucket(
     bucket_driver(driver).open().await
 }
 
-/// The driver for the metadata of a remote store; none if they are on the local disk.
+/// The driver for the metadata of a remote store; none if it is on the local disk.
 pub(super) fn database_driver(store: &StoreConfig) -> Option<Box<dyn DatabaseDriver>> {
     Some(match store.database()? {
         CacheDriver::DynamoDb(tables) => Box::new(DynamoDriver::new(tables)),

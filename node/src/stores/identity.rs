@@ -1,4 +1,4 @@
-//! Opens the metadata of a remote store once it is certain that they belong to its bucket, and that
+//! Opens the metadata of a remote store once it is certain that it belongs to its bucket, and that
 //! both belong to this node's cluster.
 
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::plane::ClusterStorageRecord;
 
-/// The file with the record of a store whose metadata are on the local disk, beside them.
+/// The file with the record of a store whose metadata is on the local disk, beside the metadata.
 const FILE: &str = "store.json";
 
 /// The parts of a remote store do not belong together, or another store belongs to this node's
@@ -161,7 +161,7 @@ impl StoreIdentityRecords {
 pub(super) struct BucketMetadata {
     pub(super) metadata: Arc<dyn MetadataStore>,
     pub(super) identity: StoreIdentity,
-    /// The right to the bucket, if the metadata are on the disk of this process.
+    /// The lease on the bucket, if the metadata is on the disk of this process.
     pub(super) holder: Option<Arc<BucketLease>>,
     /// The guard against a second writer, if they are in a database.
     pub(super) writer_guard: Option<Arc<WriterGuard>>,
@@ -222,7 +222,7 @@ async fn record(
     Ok(noted)
 }
 
-/// Fails if another node has metadata where this one finds none: then they are not lost, but
+/// Fails if another node has metadata where this one finds none: then it is not lost, but
 /// elsewhere.
 pub(super) async fn expect_lost(config: &Config, store: &StoreConfig) -> Result<(), BoxError> {
     match peers::with_images(config).boxed().await? {
@@ -231,7 +231,7 @@ pub(super) async fn expect_lost(config: &Config, store: &StoreConfig) -> Result<
     }
 }
 
-/// Fails if the metadata list images and the bucket has none of them.
+/// Fails if the metadata lists images and the bucket has none of them.
 pub(super) async fn expect_images(
     config: &Config,
     store: &StoreConfig,

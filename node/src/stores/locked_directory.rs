@@ -40,7 +40,7 @@ pub(crate) fn own_directory(config: &Config, store: &StoreConfig) -> Option<Path
     }
 }
 
-/// The local file with the metadata of a remote store, if they are in no service.
+/// The local file with the metadata of a remote store, if no service holds it.
 pub(crate) fn metadata_file(config: &Config, store: &StoreConfig) -> Option<PathBuf> {
     let is_on_disk = store.storage_driver.is_some() && store.database().is_none();
     is_on_disk.then(|| metadata_in(&directory(config, store)))

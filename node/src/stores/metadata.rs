@@ -23,7 +23,7 @@ pub(super) async fn open(
     }
 }
 
-/// Deletes everything but the records of users. The metadata must not be open.
+/// Deletes everything but the user records. The metadata must not be open.
 pub(super) async fn empty(
     store: &StoreConfig,
     disk: Option<&LockedDirectory>,

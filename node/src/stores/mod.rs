@@ -40,7 +40,7 @@ pub use rebuild_step::{RebuildProgress, RebuildStep};
 pub(crate) use services::{SharedStoreServices, too_large};
 pub(crate) use writers::StoreUser;
 
-/// How long the services of a store may take to answer at the start, and the pause between two
+/// How long the services of a store may take to respond at the start, and the pause between two
 /// attempts.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -50,8 +50,8 @@ pub(crate) fn are_shared(config: &Config) -> bool {
     config.storage.stores().any(|(_, store)| store.database().is_some())
 }
 
-/// Opens a store in remote services. If one does not answer, tries again for a while: services that
-/// start together come up in any order.
+/// Opens a store in remote services. If one does not respond, tries again for a while: services
+/// that start together come up in any order.
 async fn open_patiently<F>(place: &str, open: impl Fn() -> F) -> Result<OpenedStore, BoxError>
 where
     F: Future<Output = Result<OpenedStore, BoxError>>,
@@ -138,7 +138,7 @@ pub(crate) async fn rebuild(
 }
 
 /// Says that the bucket and the metadata of a store belong together from now on. Returns whether
-/// the metadata are empty.
+/// the metadata is empty.
 pub(crate) async fn pair(config: &Config, store: &StoreConfig) -> Result<bool, OpenStoreError> {
     remote::pair(config, store)
         .boxed()

@@ -20,7 +20,7 @@ pub(crate) struct OpenedStore {
     pub(super) place: String,
     /// The record that its bucket and its metadata have; `None` for a store on the local disk.
     pub(super) identity: Option<StoreIdentity>,
-    /// The right to a bucket whose metadata are on the disk of this process.
+    /// The lease on a bucket whose metadata is on the disk of this process.
     pub(crate) holder: Option<Arc<BucketLease>>,
     /// Knows whether another registry uses the bucket or the database; `None` without a database.
     pub(crate) writer_guard: Option<Arc<WriterGuard>>,

@@ -1,4 +1,4 @@
-//! Removes what died processes left in a bucket.
+//! Removes what crashed processes left in a bucket.
 
 use std::{sync::Arc, time::Duration};
 

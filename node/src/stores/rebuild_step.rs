@@ -7,7 +7,7 @@ use std::fmt;
 pub enum RebuildStep {
     /// Changes that only the metadata know are written to the image layouts.
     CompleteLayouts,
-    /// The old metadata are deleted.
+    /// The old metadata is deleted.
     DeleteRows,
     /// The image layouts are read.
     ReadLayouts,

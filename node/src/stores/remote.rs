@@ -96,8 +96,8 @@ pub(super) async fn open(
     })
 }
 
-/// Rebuilds the metadata. First the image layouts are brought up to date with the rows; then all
-/// rows but those of users are deleted; opening the store reads the layouts again.
+/// Rebuilds the metadata. First the image layouts are updated with the rows; then all rows but
+/// those of users are deleted; opening the store reads the layouts again.
 pub(super) async fn rebuild(
     config: &Config,
     store: &StoreConfig,
@@ -121,7 +121,7 @@ async fn replace_rows(
     let holder = bucket_lease::hold(store, disk.as_ref(), bucket).await?;
     let mine = store.database().map(|_| Arc::new(|_: &RepositoryName| true) as Mine);
     // The layouts may list images that the database has lost. Without `mine`, they are taken over
-    // like those of another program.
+    // like those of another tool.
     let may_lose_rows = database_driver(store).is_some_and(|database| database.may_lose_rows());
     let showing = mine.clone().filter(|_| !may_lose_rows);
     progress(RebuildStep::CompleteLayouts, 0, 0);

@@ -18,7 +18,7 @@ pub(crate) struct SharedStoreServices {
 }
 
 impl SharedStoreServices {
-    /// Opens the services that the configuration names. Redis need not answer yet.
+    /// Opens the services that the configuration names. Redis need not respond yet.
     pub(crate) fn open(config: &Config) -> Result<Self, OpenStoreError> {
         let redis = config
             .cluster

@@ -1,5 +1,5 @@
-//! The ports of storage drivers: each driver opens one kind of service as the ports that the engine
-//! works with.
+//! The traits of storage drivers: each driver opens one kind of service as the ports that the
+//! engine works with.
 //!
 //! A process uses a driver for its own configuration. [`BucketDriver`] opens content,
 //! [`DatabaseDriver`] metadata. `node/src/stores/drivers.rs` lists the drivers.
@@ -73,7 +73,7 @@ pub trait ImageBucket: BlobStore + HeartbeatBucket {
 pub enum BucketNote {
     /// The record that the bucket shares with its metadata.
     Identity,
-    /// The last sign of life of a process that has the metadata on its own disk.
+    /// The last heartbeat of a process that has the metadata on its own disk.
     Holder,
 }
 
@@ -153,7 +153,7 @@ pub trait DatabaseDriver: Debug + Send + Sync {
     /// may lose metadata.
     async fn check(&self) -> Result<Option<String>>;
 
-    /// Deletes all metadata but the records of users, which exist only here. No other process uses
+    /// Deletes all metadata but the user records, which exist only here. No other process uses
     /// them. `progress` gets the number of deleted rows and of all, or zero if that is unknown.
     async fn delete_rows(&self, progress: Progress<'_>) -> Result<()>;
 

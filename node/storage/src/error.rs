@@ -150,7 +150,8 @@ impl Error {
         Self::Unavailable { what, retry_after, source: source.into() }
     }
 
-    /// Wraps the failure of a store that did not answer this process. Other processes may reach it.
+    /// Wraps the failure of a store that did not respond to this process. Other processes may reach
+    /// it.
     pub fn out_of_reach(
         what: &'static str,
         retry_after: Duration,

@@ -2,9 +2,9 @@
 //! together.
 //!
 //! A bucket without its metadata, or with those of another bucket, is a registry that lacks images.
-//! So both keep the same record, a
-//! [`StoreIdentity`]: the bucket in an object, a database in a row, and metadata on the local disk in a file beside them. A process compares the two
-//! records with its own settings before it writes anything. [`StoreIdentity::find`] has the rules.
+//! So both keep the same record, a [`StoreIdentity`]: the bucket in an object, a database in a row,
+//! and metadata on the local disk in a file beside it. A process compares the two records with its
+//! own settings before it writes anything. [`StoreIdentity::find`] has the rules.
 //!
 //! The row has a key of its own, because releases that do not know it would drop a new field of a
 //! row that they rewrite. They leave the row and the object alone, so that processes of both
@@ -39,7 +39,7 @@ const FORMAT: u32 = 1;
 /// the metadata.
 const LOOKED_FOR: usize = 8;
 
-/// The beginning of settings that say where the images are, and where the metadata are.
+/// The beginning of settings that say where the images are, and where the metadata is.
 const IMAGES: &str = "storageDriver.";
 const METADATA: &str = "cacheDriver.";
 
@@ -81,7 +81,7 @@ pub enum StoreMisfit {
         "names a bucket that belongs to a different store than `cacheDriver`: the address of one of the two services may be wrong. If not, {REMEDY}"
     )]
     Strangers,
-    /// The bucket has no images, and the metadata list some.
+    /// The bucket has no images, and the metadata lists some.
     #[error("names a bucket without the images that the metadata lists, such as `{0}`: {REMEDY}")]
     NoImages(RepositoryName),
 }
@@ -109,7 +109,7 @@ impl StoreMisfit {
     }
 
     /// Returns whether the configuration names other metadata than the bucket had, so that the
-    /// bucket can replace what they contain.
+    /// bucket can replace what it contains.
     pub fn is_of_metadata(&self) -> bool {
         self.setting().starts_with(METADATA)
     }
@@ -219,7 +219,7 @@ impl StoreIdentity {
     }
 }
 
-/// Returns a misfit if a bucket has none of the images that the metadata list. For a bucket or
+/// Returns a misfit if a bucket has none of the images that the metadata lists. For a bucket or
 /// metadata without a record.
 #[boxed]
 pub async fn missing_images(

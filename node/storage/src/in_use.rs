@@ -1,10 +1,9 @@
-//! Notes that a process uses a store that only it can use, so that the next start knows whether it
-//! died.
+//! Records that a process has an exclusive store open, so that the next start detects a crash.
 //!
-//! After that, a sweep is due, because there may be files without rows. With `storage.commit:
+//! After a crash, a sweep is due, because there may be files without rows. With `storage.commit:
 //! false`, the latest content may be damaged too: after a power cut, a file can have its size and
-//! only zeros. So content is synced every few seconds, the note says since when it was not, and the
-//! next start checks what was stored since then.
+//! only zeros. So content is synced every few seconds, the record says since when it was not, and
+//! the next start checks what was stored since then.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <root>/_zot/lock                          locked while a process uses the directory
-//! <root>/_zot/control.sock                  takes commands such as `zot gc run` for the process
+//! <root>/_zot/control.sock                  control socket, for commands such as `zot gc run`
 //! <root>/_zot/metadata.redb                 the metadata store
 //! <root>/_zot/metadata.redb.journal         changes since the metadata store was last saved
 //! <root>/_zot/token.key                     seals the tokens that docker gets for passwords

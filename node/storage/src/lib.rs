@@ -10,8 +10,8 @@
 //! | [`Engine`] | clients: it is the registry | uploads, counts of pulls |
 //! | [`GarbageCollector`] | removing what nothing needs | counts of pulls |
 //!
-//! Rows are the truth, and every change to them is conditional, so several processes can write at
-//! the same time.
+//! Rows are the source of truth, and every change to them is conditional, so several processes can
+//! write at the same time.
 
 mod attempts;
 pub mod backup;

@@ -33,8 +33,8 @@ use crate::{
     wall::unix_ms,
 };
 
-/// How old the last change of the metadata can be while a process uses them: a sweep for garbage
-/// changes them once a day.
+/// How old the last change of the metadata can be while a process uses it: a garbage collection
+/// sweep changes it once a day.
 const UNCHANGED_MAX: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 
 /// The options of a local directory.
@@ -62,7 +62,7 @@ pub struct LocalEngine {
 
 impl LocalEngine {
     /// Opens a directory, creating it when absent. It reads image layouts first: all of them if
-    /// there is no metadata, otherwise those that another program has changed.
+    /// there is no metadata, otherwise those that another tool has changed.
     #[boxed]
     pub async fn open(options: &LocalOptions, progress: Progress<'_>) -> Result<Self> {
         let layout = StoragePaths::new(&options.root);
@@ -102,8 +102,8 @@ impl LocalEngine {
     }
 
     /// Deletes the metadata of a directory and rebuilds it from the image layouts. If the old
-    /// metadata is readable, the layouts are brought up to date with it first. Records of users
-    /// stay, because layouts do not contain them.
+    /// metadata is readable, the layouts are updated with it first. User records stay, because
+    /// layouts do not contain them.
     #[boxed]
     pub async fn rebuild(options: &LocalOptions, progress: Progress<'_>) -> Result<RebuildResult> {
         let layout = StoragePaths::new(&options.root);
@@ -130,7 +130,7 @@ fn was_off(metadata: &Path) -> bool {
     changed.is_ok_and(|changed| changed.elapsed().is_ok_and(|age| age > UNCHANGED_MAX))
 }
 
-/// Notes that earlier pulls do not tell when an image was last used, because another program served
+/// Notes that earlier pulls do not show when an image was last used, because another tool served
 /// the directory meanwhile, or none did. Otherwise, retention would remove images that clients pull
 /// every day.
 pub(crate) async fn forget_pulls(metadata: &dyn MetadataStore) -> Result<()> {

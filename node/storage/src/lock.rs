@@ -1,4 +1,4 @@
-//! A lock on a file, which ends with its process.
+//! A file lock, which is released when its process exits.
 
 use std::{
     fs::{File, OpenOptions, TryLockError},

@@ -1,4 +1,4 @@
-//! Metrics of stores.
+//! Store metrics.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Sums up how much space repositories take.
+//! Computes repository sizes.
 
 use std::collections::BTreeMap;
 

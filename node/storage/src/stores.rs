@@ -45,7 +45,7 @@ pub struct SharedStores {
     pub layouts: Arc<dyn LayoutStore>,
     /// Whether repositories share bytes (`storage.dedupe`).
     pub dedupe: bool,
-    /// Decides which repositories' image layouts this process writes. The answer may change: it
+    /// Decides which repositories' image layouts this process writes. The response may change: it
     /// does no harm if none or two processes write a layout for a while. Absent if only this
     /// process has the rows.
     pub mine: Option<Mine>,
@@ -88,7 +88,7 @@ impl SharedStores {
     }
 }
 
-/// Claims the right to fill a store; returns nothing once it is complete.
+/// Acquires the lock for filling a store; returns nothing once it is complete.
 async fn claim(metadata: &dyn MetadataStore) -> Result<Option<RebuildClaim>> {
     let mut seen: Option<(u64, Instant)> = None;
     loop {

@@ -1,4 +1,4 @@
-//! The time of day. It may be wrong, so no decision about correctness depends on it.
+//! The wall clock. It may be wrong, so correctness never depends on it.
 
 use std::{
     fmt,

@@ -1,5 +1,5 @@
-//! Images that clients deleted here and another registry still has, because it copied them from
-//! here. Two registries that copy each other would bring them back.
+//! Images that clients deleted here and an upstream still has, because it copied them from here.
+//! Two registries that mirror each other would otherwise restore them.
 
 use zot_contract::RegistryError;
 use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName};

@@ -1,4 +1,4 @@
-//! Looking up images at upstream registries, and storing them here.
+//! Resolves images at upstream registries, and stores them locally.
 
 use std::{sync::Arc, time::Duration};
 
@@ -72,10 +72,10 @@ impl UpstreamImages {
     }
 
     /// Returns the manifest that `tag` points to upstream, or the one that is `here` if no upstream
-    /// registry answers.
+    /// registry responds.
     ///
     /// If the repository here `is_shared` with registries that are not asked, the manifest that is
-    /// here may be theirs. It is no answer then if `sources` do not have the tag.
+    /// here may be theirs. The result does not count then if `sources` do not have the tag.
     pub(crate) async fn tagged(
         self: &Arc<Self>,
         repository: &RepositoryName,
@@ -300,7 +300,7 @@ impl UpstreamImages {
                 .await
             {
                 Err(UpstreamFailure::Absent) => {}
-                // Another registry may have another image of this name.
+                // Another upstream may have a different image of this name.
                 Err(too_new @ UpstreamFailure::TooNew { .. }) => return Err(too_new),
                 Err(unavailable) => failure = unavailable,
                 Ok(manifest) => {

@@ -1,5 +1,5 @@
-//! Images of upstream registries (`extensions.sync`), fetched when clients want them and by
-//! schedule, and stored here.
+//! The pull-through cache and mirroring (`extensions.sync`): fetches upstream images on demand and
+//! by scheduled sync, and stores them locally.
 //!
 //! [`PullThrough`] wraps the registry that stores the images. It asks the upstream registries of a
 //! repository for manifests that are missing here or may have changed there, and passes them on at
@@ -7,9 +7,9 @@
 //! an image are here, it stores the manifest. Stored images are served also while the upstream
 //! registries fail.
 //!
-//! Tags follow new images there only after a while, if that is configured (`cooldown/`).
+//! Tags follow new upstream images only after a delay, if that is configured (`cooldown/`).
 //!
-//! [`RegistryCopier`] copies whole repositories, with everything that refers to their images.
+//! [`RegistryCopier`] copies whole repositories, with the referrers of their images.
 //!
 //! [`SiteClient`] and [`TargetClient`] are the same client for the registries of
 //! `extensions.replication`.

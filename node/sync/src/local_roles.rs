@@ -1,4 +1,4 @@
-//! The roles in which other registries have no part: uploads, descriptions for an index, and users.
+//! The roles that involve no upstream: uploads, descriptions for the search index, and users.
 
 /// Implements these roles for a type by its field `registry`.
 #[macro_export]

@@ -1,4 +1,4 @@
-//! Metrics of other registries, by the host of their URL.
+//! Upstream metrics, by the host of the upstream's URL.
 
 use http::StatusCode;
 use zot_metrics::{Counters, Gauges};
@@ -36,7 +36,7 @@ static WAITING: Gauges<1> = Gauges::new(
     ["registry"],
 );
 
-/// Counts a request, by the status of its answer.
+/// Counts a request, by the status of its response.
 pub(crate) fn answered(registry: &str, status: Option<StatusCode>) {
     ANSWERS.add([registry, status.as_ref().map_or("none", StatusCode::as_str)], 1);
 }

@@ -1,4 +1,4 @@
-//! The registry that serves and stores images of upstream registries.
+//! The pull-through cache: a registry that serves and stores upstream images.
 
 use std::{fmt, io, path::Path, sync::Arc, time::Duration};
 
@@ -70,7 +70,7 @@ fn used(section: &Section) -> impl Iterator<Item = (usize, &SyncRegistry)> {
 /// Finds the registries of `section` that cannot be used, by their numbers in the configuration.
 /// [`PullThrough::new`] refuses them.
 pub fn unusable(section: &Section) -> Vec<(usize, InvalidUpstreamRegistry)> {
-    // With any file of credentials, nothing is logged about logins of Docker.
+    // With any file of credentials, nothing is logged about Docker credentials.
     let credentials = Some(section.credentials_file.as_deref().unwrap_or(Path::new("")));
     used(section)
         .filter_map(|(index, config)| {
@@ -121,7 +121,7 @@ impl PullThrough {
         Ok(Self { upstreams, images, copies, registry })
     }
 
-    /// A cache of one registry, also of one that is only copied by schedule.
+    /// A cache of one registry, also of one that is only mirrored by scheduled sync.
     pub(crate) fn of_one(images: &Arc<UpstreamImages>, upstream: &Arc<UpstreamRegistry>) -> Self {
         Self {
             registry: Arc::clone(&images.registry),
@@ -260,7 +260,7 @@ impl PullThrough {
 
 /// Notices that a request comes from this process itself: one of the hosts in `urls` is this one.
 fn note_own_request(cx: &CallContext) {
-    // The trail itself is for requests to other registries.
+    // The trail itself is for requests to upstreams.
     drop(CacheChain::after(&cx.request));
 }
 

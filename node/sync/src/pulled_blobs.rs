@@ -43,7 +43,7 @@ impl Blobs for PullThrough {
     /// Starts to fetch a blob that is upstream: the client reads it next, or refers to it in a
     /// push.
     ///
-    /// While upstream registries fail, the answer is whether the blob is here. Clients also ask
+    /// While upstream registries fail, the response is whether the blob is here. Clients also ask
     /// before they push, and give up after an error.
     async fn stat_blob(
         &self,

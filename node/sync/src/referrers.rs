@@ -1,4 +1,4 @@
-//! Merging the referrers stored here with those of upstream registries.
+//! Merges local referrers with those of upstream registries.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Remembers the manifests to which upstream tags pointed when they were last looked up.
+//! Caches the manifests to which upstream tags pointed at their last lookup.
 
 use std::{
     collections::HashMap,
@@ -122,11 +122,11 @@ impl UpstreamTagCache {
             .collect()
     }
 
-    /// Whether the manifest that is here under a tag is known to come from other registries than
+    /// Whether the manifest that is here under a tag is known to come from upstreams other than
     /// these.
     pub(crate) fn is_of_others(&self, looked_up: &LookedUp, digest: &Digest) -> bool {
         let tags = self.0.lock();
-        // If several were asked, any of them may have answered.
+        // If several were asked, any of them may have responded.
         let has_it = |(other, told): &(&LookedUp, &CachedTagLookup)| {
             let is_same_tag =
                 || other.tag == looked_up.tag && other.repository == looked_up.repository;

@@ -1,4 +1,4 @@
-//! A URL from which a client can read a blob directly.
+//! A presigned URL from which a client can read a blob directly.
 
 use std::{fmt, str::FromStr};
 

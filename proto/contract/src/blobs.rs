@@ -52,9 +52,9 @@ pub trait Blobs: Send + Sync {
     /// repository may be the source.
     ///
     /// Returns whether `repository` has the blob now. `false` only means that the client must
-    /// upload it: the source may lack the blob or be out of reach. The caller must have checked
-    /// that the subject may read `from`, or all repositories if there is no `from`, because the
-    /// answer shows whether one of them has the blob.
+    /// upload it: the source may lack the blob or be unreachable. The caller must have checked that
+    /// the subject may read `from`, or all repositories if there is no `from`, because the response
+    /// shows whether one of them has the blob.
     async fn mount_blob(
         &self,
         cx: &CallContext,

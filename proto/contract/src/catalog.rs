@@ -6,11 +6,11 @@ use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
 use crate::{CallContext, Result};
 
-/// The most entries on a page, even if the request asks for more.
+/// The most entries on a result page, even if the request asks for more.
 pub const PAGE_ENTRIES_MAX: usize = 10_000;
 
-/// The largest page of referrers as JSON, in bytes. Only a page with a single large entry may
-/// exceed it. An index with such a page stays within the 4 MiB that clients read of a manifest.
+/// The largest page of referrers as JSON, in bytes. Only a result page with a single large entry
+/// may exceed it. An index with such a page stays within the 4 MiB that clients read of a manifest.
 pub const REFERRERS_BYTES_MAX: usize = (4 << 20) - 1024;
 
 /// Lists the content of a registry.
@@ -18,7 +18,7 @@ pub const REFERRERS_BYTES_MAX: usize = (4 << 20) - 1024;
 /// # Contract
 /// - Entries are in bytewise order, and each appears once. An entry that exists from the first page
 ///   to the last appears on one of them.
-/// - The cost of a page depends on its size, not on the number of entries that exist.
+/// - The cost of a result page depends on its size, not on the number of entries that exist.
 #[async_trait::async_trait]
 pub trait Catalog: Send + Sync {
     /// Lists the repositories that have ever had a manifest.
@@ -37,7 +37,7 @@ pub trait Catalog: Send + Sync {
     ) -> Result<ListPage<Tag>>;
 
     /// Lists the manifests of the repository whose subject is `subject`, ordered by digest. The
-    /// list is empty for an unknown repository or subject. A page ends before it exceeds
+    /// list is empty for an unknown repository or subject. A result page ends before it exceeds
     /// [`REFERRERS_BYTES_MAX`], but has at least one entry if there is one and `page` asks for any.
     async fn list_referrers(
         &self,
@@ -51,9 +51,9 @@ pub trait Catalog: Send + Sync {
 /// The part of a list that a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PageRequest<T = Arc<str>> {
-    /// The page starts after this entry, which need not exist.
+    /// The result page starts after this entry, which need not exist.
     pub after: Option<T>,
-    /// The most entries on the page; at most [`PAGE_ENTRIES_MAX`].
+    /// The most entries on the result page; at most [`PAGE_ENTRIES_MAX`].
     pub entries_max: usize,
 }
 
@@ -80,7 +80,7 @@ pub struct ListPage<T> {
     pub more: bool,
 }
 
-/// A page of referrers that is being filled.
+/// A result page of referrers that is being filled.
 #[derive(Debug)]
 pub struct ReferrersPage {
     page: ListPage<Descriptor>,
@@ -89,7 +89,7 @@ pub struct ReferrersPage {
 }
 
 impl ReferrersPage {
-    /// Creates a page with room for `entries_max` entries.
+    /// Creates a result page with room for `entries_max` entries.
     pub fn new(entries_max: usize) -> Self {
         Self {
             page: ListPage { entries: Vec::new(), more: false },
@@ -98,8 +98,8 @@ impl ReferrersPage {
         }
     }
 
-    /// Adds the next entry if there is room for it. Returns false if there is none: the page is
-    /// complete then, and more entries follow.
+    /// Adds the next entry if there is room for it. Returns false if there is none: the result page
+    /// is complete then, and more entries follow.
     pub fn take(&mut self, entry: Descriptor) -> bool {
         // The comma before the entry counts too.
         let bytes = self.bytes + entry.json_bytes() + 1;

@@ -1,4 +1,4 @@
-//! Reports of changes in a registry, for those who keep an index of it.
+//! Change notifications from a registry, for the search index.
 
 use std::collections::{BTreeMap, BTreeSet};
 

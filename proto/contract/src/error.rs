@@ -50,7 +50,7 @@ pub enum RegistryError {
         /// The tag or digest.
         reference: ManifestReference,
     },
-    /// The image is new at the other registry that it comes from, and is not served yet.
+    /// The image is new at the upstream that it comes from, and is not served yet.
     #[error("{reference} of repository {repository} is new upstream and still in cooldown")]
     ImageTooNew {
         /// The repository.
@@ -213,7 +213,7 @@ pub enum RegistryError {
         /// The number of the newer view.
         view: u64,
     },
-    /// Something that the call needs is out of reach or full. The same call may succeed later.
+    /// Something that the call needs is unreachable or full. The same call may succeed later.
     #[error("{what} is not available")]
     Unavailable {
         /// The unavailable part.
@@ -229,8 +229,8 @@ pub enum RegistryError {
     Internal(#[source] BoxError),
 }
 
-/// The process that answered does not reach a store, which others may reach. It is the source of an
-/// [`RegistryError::Unavailable`].
+/// The process that responded does not reach a store, which others may reach. It is the source of
+/// an [`RegistryError::Unavailable`].
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct OutOfReach(BoxError);

@@ -1,4 +1,4 @@
-//! Registries that only choose who serves a call, or refuse it.
+//! Gates: registries that only route a call or reject it.
 
 use bytes::Bytes;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::{
 
 /// Decides about every call by one method. A type that implements it is a whole [`Registry`].
 pub trait RegistryGate: Send + Sync {
-    /// Returns the registry that serves `call`, or the error to answer instead.
+    /// Returns the registry that serves `call`, or the error to return instead.
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry>;
 
     /// Returns the work on an admitted call, perhaps with something around it.
@@ -38,11 +38,11 @@ pub type Work<'w, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'w>>;
 pub enum RegistryCall<'a> {
     /// A call that concerns one repository.
     Repository(&'a RepositoryName, RepositoryCall<'a>),
-    /// A page of the names of all repositories.
+    /// A result page of the names of all repositories.
     ListRepositories,
     /// Reads or replaces the record of a user.
     User(&'a UserName),
-    /// A page of the names of users.
+    /// A result page of the names of users.
     ListUsers,
 }
 

@@ -1,12 +1,12 @@
-//! The role that describes images to an index, many at a time. It reads only what is stored: other
-//! registries are not asked.
+//! The role that describes images to the search index, in batches. It reads only what is stored,
+//! and never calls an upstream.
 
 use bytes::Bytes;
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName, Tag};
 
 use crate::{CallContext, ListPage, PageRequest, Result};
 
-/// The most earlier values of tags in one answer.
+/// The most earlier values of tags in one response.
 pub const PAST_TAGS_MAX: usize = 1000;
 
 /// The most manifests that one call describes.
@@ -15,7 +15,7 @@ pub const DESCRIBED_MAX: usize = 100;
 /// The largest manifest or config that is described, in bytes.
 pub const DESCRIBED_BYTES_MAX: usize = 1 << 20;
 
-/// The most bytes of manifests and configs in one answer. Only a single image may exceed it.
+/// The most bytes of manifests and configs in one response. Only a single image may exceed it.
 pub const DESCRIPTIONS_BYTES_MAX: usize = 4 << 20;
 
 /// The most referrers of one manifest that are described, and the most bytes of one of them. A
@@ -49,7 +49,7 @@ pub trait Images: Send + Sync {
 
     /// Returns the known vulnerabilities of manifests of a repository, in the order of `digests`
     /// and packed by `zot_findings`: `whole`, or without texts. A manifest that was not scanned has
-    /// `None`. The answer may end early, but it is empty only if `digests` is.
+    /// `None`. The response may end early, but it is empty only if `digests` is.
     async fn find_scans(
         &self,
         cx: &CallContext,
@@ -61,7 +61,7 @@ pub trait Images: Send + Sync {
     /// Describes manifests of a repository, in the order of `digests`. A manifest is `None` if the
     /// repository does not have it, or if it is too large.
     ///
-    /// The answer may end early, but it describes at least one manifest. It is empty only if
+    /// The response may end early, but it describes at least one manifest. It is empty only if
     /// `digests` is. It ends before a manifest that cannot be read at the moment; if that is the
     /// first one, the call fails.
     async fn describe_images(

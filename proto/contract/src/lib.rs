@@ -7,7 +7,7 @@
 //! every implementation and decorator must pass. [`MemoryRegistry`] is the shortest implementation.
 //!
 //! # Rules for every method
-//! - **Three answers.** A lookup finds something, finds nothing ([`RegistryError::BlobUnknown`] and
+//! - **Three results.** A lookup finds something, finds nothing ([`RegistryError::BlobUnknown`] and
 //!   similar errors), or fails ([`RegistryError::Unavailable`], [`RegistryError::Internal`]). A
 //!   failure is never reported as "not found".
 //! - **Acknowledged is durable.** When a method that changes something returns `Ok`, the change
@@ -17,7 +17,7 @@
 //!   clients, never get this error.
 //! - **Linearizable.** Every call that starts after a change has returned sees the change.
 //! - **Once.** All attempts at one [`OperationAttempt`] together move tags or delete something at
-//!   most once, and never after one of them was answered. Content may be stored again under its
+//!   most once, and never after one of them has returned. Content may be stored again under its
 //!   digest.
 
 mod blob_url;

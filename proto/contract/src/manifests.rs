@@ -15,11 +15,11 @@ pub const SITE_MESSAGE_BYTES_MAX: u64 = 64 << 10;
 /// - When a manifest is accepted, its config and layers are in the repository. The children of an
 ///   index may be absent.
 /// - A manifest is returned with exactly the bytes that were pushed.
-/// - A pushed manifest follows the specification and states the right size of each blob. One of
-///   another registry need not: see [`ManifestOrigin`].
-/// - A tag is remembered as pushed by a client or copied from another registry, which
-///   [`CallContext::is_internal`] tells. A copy leaves tags that a client pushed as they are, also
-///   if the push comes while the copy is stored.
+/// - A pushed manifest follows the specification and states the right size of each blob. One of an
+///   upstream need not: see [`ManifestOrigin`].
+/// - A tag is remembered as pushed by a client or copied from an upstream, according to
+///   [`CallContext::is_internal`]. A copy leaves tags that a client pushed as they are, also if the
+///   push comes while the copy is stored.
 /// - Pushes to one tag happen one after another. Of concurrent pushes, the last one stays.
 /// - The rule for a tag is checked in the same step that writes the tag. If concurrent pushes may
 ///   create a tag but not move it, exactly one of them creates it.
@@ -42,7 +42,7 @@ pub trait Manifests: Send + Sync {
     ) -> Result<StoredManifest>;
 
     /// Stores a manifest and points its tags to it. If the rule of one tag forbids that, no tag is
-    /// written, and the answer is [`crate::RegistryError::TagExists`] or
+    /// written, and the response is [`crate::RegistryError::TagExists`] or
     /// [`crate::RegistryError::TagUnknown`].
     async fn put_manifest(
         &self,
@@ -65,8 +65,8 @@ pub trait Manifests: Send + Sync {
         collisions: ManifestCollisionPolicy,
     ) -> Result<()>;
 
-    /// Answers a message of another site about the changes of a repository. Only the nodes of sites
-    /// read these messages. Returns nothing if this registry is not a site.
+    /// Responds to a message of another site about the changes of a repository. Only the nodes of
+    /// sites read these messages. Returns nothing if this registry is not a site.
     async fn answer_site(
         &self,
         _cx: &CallContext,
@@ -76,11 +76,11 @@ pub trait Manifests: Send + Sync {
         Ok(None)
     }
 
-    /// Lets clients have a new image of another registry that would wait (`cooldown`), under all
-    /// tags of the repository.
+    /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of the
+    /// repository.
     ///
-    /// Returns [`crate::RegistryError::NameUnknown`] if no other registry has the repository, which
-    /// is so for every registry that is no cache.
+    /// Returns [`crate::RegistryError::NameUnknown`] if no upstream has the repository, which is
+    /// always so without a pull-through cache.
     async fn accept_image(
         &self,
         _cx: &CallContext,
@@ -124,8 +124,8 @@ impl ManifestPush {
 pub enum ManifestOrigin {
     /// A client pushes it. It has to follow the specification.
     Client,
-    /// Another registry serves it. Its faults are kept: clients pull it there as it is, and its
-    /// digest allows no repair.
+    /// An upstream serves it. Its faults are kept: clients pull it there as it is, and its digest
+    /// allows no repair.
     Registry,
 }
 
@@ -185,9 +185,9 @@ pub struct ManifestInfo {
     /// Its size in bytes.
     pub size: u64,
     /// Whether a client pushed it here, as far as known; for a tag, whether a client pointed it
-    /// here. It was not copied from another registry then.
+    /// here. It was not copied from an upstream then.
     pub is_pushed: bool,
-    /// An index that lists it, if the manifest comes from another registry and is not stored yet.
+    /// An index that lists it, if the manifest comes from an upstream and is not stored yet.
     /// Descriptions name the indexes of stored ones.
     pub listed_by: Option<Digest>,
     /// A remark on the image for the client, as a sentence.

@@ -1,4 +1,4 @@
-//! The role that stores the records of users: the registry's own data about them. Passwords and
+//! The role that stores user records: the registry's own data about its users. Passwords and
 //! identity providers are elsewhere.
 
 use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
@@ -22,13 +22,13 @@ const ENTRY_BYTES: usize = 128;
 /// The beginning of the names of records with values that gateways share.
 const GATEWAY_VALUES: &str = "(gateway values of";
 
-/// Stores the records of users.
+/// Stores the user records.
 ///
 /// # Contract
 /// - A record is saved whole, and only if it has not changed since the caller read it. If several
 ///   callers read the same revision, one of them can save.
 /// - A record has at most [`USER_RECORD_BYTES_MAX`] bytes.
-/// - If the answer to a save is lost, the save may have been made. A caller that reads the record
+/// - If the response to a save is lost, the save may have been made. A caller that reads the record
 ///   again and finds its change has made it.
 #[async_trait::async_trait]
 pub trait Users: Send + Sync {

@@ -1,5 +1,4 @@
-//! The result of a scan of an image for known vulnerabilities. Nodes scan and store it in a packed
-//! form, gateways show it.
+//! The result of a vulnerability scan. Nodes store it in a packed form, and gateways display it.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -47,7 +46,7 @@ pub struct Vulnerability {
     /// Its description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// A page about it.
+    /// A result page about it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reference: String,
     /// The packages of the image that have it.
@@ -67,7 +66,7 @@ pub struct VulnerablePackage {
     /// The version in which the vulnerability is fixed; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub fixed: String,
-    /// The layer that brought it, by the digest of its uncompressed files; empty if unknown.
+    /// The layer that introduced it, by the digest of its uncompressed files; empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub layer: String,
 }

@@ -1,7 +1,7 @@
 //! The terms of the OCI distribution and image specifications as types that only have valid values.
 //!
 //! Everything here is pure: no I/O, no clock, and no allocation larger than the input. Strings are
-//! parsed once, where they enter the program.
+//! parsed once, where they enter the process.
 
 mod descriptor;
 mod digest;

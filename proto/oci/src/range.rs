@@ -49,7 +49,7 @@ enum RangeSpec {
     Suffix(u64),
 }
 
-/// Why a `Range` header cannot be answered with status 206.
+/// Why a `Range` header cannot be served with status 206.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RangeError {
     /// The header has another unit than bytes, or syntax that RFC 9110 lets a server ignore.

@@ -35,7 +35,7 @@ impl Tag {
     /// or without one of cosign's endings. Other digests are longer, and tags have only a part.
     ///
     /// Mirror tools give such tags to ordinary images.
-    /// [`Manifest::attached_to`](crate::Manifest::attached_to) tells whether the tag belongs to
+    /// [`Manifest::attached_to`](crate::Manifest::attached_to) shows whether the tag belongs to
     /// that image.
     pub fn digest_in_name(&self) -> Option<Digest> {
         let (algorithm, rest) = self.0.split_once('-')?;

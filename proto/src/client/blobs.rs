@@ -1,5 +1,5 @@
-//! Blobs of another process. What is read is counted: less than was asked for is an error, however
-//! the stream ended.
+//! The client for blobs. It counts the bytes that it reads: a short read is an error, however the
+//! stream ended.
 
 use bytes::Bytes;
 use futures::stream;
@@ -129,7 +129,7 @@ impl Blobs for RemoteRegistry {
 type Parts = Streaming<v1::ReadBlobResponse>;
 
 impl RemoteRegistry {
-    /// Asks for a blob. The first part of the answer, and those to come.
+    /// Asks for a blob. The first part of the response, and those to come.
     async fn begin(&self, message: v1::ReadBlobRequest) -> Result<(Option<Part>, Parts)> {
         let mut client = self.blob_streams();
         let call = timeout(READ_IDLE_MAX, client.read_blob(message)).await;

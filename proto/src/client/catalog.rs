@@ -1,4 +1,4 @@
-//! Lists of another process.
+//! The client for lists.
 
 use tokio::time::timeout;
 use zot_contract::{CallContext, Catalog, ListPage, PageRequest, Result};

@@ -1,4 +1,4 @@
-//! Asks a node about its cluster.
+//! The client for a node's cluster service.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// How long a stream of views may be silent before it counts as broken.
 const VIEW_IDLE_MAX: Duration = VIEW_REPEATED_EVERY.saturating_mul(4);
 
-/// Asks a node about its cluster, and tells it what to do.
+/// Queries a node about its cluster, and sends it commands.
 #[derive(Clone, Debug)]
 pub struct ClusterClient {
     client: ClusterServiceClient<Channel>,
@@ -121,7 +121,7 @@ impl ClusterClient {
         answer.map(|v1::AuditReportResponse {}| ())
     }
 
-    /// Moves a member's repositories to the others. It finishes requests under way.
+    /// Moves a member's repositories to the others. It finishes requests in progress.
     #[boxed]
     pub async fn drain(&self, node: NodeId) -> Result<(), PlaneError> {
         let request = self.prover.request(v1::DrainRequest { node: node.0 });

@@ -1,4 +1,4 @@
-//! Descriptions of images in another process.
+//! The client for image descriptions.
 
 use bytes::Bytes;
 use zot_contract::{

@@ -1,4 +1,4 @@
-//! Manifests of another process.
+//! The client for manifests.
 
 use bytes::Bytes;
 use zot_contract::{

@@ -46,7 +46,7 @@ pub use peers::{PeerError, PeerTransport};
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// How long a node may take to store a manifest or to mount a blob. It first fetches blobs that
-/// only another registry has, and copies a blob if repositories do not share their bytes.
+/// only an upstream has, and copies a blob if repositories do not share their bytes.
 const COPIED_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// How long the next piece of a download may take.
 pub const READ_IDLE_MAX: Duration = Duration::from_secs(60);
@@ -110,8 +110,8 @@ impl RemoteRegistry {
         self.clone().with_deadline(self.deadline.max(COPIED_WITHIN))
     }
 
-    /// Returns whether the process answers within a time and accepts calls of this one. It does not
-    /// use its stores for that.
+    /// Returns whether the process responds within a time and accepts calls of this one. It does
+    /// not use its stores for that.
     #[boxed]
     pub async fn answers(&self, within: Duration) -> bool {
         let mut client = ClusterServiceClient::new(self.calls.clone());
@@ -177,7 +177,7 @@ impl RemoteRegistry {
         }
     }
 
-    /// Returns the answer to a call without a stream, or an error at its deadline.
+    /// Returns the response to a call without a stream, or an error at its deadline.
     async fn answer<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T, RegistryError> {
         let answer =
             timeout(self.deadline, call).await.map_err(|_| status::overdue(self.deadline))?;

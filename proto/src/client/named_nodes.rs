@@ -13,7 +13,7 @@ use crate::{ClusterClient, NodeDialer};
 /// How long a node may take to name its view.
 const TELLS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Asks nodes for their views. Returns them by address, without nodes that do not answer.
+/// Asks nodes for their views. Returns them by address, without nodes that do not respond.
 #[boxed]
 pub async fn ask_for_views(
     dialer: &NodeDialer,
@@ -70,8 +70,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the number of lost nodes, if that is a reason to warn. None of them answers, because
-    /// no address here can be dialed.
+    /// Returns the number of lost nodes, if that is a reason to warn. None of them responds,
+    /// because no address here can be dialed.
     async fn lost(named: &[&str], members: &[&str]) -> Option<usize> {
         let named: Vec<String> = named.iter().map(|&node| node.to_owned()).collect();
         let member = |address: &&str| Member {

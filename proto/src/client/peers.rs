@@ -32,7 +32,7 @@ struct PeerChannels {
     uses: u64,
 }
 
-/// Why a peer gave no answer.
+/// Why a peer gave no response.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
     /// It refuses messages of this node, and did not handle it.
@@ -43,7 +43,7 @@ pub enum PeerError {
         /// The reason.
         why: UntrustedCaller,
     },
-    /// It could not be reached, or did not answer in time. It may have handled the message.
+    /// It could not be reached, or did not respond in time. It may have handled the message.
     #[error("reach node at {address}")]
     Unreachable {
         /// The address.
@@ -52,7 +52,7 @@ pub enum PeerError {
         #[source]
         source: BoxError,
     },
-    /// It answered with an error.
+    /// It responded with an error.
     #[error("deliver the message to the node at {address}")]
     Failed {
         /// The address.
@@ -69,7 +69,7 @@ impl PeerTransport {
         Self { dialer, peers: Mutex::default() }
     }
 
-    /// Sends `message` to the node at `address` and returns its answer.
+    /// Sends `message` to the node at `address` and returns its response.
     #[boxed]
     pub async fn call(
         &self,

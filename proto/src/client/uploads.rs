@@ -1,5 +1,5 @@
-//! Uploads to another process. A complete body ends with a message that says so. Without it, the
-//! receiver treats the body as broken off.
+//! The client for uploads. A complete body ends with an end marker. Without it, the server treats
+//! the body as truncated.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Users of another process.
+//! The client for user records.
 
 use zot_contract::{
     CallContext, FoundUser, ListPage, PageRequest, Result, UserName, UserRecord, UserRevision,

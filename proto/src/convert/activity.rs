@@ -1,4 +1,4 @@
-//! The work of a node in the background, on the wire.
+//! A node's background work, on the wire.
 
 use zot_cluster::{
     AppliedPolicy, AuditedChange, BackgroundActivity, HeldBackTag, JobRun, LimitedSpace,

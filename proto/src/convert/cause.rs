@@ -1,11 +1,10 @@
-//! Why something failed, on the wire: the chain of causes as texts. A process can do nothing with
-//! another one's causes but show them.
+//! Error causes, on the wire: the chain of causes as strings. The receiver can only display them.
 
 use std::{error::Error as StdError, fmt, iter};
 
 use zot_contract::BoxError;
 
-/// The most causes that are told, the outermost first.
+/// The most causes that are sent, the outermost first.
 const CAUSES_MAX: usize = 6;
 /// The most bytes of each. Errors travel in headers, which are small, and some quote what a client
 /// sent.

@@ -1,4 +1,4 @@
-//! Reports of changes, on the wire.
+//! Change notifications, on the wire.
 
 use zot_contract::RegistryChanges;
 

@@ -1,4 +1,4 @@
-//! Members, views and what a cluster says of itself, on the wire.
+//! Members, views and the cluster status, on the wire.
 
 use zot_cluster::{
     ClusterId, ClusterState, ClusterView, JobStatus, Member, MemberState, MemberStorage, NodeId,

@@ -207,8 +207,8 @@ fn refused(kind: Kind) -> Result<RegistryError, MalformedMessage> {
 /// must not be able to fill the memory.
 const NAMES_MAX: usize = 64;
 
-/// The same text for as long as the process lives: the contract names what is unavailable by texts
-/// of the program. Each is kept once.
+/// The same text for as long as the process lives: the contract names what is unavailable by static
+/// strings. Each is kept once.
 fn lasting(what: &str) -> &'static str {
     static NAMES: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
     kept_in(&mut NAMES.lock(), what)

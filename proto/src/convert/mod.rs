@@ -48,7 +48,7 @@ pub enum MalformedMessage {
     },
 }
 
-/// An invalid answer from another process is an internal error: one of the two processes has a
+/// An invalid response from another process is an internal error: one of the two processes has a
 /// fault.
 impl From<MalformedMessage> for RegistryError {
     fn from(malformed: MalformedMessage) -> Self {

@@ -1,4 +1,4 @@
-//! Why a manifest is none, on the wire.
+//! Why a manifest is invalid, on the wire.
 
 use zot_oci::InvalidManifest;
 

@@ -1,4 +1,4 @@
-//! That a message which says something impossible is refused, and not believed in part.
+//! Tests that an invalid message is rejected as a whole.
 
 use zot_contract::{
     ApiKey, CallContext, FoundUser, ListPage, ManifestPush, PushedManifest, StoredManifest,

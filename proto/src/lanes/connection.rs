@@ -1,5 +1,5 @@
 //! One end of a lane. It reads in large pieces and passes them on without a copy, or leaves the
-//! bytes with the operating system.
+//! bytes in the kernel.
 
 use std::{io, time::Duration};
 
@@ -35,7 +35,7 @@ const ROOM_BYTES_MIN: usize = 64 * 1024;
 const WAIT_FOR_OTHERS_MAX: Duration = Duration::from_millis(2);
 
 sockopt_impl!(
-    /// How many bytes must have arrived before the system wakes the reader (socket(7)).
+    /// How many bytes must have arrived before the kernel wakes the reader (socket(7)).
     ReceiveLowWater,
     SetOnly,
     libc::SOL_SOCKET,
@@ -47,7 +47,7 @@ sockopt_impl!(
 pub(super) struct LaneConnection {
     io: PlaneConnection,
     bytes: BytesMut,
-    /// How many bytes must have arrived before the system wakes the reader.
+    /// How many bytes must have arrived before the kernel wakes the reader.
     wakes_at: usize,
     /// How long the reader waits for the next byte.
     patience: Duration,
@@ -59,7 +59,7 @@ impl LaneConnection {
     }
 
     /// Returns the next header. `missing` is the number of bytes of the blob that are still to
-    /// come. If there are many, a plain lane leaves the data after the header with the system.
+    /// come. If there are many, a plain lane leaves the data after the header in the kernel.
     pub(super) async fn header(&mut self, missing: u64) -> io::Result<FrameHeader> {
         loop {
             if let Some(header) = FrameHeader::take(&mut self.bytes).map_err(invalid)? {
@@ -88,7 +88,7 @@ impl LaneConnection {
 
     /// Returns at most `most` bytes: those that have arrived, or else those that arrive next.
     /// `missing` is the number of bytes that are still to come in all. If there are many, they stay
-    /// with the system, in `pipes`.
+    /// in the kernel, in `pipes`.
     pub(super) async fn some(
         &mut self,
         most: usize,
@@ -144,7 +144,7 @@ impl LaneConnection {
         if self.bytes.is_empty() { self.fill(MESSAGE_ROOM_BYTES).await } else { Ok(()) }
     }
 
-    /// Waits until an answer begins. A plain lane leaves the data of a large blob with the system.
+    /// Waits until a response begins. A plain lane leaves the data of a large blob in the kernel.
     pub(super) async fn begin_answer(&mut self, is_blob: bool) -> io::Result<()> {
         if is_blob && self.is_plain() && self.bytes.is_empty() {
             self.fill_up_to(BEGINNING_BYTES).await
@@ -164,13 +164,13 @@ impl LaneConnection {
         self.io.flush().await
     }
 
-    /// Returns whether the lane is a plain TCP connection: the system can then move its bytes
+    /// Returns whether the lane is a plain TCP connection: the kernel can then move its bytes
     /// without copying them into this process.
     pub(super) fn is_plain(&self) -> bool {
         self.io.plain_socket().is_some()
     }
 
-    /// Writes `head`, then all of `held` straight from the place where the system keeps it. Both
+    /// Writes `head`, then all of `held` straight from the place where the kernel keeps it. Both
     /// are sent together, because waking the other end costs as much as many bytes. For plain lanes
     /// only.
     pub(super) async fn write_held(
@@ -201,8 +201,8 @@ impl LaneConnection {
             .map_err(|_| io::ErrorKind::TimedOut)?
     }
 
-    /// Sets how many bytes must have arrived before the system wakes the reader. Unhandled bytes
-    /// that the system still holds count. For plain lanes only. If the system does not support
+    /// Sets how many bytes must have arrived before the kernel wakes the reader. Unhandled bytes
+    /// that the kernel still holds count. For plain lanes only. If the kernel does not support
     /// this, any byte wakes the reader.
     fn wake_at(&mut self, bytes: usize) {
         if self.wakes_at != bytes

@@ -1,4 +1,4 @@
-//! The frames of a lane. Each has a kind, a length, and so many bytes.
+//! The frames of a lane. Each has a kind, a length and a payload.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use prost::Message;
@@ -22,11 +22,11 @@ pub(super) enum FrameKind {
     Data = 3,
     /// `Details`: the reason why there is no blob, or no more of it.
     Refused = 4,
-    /// A sign of life while the answer is not ready.
+    /// A heartbeat while the response is not ready.
     Alive = 5,
     /// A `BlobElsewhere`: the URL of the blob, if the request accepts one.
     Elsewhere = 6,
-    /// The answer to a request that is not for a blob: the same message as over gRPC.
+    /// The response to a request that is not for a blob: the same message as over gRPC.
     Answer = 7,
 }
 

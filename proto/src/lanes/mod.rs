@@ -6,20 +6,20 @@
 //! twice as much as over a lane.
 //!
 //! Both ends begin a lane with [`MAGIC`]. HTTP/2 never begins like that, so both protocols share
-//! one port and its certificates. After that, a lane carries one request and its answer at a time,
-//! in [frames](frame). The answer is one of these:
+//! one port and its certificates. After that, a lane carries one request and its response at a
+//! time, in [frames](frame). The response is one of these:
 //!
 //! - the header of a blob and its data
-//! - the URL of a blob that is elsewhere
-//! - the message that gRPC would answer with
+//! - the presigned URL of a blob
+//! - the message that gRPC would respond with
 //! - a refusal, with the same details as over gRPC
 //!
-//! Since a lane has one answer at a time, a slow reader holds up no other request, and no more
-//! bytes are in flight than the system buffers for one connection.
+//! Since a lane has one response at a time, a slow reader holds up no other request, and no more
+//! bytes are in flight than the kernel buffers for one connection.
 //!
-//! A lane has no pings. While the serving process waits for its disk, it sends signs of
-//! [life](frame::FrameKind::Alive). The requesting process treats silence like a missing pong. If
-//! the other end has no room for another lane, the request goes over gRPC.
+//! A lane has no pings. While the serving process waits for its disk, it sends
+//! [heartbeats](frame::FrameKind::Alive). The requesting process treats silence like a missing
+//! pong. If the other end has no room for another lane, the request goes over gRPC.
 
 mod connection;
 mod frame;
@@ -33,7 +33,7 @@ use crate::transport::{PING_EVERY, PONG_WITHIN};
 
 pub(crate) use self::{frame::MAGIC, pool::LanePool, served::serve_all};
 
-/// How often the serving process sends a sign of life while it has nothing else to send.
+/// How often the serving process sends a heartbeat while it has nothing else to send.
 const ALIVE_EVERY: Duration = PING_EVERY;
 /// How long the requesting process waits for a byte.
 const SILENCE_MAX: Duration = PING_EVERY.saturating_add(PONG_WITHIN);

@@ -80,7 +80,7 @@ impl LanePool {
         }
     }
 
-    /// Sends a request that is not for a blob, and returns the answer. Returns `None` if there is
+    /// Sends a request that is not for a blob, and returns the response. Returns `None` if there is
     /// no lane, like `read_blob`.
     pub(crate) async fn answer<M: Message + Default>(
         &self,
@@ -92,7 +92,7 @@ impl LanePool {
         }
     }
 
-    /// Sends a request, and waits until the answer begins.
+    /// Sends a request, and waits until the response begins.
     async fn ask(&self, question: Question) -> Option<Result<LaneResponse>> {
         if self.is_avoided() {
             return None;
@@ -137,7 +137,7 @@ impl LanePool {
         )
     }
 
-    /// The pipes in which the system holds the bytes of plain lanes.
+    /// The pipes in which the kernel holds the bytes of plain lanes.
     pub(super) fn pipes(&self) -> &PipePool {
         &self.0.pipes
     }
@@ -174,7 +174,7 @@ impl IdleLane {
     }
 }
 
-/// Sends a request over an idle lane, and waits until the answer begins.
+/// Sends a request over an idle lane, and waits until the response begins.
 async fn asked(inbound: &mut LaneConnection, request: Bytes, is_blob: bool) -> io::Result<()> {
     timeout(SILENCE_MAX, inbound.write(request)).await??;
     inbound.begin_answer(is_blob).await

@@ -1,4 +1,4 @@
-//! Reads the answer to a request from a lane. The bytes of a blob are counted: fewer bytes than
+//! Reads the response to a request from a lane. The bytes of a blob are counted: fewer bytes than
 //! announced are an error, however the lane ended.
 
 use std::io;
@@ -20,23 +20,23 @@ use crate::{
     status, v1,
 };
 
-/// An answer that is being read.
+/// A response that is being read.
 pub(super) struct LaneResponse {
     lane: ClientLane,
     lanes: LanePool,
     /// The bytes of the current frame that are still to come.
     left: usize,
-    /// The bytes of the whole answer that are still to come.
+    /// The bytes of the whole response that are still to come.
     missing: u64,
 }
 
 impl LaneResponse {
-    /// Reads the answer that begins on `lane`.
+    /// Reads the response that begins on `lane`.
     pub(super) fn new(lane: ClientLane, lanes: &LanePool) -> Self {
         Self { lane, lanes: lanes.clone(), left: 0, missing: 0 }
     }
 
-    /// Returns an answer that is a single message.
+    /// Returns a response that is a single message.
     pub(super) async fn message<M: prost::Message + Default>(mut self) -> Result<M> {
         match self.header().await? {
             FrameHeader { kind: FrameKind::Answer, length } => {
@@ -111,7 +111,7 @@ impl LaneResponse {
         None
     }
 
-    /// Returns the next header that is not a sign of life.
+    /// Returns the next header that is not a heartbeat.
     async fn header(&mut self) -> Result<FrameHeader> {
         loop {
             match self.lane.inbound.header(self.missing).await.map_err(failed)? {

@@ -1,4 +1,4 @@
-//! Serves lanes: answers the requests of other processes.
+//! Serves lanes: handles the requests of other processes.
 
 use std::{io, sync::Arc};
 
@@ -34,7 +34,7 @@ const SERVED_MAX: usize = 4096;
 /// Parts of a file are joined up to about this size. Each frame costs both ends some system calls.
 const JOINED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
-/// Serves all incoming lanes until `stop` is cancelled, then finishes the answers under way.
+/// Serves all incoming lanes until `stop` is cancelled, then finishes the responses in progress.
 /// Dropping the future cuts them off.
 pub(crate) async fn serve_all(
     mut incoming: mpsc::Receiver<PlaneConnection>,
@@ -73,7 +73,7 @@ impl ServerLane {
         }
     }
 
-    /// Answers one request after the other.
+    /// Responds to one request after the other.
     async fn carry(&mut self, stop: CancellationToken) -> io::Result<()> {
         self.inbound.write(&MAGIC[..]).await?;
         // A gateway opens a lane only when it has a request. A stranger without one must not take a
@@ -137,7 +137,7 @@ impl ServerLane {
         }
     }
 
-    /// Answers with a message.
+    /// Responds with a message.
     async fn message<M: Message>(
         &mut self,
         answer: impl Future<Output = Answer<M>>,
@@ -150,7 +150,7 @@ impl ServerLane {
         self.inbound.write(bytes).await
     }
 
-    /// Answers with a blob or its URL.
+    /// Responds with a blob or its URL.
     async fn blob(
         &mut self,
         fetch: impl Future<Output = Result<(FetchedBlob, Option<ByteRange>), Refusal>>,
@@ -217,7 +217,7 @@ impl ServerLane {
         }
     }
 
-    /// Sends `head` and `piece`. A piece that the system holds is one frame. Other pieces are split
+    /// Sends `head` and `piece`. A piece that the kernel holds is one frame. Other pieces are split
     /// into frames that fit one read.
     async fn data(&mut self, head: &mut BytesMut, piece: Option<BlobPiece>) -> io::Result<()> {
         let mut bytes = match piece {
@@ -243,7 +243,7 @@ impl ServerLane {
     }
 
     /// Sends `head` and the reason why no more follows. Closes the lane if the caller has no valid
-    /// claim: gateways of the cluster always have one.
+    /// signed claim: gateways of the cluster always have one.
     async fn refuse(&mut self, refusal: &Refusal, mut head: BytesMut) -> io::Result<()> {
         FrameKind::Refused.put_message(&details(refusal), &mut head);
         self.inbound.write(head).await?;
@@ -253,7 +253,7 @@ impl ServerLane {
         }
     }
 
-    /// Waits for `future`, and sends signs of life in the meantime.
+    /// Waits for `future`, and sends heartbeats in the meantime.
     async fn alive_while<T>(&mut self, future: impl Future<Output = T>) -> io::Result<T> {
         tokio::pin!(future);
         loop {

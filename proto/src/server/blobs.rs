@@ -1,4 +1,4 @@
-//! Blobs for another process.
+//! The server for blobs.
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future, stream};
@@ -96,7 +96,7 @@ impl GrpcRegistry {
     }
 }
 
-/// Answers with the header of a blob, then with its bytes in pieces that fit a message.
+/// Responds with the header of a blob, then with its bytes in pieces that fit a message.
 fn messages(body: BlobBody) -> Answers<v1::ReadBlobResponse> {
     let header = Part::Header(v1::ReadBlobHeader { size: body.size });
     let data = body.in_memory().flat_map(|bytes| stream::iter(pieces(bytes)));
@@ -104,7 +104,7 @@ fn messages(body: BlobBody) -> Answers<v1::ReadBlobResponse> {
     parts.map(|part| part.map(|part| v1::ReadBlobResponse { part: Some(part) })).boxed()
 }
 
-/// Answers with the URL of a blob.
+/// Responds with the URL of a blob.
 fn elsewhere(url: &BlobUrl) -> Answers<v1::ReadBlobResponse> {
     let part = Part::Elsewhere(v1::BlobElsewhere { url: url.as_str().to_owned() });
     stream::once(future::ready(Ok(v1::ReadBlobResponse { part: Some(part) }))).boxed()

@@ -1,4 +1,4 @@
-//! Lists for another process.
+//! The server for lists.
 
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
@@ -58,8 +58,8 @@ impl CatalogService for GrpcRegistry {
     }
 }
 
-/// The page in parts that stay far below the limit of a message: annotations may make descriptors
-/// large.
+/// The result page in parts that stay far below the limit of a message: annotations may make
+/// descriptors large.
 fn parts(page: ListPage<Descriptor>) -> Vec<v1::ReferrersPart> {
     let (mut parts, mut part, mut part_bytes) = (Vec::new(), v1::ReferrersPart::default(), 0);
     for descriptor in page.entries.into_iter().map(v1::Descriptor::from) {

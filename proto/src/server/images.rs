@@ -1,4 +1,4 @@
-//! Descriptions of images for another process.
+//! The server for image descriptions.
 
 use tonic::{Request, Response};
 

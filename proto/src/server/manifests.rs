@@ -1,4 +1,4 @@
-//! Manifests for another process.
+//! The server for manifests.
 
 use tonic::{Request, Response};
 use zot_contract::{CallContext, ManifestCollisionPolicy};

@@ -29,7 +29,7 @@ use crate::{
 
 pub(crate) use self::cluster::VIEW_REPEATED_EVERY;
 
-/// The stream of messages that answers a call.
+/// The response stream of a call.
 type Answers<T> = BoxStream<'static, Result<T, Refusal>>;
 
 /// Returns the services. The registry and the cluster's plane check the callers themselves. Endless

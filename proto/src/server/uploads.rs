@@ -1,5 +1,4 @@
-//! Uploads from another process. A body is complete when it says so, and broken off in every other
-//! case.
+//! The server for uploads. A body is complete only with its end marker, and truncated otherwise.
 
 use std::time::Duration;
 
@@ -23,8 +22,8 @@ use crate::{
 };
 
 /// How long the next piece of a body may take to come. Callers that vanish are noticed sooner,
-/// because they answer no pings, and callers have limits of their own: this one is for those that
-/// live and do neither send nor give up, for they keep other writers out.
+/// because they respond to no pings, and callers have limits of their own: this one is for those
+/// that live and do neither send nor give up, for they keep other writers out.
 const BODY_IDLE_MAX: Duration = Duration::from_secs(300);
 
 #[tonic::async_trait]

@@ -1,4 +1,4 @@
-//! Users for another process.
+//! The server for user records.
 
 use tonic::{Request, Response};
 use zot_contract::UserRevision;

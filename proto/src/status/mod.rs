@@ -1,4 +1,4 @@
-//! The table between the contract's errors and gRPC's statuses. No other file names a code.
+//! Maps the contract's errors to gRPC statuses and back. No other file names a status code.
 //!
 //! The typed error travels in the details of the status. The code is for generic tools, and for
 //! readers that do not understand the details.
@@ -17,7 +17,7 @@ use crate::{
     v1,
 };
 
-/// The answer of a server.
+/// The response of a server.
 pub(crate) type Answer<T> = Result<Response<T>, Refusal>;
 /// An error as gRPC carries it.
 pub(crate) type Refusal = Status;
@@ -29,7 +29,7 @@ const ERROR_TYPE: &str = "type.googleapis.com/zot.v1.Error";
 /// The type of the detail in the refusal of a caller that the node does not recognise. A proxy
 /// between two processes may use the same codes.
 const STRANGER_TYPE: &str = "type.googleapis.com/zot.v1.Stranger";
-/// The type of the detail in the answers of a node that starts. The message says what it does.
+/// The type of the detail in the responses of a node that starts. The message says what it does.
 const STARTING_TYPE: &str = "type.googleapis.com/zot.v1.Starting";
 
 /// The beginning of the message with which a release refuses an algorithm of digests that it does
@@ -38,7 +38,7 @@ const UNKNOWN_ALGORITHM: &str = "unsupported digest algorithm `blake3`";
 /// The name of an older node, until the caller fills it in.
 pub(crate) const UNNAMED_NODE: &str = "a node of the cluster";
 
-/// The other process did not answer: it could not be reached, the connection broke, or it does not
+/// The other process did not respond: it could not be reached, the connection broke, or it does not
 /// believe that this process is of its cluster. In the last case it did nothing; otherwise it may
 /// have done what it was asked.
 ///
@@ -49,7 +49,7 @@ pub(crate) const UNNAMED_NODE: &str = "a node of the cluster";
 pub struct UnreachablePeer(BoxError);
 
 impl UnreachablePeer {
-    /// Whether `error` means only that this one process did not answer, so that another one may be
+    /// Whether `error` means only that this one process did not respond, so that another one may be
     /// asked.
     pub fn caused(error: &RegistryError) -> bool {
         Self::of(error).is_some()
@@ -60,7 +60,7 @@ impl UnreachablePeer {
         Self::of(error)?.0.downcast_ref().copied()
     }
 
-    /// Why the other process did not answer.
+    /// Why the other process did not respond.
     pub(crate) fn cause(&self) -> &(dyn StdError + Send + Sync + 'static) {
         &*self.0
     }

@@ -1,4 +1,5 @@
-//! That every error survives the way, and that what cannot be read is told sensibly.
+//! Tests that every error survives a round trip, and that unreadable statuses become sensible
+//! errors.
 
 use std::{error::Error as StdError, mem::discriminant, time::Duration};
 
@@ -267,7 +268,7 @@ fn a_request_that_makes_no_sense_is_an_internal_error() {
 
 #[test]
 fn a_node_of_an_older_release_is_named_as_the_one_to_upgrade() {
-    // As commit 88302612 answers.
+    // As commit 88302612 responds.
     let refused = Status::invalid_argument(
         "message has an invalid algorithm: unsupported digest algorithm `blake3`: expected sha256, sha384 or sha512",
     );

@@ -30,8 +30,8 @@ const REST: Duration = Duration::from_millis(100);
 
 /// Makes connections to nodes, with or without TLS, and proves the calls over them.
 ///
-/// With TLS, the node's certificate must come from the configured authority and name the host that
-/// was dialed. The node checks this process's certificate too. Each new connection reads the files
+/// With TLS, the node's certificate must come from the configured CA and name the host that was
+/// dialed. The node checks this process's certificate too. Each new connection reads the files
 /// again.
 #[derive(Clone, Debug)]
 pub struct NodeDialer {
@@ -69,17 +69,17 @@ impl NodeDialer {
         Self { way: DialMethod::Plain, prover: RequestProver(None) }
     }
 
-    /// Connects with TLS. The files must name an authority.
+    /// Connects with TLS. The files must name a CA.
     pub fn secured(tls: Arc<TlsSource>) -> Self {
         Self { way: DialMethod::Secured(tls), prover: RequestProver(None) }
     }
 
-    /// Connects over a network that the caller brings.
+    /// Connects over a network that the caller provides.
     pub fn over(network: Arc<dyn PlaneNetwork>) -> Self {
         Self { way: DialMethod::Given(network), prover: RequestProver(None) }
     }
 
-    /// Proves every call with the cluster's secrets. Members refuse calls without a proof.
+    /// Proves every call with the cluster secrets. Members refuse calls without a proof.
     #[must_use]
     pub fn proving(self, keys: impl Into<ClaimKeys>) -> Self {
         Self { prover: RequestProver(Some(keys.into())), ..self }

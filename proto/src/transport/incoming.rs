@@ -20,7 +20,7 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns the accepted connections. With TLS, callers must have a certificate of the configured
-/// authority.
+/// CA.
 pub(crate) fn incoming(
     listener: Arc<TcpListener>,
     tls: Option<Arc<TlsSource>>,

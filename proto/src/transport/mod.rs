@@ -30,7 +30,7 @@ pub const PIECE_BYTES_MAX: usize = 256 * 1024;
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The most calls on one connection at a time. Others wait.
 const STREAMS_MAX: u32 = 1000;
-/// How many calls on a connection may be cancelled before a busy node has looked at them. One more
+/// How many calls on a connection may be cancelled before a busy node has examined them. One more
 /// ends the connection with all of its calls. The default of 20 protects against strangers;
 /// gateways cancel a call for every client that goes away, and when another member was faster.
 const GIVEN_UP_MAX: usize = 10 * STREAMS_MAX as usize;
@@ -44,14 +44,14 @@ const HEADER_LIST_BYTES_MAX: u32 = 64 * 1024;
 
 /// How often a node is pinged, even on an idle connection. A ping has 17 bytes.
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(1);
-/// How long the answer to a ping may take. Both together detect a node that is stopped or cut off:
-/// soon enough for a client to be served by another node, and late enough for a node that is only
-/// busy.
+/// How long the response to a ping may take. Both together detect a node that is stopped or cut
+/// off: soon enough for a client to be served by another node, and late enough for a node that is
+/// only busy.
 pub(crate) const PONG_WITHIN: Duration = Duration::from_secs(2);
 /// How often a node pings its callers. No request waits for that: it only cleans up after callers
 /// that vanished, such as their uploads.
 const CALLER_PING_EVERY: Duration = Duration::from_secs(5);
-/// How long the answer of a caller may take.
+/// How long the response of a caller may take.
 const CALLER_PONG_WITHIN: Duration = Duration::from_secs(5);
 
 /// Returns a server with settings that match those of [`NodeDialer`].

@@ -24,7 +24,7 @@ pub(super) struct RewoundConnection {
 }
 
 /// Begins HTTP/2 on a new connection and waits until the other end does too. From then on the other
-/// process answers calls on it, even while it stops. The system also accepts connections for a
+/// process responds to calls on it, even while it stops. The system also accepts connections for a
 /// process that never takes them: such a connection fails here, before a request is lost.
 pub(super) async fn taken_up(mut connection: PlaneConnection) -> io::Result<PlaneConnection> {
     connection.write_all(PREFACE).await?;

@@ -30,7 +30,7 @@ const HANG: Duration = Duration::from_secs(60);
 /// How long a peer may take.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// A mock cluster that repeats in its answers what the caller asked for.
+/// A mock cluster that repeats in its responses what the caller asked for.
 struct Echo {
     views: watch::Sender<ClusterView>,
     /// Whether it refuses calls without a proof.

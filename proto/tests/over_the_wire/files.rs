@@ -1,4 +1,4 @@
-//! Tests of blobs in files. Over lanes without TLS, the system sends them.
+//! Tests of blobs in files. Over lanes without TLS, the kernel sends them.
 
 use std::{
     fs::{self, File},

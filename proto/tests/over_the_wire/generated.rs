@@ -1,4 +1,4 @@
-//! The code for the messages is that of `zot/v1/*.proto`.
+//! Tests that the generated code matches `zot/v1/*.proto`.
 
 use std::{fs, path::PathBuf};
 

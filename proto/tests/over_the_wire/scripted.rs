@@ -15,11 +15,11 @@ use zot_oci::{
     ByteRange, Descriptor, Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag,
 };
 
-/// A mock registry, with the answer to the next call and a record of past ones.
+/// A mock registry, with the response to the next call and a record of past ones.
 #[derive(Default)]
 pub(crate) struct Scripted {
     body: Mutex<Option<BlobBody>>,
-    /// Gets a signal when the caller gives up a call that is never answered.
+    /// Gets a signal when the caller gives up a call that gets no response.
     given_up: Mutex<Option<oneshot::Sender<()>>>,
     /// The context of the last request for a blob.
     pub(crate) asked: Mutex<Option<CallContext>>,
@@ -33,8 +33,8 @@ impl Scripted {
         Arc::new(Self { body: Mutex::new(Some(body)), ..Self::default() })
     }
 
-    /// Returns a registry that never answers requests for blobs, and a signal that arrives when the
-    /// caller gives up.
+    /// Returns a registry that never responds to requests for blobs, and a signal that arrives when
+    /// the caller gives up.
     pub(crate) fn silent() -> (Arc<Self>, oneshot::Receiver<()>) {
         let (sender, receiver) = oneshot::channel();
         (Arc::new(Self { given_up: Mutex::new(Some(sender)), ..Self::default() }), receiver)

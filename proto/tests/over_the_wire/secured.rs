@@ -16,7 +16,7 @@ use crate::wire::Server;
 /// A test that takes longer hangs. Generous, because nothing here measures speed.
 const HANG: Duration = Duration::from_secs(60);
 
-/// An authority, and the files of one process, which can be exchanged.
+/// A CA, and the files of one process, which can be exchanged.
 pub(crate) struct Identity {
     folder: TempDir,
     tls: Arc<TlsSource>,
@@ -34,7 +34,7 @@ fn path(folder: &TempDir, name: &str) -> PathBuf {
     folder.path().join(name)
 }
 
-/// Writes a certificate for `host` by `issuer`, and the authority that others are checked against.
+/// Writes a certificate for `host` by `issuer`, and the CA that others are checked against.
 fn write(folder: &TempDir, issuer: &Authority, trusted: &Authority, host: &str) {
     let key = KeyPair::generate().unwrap();
     let cert =

@@ -1,4 +1,4 @@
-//! A registry that is served on this machine, and one that asks it.
+//! A registry that is served on this machine, and its client.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use zot_contract::{MemoryRegistry, Registry, suite::RegistryFixture};
 use zot_proto::{ClusterPlane, NodeDialer, PlaneServices, RemoteRegistry, ServeOutcome, serve};
 use zot_runtime::tls::TlsSource;
 
-/// How long a server that is stopped waits for calls under way.
+/// How long a server that is stopped waits for calls in progress.
 const DRAIN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Both ends. The server ends with it.

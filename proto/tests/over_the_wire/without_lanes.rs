@@ -1,4 +1,4 @@
-//! A node that answers over gRPC and has no lane free.
+//! A node that responds over gRPC and has no lane free.
 
 use std::{
     net::SocketAddr,

@@ -1,7 +1,7 @@
 //! How a node finds its cluster, or forms a new one.
 //!
-//! Only the first configured node forms a cluster. Before that, a majority of the configured nodes
-//! must have answered; with local storage, all of them. None of those may belong to a cluster or
+//! Only the first configured node forms a cluster. Before that, a quorum of the configured nodes
+//! must have responded; with local storage, all of them. None of those may belong to a cluster or
 //! have been removed from one. So a first node that lost its directory finds the others and joins
 //! them, instead of forming a second cluster.
 
@@ -22,7 +22,7 @@ use crate::{
 /// The first and the longest pause between two attempts.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
-/// The answers of the configured nodes with their addresses, in the order of the configuration.
+/// The responses of the configured nodes with their addresses, in the order of the configuration.
 pub(crate) type Seeds = Vec<(String, Result<NodeDescription, ConsensusError>)>;
 
 /// The next step of a node without a cluster.
@@ -96,8 +96,8 @@ impl ConsensusNode {
             .map_or(step, |error| FormingStep::Wait(format!("a correct configuration: {error}")))
     }
 
-    /// Takes the answer of a node that keeps images elsewhere for none: this node neither joins it
-    /// nor forms a cluster with it.
+    /// Ignores the response of a node that keeps images elsewhere: this node neither joins it nor
+    /// forms a cluster with it.
     fn expect_hello(
         &self,
         address: String,
@@ -240,8 +240,8 @@ fn as_hello(answer: ConsensusResponse) -> Result<NodeDescription, ConsensusError
     }
 }
 
-/// Decides the next step by the answers of the configured nodes. A `bound` node can only return to
-/// an existing cluster.
+/// Decides the next step by the responses of the configured nodes. A `bound` node can only return
+/// to an existing cluster.
 fn step(me: NodeId, seeds: &Seeds, bound: bool, storage: MemberStorage) -> FormingStep {
     let there: Vec<(&str, &NodeDescription)> = seeds
         .iter()
@@ -257,7 +257,7 @@ fn step(me: NodeId, seeds: &Seeds, bound: bool, storage: MemberStorage) -> Formi
     if bound {
         return FormingStep::Wait("its cluster to accept it".to_owned());
     }
-    // Its cluster may only be out of reach.
+    // Its cluster may only be unreachable.
     if let Some((address, _)) = there.iter().find(|(_, hello)| hello.bound) {
         return FormingStep::Wait(format!(
             "the cluster that {address} was in (if it is gone, empty `cluster.directory` there)"

@@ -1,4 +1,4 @@
-//! Tests of the next step of a node without a cluster, after it asked the configured nodes.
+//! Tests of the next step of a node without a cluster, after it has queried the configured nodes.
 
 use zot_cluster::{StoreHeartbeats, UsedStores};
 

@@ -1,5 +1,5 @@
-//! The state that the cluster agrees on, computed from its log alone: which members are alive,
-//! which are draining, and which node runs each job.
+//! The replicated state, computed from the log alone: which members are alive, which are draining,
+//! and which node runs each job.
 
 mod command;
 mod job;

@@ -1,4 +1,4 @@
-//! The work of the caller before a node writes to its disk.
+//! A hook that the caller runs before a node writes to its disk.
 
 use std::{fmt, sync::Arc};
 

@@ -1,5 +1,4 @@
-//! The agreed state in memory: it starts from the newest snapshot on disk, and the log continues
-//! it.
+//! The Raft state machine, in memory: the newest snapshot on disk, plus the log after it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

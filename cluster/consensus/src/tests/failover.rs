@@ -146,7 +146,7 @@ async fn a_leader_that_hears_nobody_takes_nobody_for_down_and_gives_way() {
     };
     tokio::time::timeout(PATIENCE, led_by_another).await.expect("the others elect one of them");
     println!("another one leads after {:?}", begun.elapsed());
-    // The node follows, and remains a member: it still sends signs of life.
+    // The node follows, and remains a member: it still sends heartbeats.
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert!(others.contains(&cluster.leader().await));
     assert!(all_up(&cluster.view(others[1]).unwrap(), 3));

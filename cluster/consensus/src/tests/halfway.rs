@@ -46,11 +46,11 @@ async fn kill_leader_at(
     };
     timeout(PATIENCE, reached).await.expect("the change begins");
     cluster.kill(leader).await;
-    // Messages under way are lost where the network is cut.
+    // Messages in progress are lost where the network is cut.
     sleep(DELAY * 2).await;
 }
 
-/// Waits until a node knows of no change that is under way.
+/// Waits until a node knows of no change that is in progress.
 async fn settled(cluster: &Cluster, node: usize) {
     let settling = async {
         while is_joint(&cluster.node(node).0.membership()) {

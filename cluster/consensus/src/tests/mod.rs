@@ -1,4 +1,4 @@
-//! Whole clusters in one process, over a network that can be cut, mostly in simulated time.
+//! Whole clusters in one process, over a network that can be partitioned, mostly in simulated time.
 
 mod failover;
 mod forming;

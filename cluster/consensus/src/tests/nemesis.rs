@@ -1,5 +1,5 @@
-//! Five nodes under a nemesis that cuts, delays, loses, kills and starts again at random, and what
-//! must be true of everything they saw.
+//! Five nodes under a nemesis that injects random partitions, delays, message loss, crashes and
+//! restarts, and the invariants that must hold.
 
 use std::{
     collections::{BTreeMap, HashMap},

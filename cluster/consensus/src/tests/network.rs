@@ -1,4 +1,5 @@
-//! Nodes in one process, and a network between them that tests can cut, slow down or make lossy.
+//! Nodes in one process, and a network between them that tests can partition, slow down or make
+//! lossy.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -27,7 +28,7 @@ struct Wires {
     nodes: HashMap<String, Consensus>,
     /// Pairs of sender and receiver between which no message arrives.
     cut: HashSet<(String, String)>,
-    /// Nodes that receive no requests, although their own requests are answered.
+    /// Nodes that receive no requests, although their own requests get responses.
     out_of_reach: HashSet<String>,
     delay: Duration,
     /// One message of so many is lost.
@@ -51,7 +52,7 @@ impl Network {
         self.0.lock().cut.insert((from.to_owned(), to.to_owned()));
     }
 
-    /// Stops all requests to a node. Its own requests are still answered.
+    /// Stops all requests to a node. Its own requests get responses.
     pub(crate) fn put_out_of_reach(&self, node: &str) {
         self.0.lock().out_of_reach.insert(node.to_owned());
     }
@@ -223,7 +224,7 @@ impl Cluster {
         self.seeds = configured;
     }
 
-    /// Ends a node without telling the others.
+    /// Ends a node without notifying the others.
     pub(crate) async fn kill(&mut self, node: usize) {
         self.network.0.lock().nodes.remove(&self.address(node));
         self.nodes.remove(&node).unwrap().close(PATIENCE).await;

@@ -40,7 +40,7 @@ impl ConsensusTransport for Mail {
     ) -> Result<Bytes, TransportError> {
         let gone = || TransportError::Unreachable("nobody is there".into());
         let (thread, node) = self.0.lock().get(address).cloned().ok_or_else(gone)?;
-        // The other node answers on its own thread, unless that is stopped.
+        // The other node responds on its own thread, unless that is stopped.
         let answer = thread.spawn(async move { node.handle(message).await });
         let answer = timeout(within, answer)
             .await

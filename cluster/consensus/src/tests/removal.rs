@@ -99,7 +99,7 @@ async fn a_removed_node_that_starts_again_forms_no_cluster() {
         cluster.until_standing(*node, |standing| *standing == ClusterParticipation::Removed).await;
         cluster.kill(*node).await;
     }
-    // They are most of the configured nodes, and the one that has the cluster does not answer.
+    // They are most of the configured nodes, and the one that has the cluster does not respond.
     for node in &others {
         cluster.network.cut(&address(*node), &address(leader));
         cluster.start(*node).await;
@@ -157,7 +157,7 @@ async fn a_node_that_alone_has_its_repositories_is_drained_never_and_removed_onl
 {
     let mut cluster = Cluster::up_with_disks(3).await;
     let leader = cluster.leader().await;
-    // The first one has the records of users, too.
+    // The first one has the user records, too.
     for (node, users) in [(1, true), (3, false)] {
         let (id, name) = (cluster.id(node), format!("n{node}"));
         for by in 1..=3 {

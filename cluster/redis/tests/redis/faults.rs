@@ -242,8 +242,8 @@ async fn a_primary_that_hangs_is_replaced_and_its_return_changes_nothing() {
     .await;
     old.signal(Signal::CONT);
     let mut found = Vec::new();
-    // The old server may be too slow to answer within its third of a second. Any answer must come
-    // from the new one.
+    // The old server may be too slow to respond within its third of a second. Any response must
+    // come from the new one.
     wait::until("it has answered often enough", async || {
         found.extend(connection.get(&key).await);
         found.len() == 50
@@ -307,7 +307,7 @@ async fn a_dead_server_of_a_cluster_does_not_keep_the_registry_from_the_others()
         return;
     }
     let servers = RedisCluster::start().await;
-    // The system accepts connections to it, and nothing answers them.
+    // The system accepts connections to it, and nothing responds to them.
     let dead = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addresses = [vec![dead.local_addr().unwrap().to_string()], servers.addresses()].concat();
     let connection = RedisConnection::open(&Settings { addresses, ..Settings::default() }).unwrap();

@@ -1,4 +1,4 @@
-//! Every form of Redis behaves in the same way.
+//! Every Redis topology behaves in the same way.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests of the connection with real servers: every form of Redis, and failures.
+//! Tests of the connection with real servers: every Redis topology, and failures.
 
 #![cfg(test)]
 

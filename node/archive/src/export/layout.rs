@@ -1,4 +1,4 @@
-//! The files by which other programs find the images of an archive.
+//! The image layout files with which other tools find the images in an archive.
 
 use std::collections::{HashMap, HashSet};
 
@@ -81,7 +81,7 @@ fn docker_images(plan: &ExportPlan<'_>) -> Value {
     plan.manifests.iter().filter(|(listed, _)| !listed.tags.is_empty()).filter_map(entry).collect()
 }
 
-/// Returns the image of an index for Linux on the processor of this machine, or else the first one
+/// Returns the image of an index for Linux on this machine's architecture, or else the first one
 /// for Linux. `manifest.json` has room for one.
 fn platform<'a>(
     index: &ExportedManifest,

@@ -1,4 +1,4 @@
-//! Decides what an archive has, and what it leaves out.
+//! Decides what an archive includes and omits.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -95,8 +95,8 @@ fn content_of(tags: &DeliveredTags) -> impl Iterator<Item = &str> {
     tags.values().flat_map(|content| content.split(' '))
 }
 
-/// Returns the tags that have not changed since a time. The registry does not tell when a referrer
-/// was pushed, so none counts as delivered.
+/// Returns the tags that have not changed since a time. The registry does not report when a
+/// referrer was pushed, so none counts as delivered.
 pub(super) fn delivered_until(
     repositories: &[ExportedRepository],
     time: ExportTime,

@@ -167,7 +167,7 @@ impl<'a> ManifestStep<'a> {
 }
 
 /// Removes the manifests that only kept tags lead to. Without a tag, garbage collection would
-/// remove them, and each import would bring them again.
+/// remove them, and each import would import them again.
 fn without_kept(steps: Vec<ManifestStep<'_>>) -> Vec<ManifestStep<'_>> {
     let listed: HashSet<RepositoryContent<'_>> = steps.iter().map(ManifestStep::key).collect();
     let mut belonging: HashMap<RepositoryContent<'_>, Vec<RepositoryContent<'_>>> = HashMap::new();

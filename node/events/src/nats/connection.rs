@@ -1,4 +1,4 @@
-//! A connection to a server of NATS, as far as it is needed to publish.
+//! A minimal NATS client connection, for publishing only.
 
 use std::{
     fmt, io,
@@ -33,11 +33,11 @@ const SCHEMES: [&str; 2] = ["nats", "tls"];
 /// says nothing before the handshake.
 const GREETED_WITHIN: Duration = Duration::from_secs(3);
 
-/// The header of every message. By it, receivers tell events with all their attributes from mere
-/// data.
+/// The header of every message. By it, receivers distinguish events with all their attributes from
+/// mere data.
 const HEADER: &[u8] = b"NATS/1.0\r\nContent-Type: application/cloudevents+json\r\n\r\n";
 
-/// A part of the server's answer to a message that is too large.
+/// A part of the server's response to a message that is too large.
 const TOO_LARGE: &str = "Maximum Payload Violation";
 
 /// The longest line that a server may send, in bytes. Its first one lists all members of its
@@ -128,8 +128,8 @@ impl NatsServer {
         })
     }
 
-    /// Connects to the first address that answers, and logs in. Each address gets an equal share of
-    /// the time.
+    /// Connects to the first address that responds, and logs in. Each address gets an equal share
+    /// of the time.
     pub(super) async fn connect(
         &self,
         within: Duration,
@@ -206,7 +206,7 @@ impl NatsConnection {
         };
         let line = format!("CONNECT {}\r\n", serde_json::to_string(&connect)?);
         connection.send(&[line.as_bytes()]).await?;
-        // The limits of the account follow the answer to the login.
+        // The limits of the account follow the response to the login.
         connection.send(&[]).await?;
         Ok(connection)
     }
@@ -232,7 +232,7 @@ impl NatsConnection {
             .await
     }
 
-    /// Sends requests and a ping, and waits for the answer to it.
+    /// Sends requests and a ping, and waits for the response to it.
     async fn send(&mut self, requests: &[&[u8]]) -> Result<(), NatsPublishError> {
         let written = self.write(&[&requests.concat()[..], b"PING\r\n"].concat()).await;
         let mut denied: Option<String> = None;

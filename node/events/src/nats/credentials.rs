@@ -1,5 +1,4 @@
-//! Logins: a name and password, a token, or a `.creds` file with a token and the key that belongs
-//! to it.
+//! NATS credentials: a username and password, a token, or a `.creds` file with a JWT and its key.
 
 use std::{fs, path::Path};
 
@@ -82,8 +81,7 @@ impl NatsLogin {
     }
 }
 
-/// Decodes the seed of a user's key: two bytes that tell its kind, 32 bytes, and a checksum of two
-/// bytes.
+/// Decodes the seed of a user's key: two bytes for its kind, 32 bytes, and a checksum of two bytes.
 fn seed(text: &str) -> Option<[u8; 32]> {
     let (mut bytes, mut bits, mut left) = (Vec::with_capacity(36), 0_u32, 0);
     for letter in text.bytes() {

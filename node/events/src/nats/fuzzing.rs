@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` play a server of NATS.
+//! Lets `tests/fuzz` act as a NATS server.
 
 use std::io::Cursor;
 

@@ -1,8 +1,8 @@
-//! Publishes each event on a subject of NATS, as one JSON document (CloudEvents, "NATS Protocol
+//! Publishes each event on a NATS subject, as one JSON document (CloudEvents, "NATS Protocol
 //! Binding").
 //!
-//! A server of NATS does not acknowledge messages. But it answers requests in their order, so its
-//! answer to a ping shows that it has taken the message before it.
+//! A NATS server does not acknowledge messages. But it handles requests in order, so its response
+//! to a ping shows that it has received the preceding message.
 
 mod connection;
 mod credentials;
@@ -18,7 +18,7 @@ use zot_config::extensions::EventSink;
 use crate::{CloudEvent, CloudEventSink, OpenSinkError, SendError, tls};
 use connection::{NatsConnection, NatsPublishError, NatsServer};
 
-/// A subject of NATS.
+/// A NATS subject.
 #[derive(Debug)]
 pub(crate) struct NatsSink {
     server: NatsServer,

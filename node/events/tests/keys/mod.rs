@@ -1,4 +1,4 @@
-//! Makes the keys and tokens with which the tool `nsc` sets up a server of NATS: an operator, an
+//! Makes the keys and tokens with which the tool `nsc` sets up a NATS server: an operator, an
 //! account and a user.
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};

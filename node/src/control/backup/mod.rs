@@ -1,10 +1,10 @@
 //! `zot backup`: copies everything that the stores have, while the registry runs or while it is
 //! stopped.
 //!
-//! The process that has the metadata only lists them (`list.rs`), and holds garbage collection back
-//! for as long as the command is connected. The command reads and writes the content itself. So it
-//! can write where the registry may not, with credentials that the registry does not have, and it
-//! ends alone.
+//! The process that has the metadata only lists the content (`list.rs`), and pauses garbage
+//! collection for as long as the command is connected. The command reads and writes the content
+//! itself. So it can write where the registry may not, with credentials that the registry does not
+//! have, and it ends alone.
 
 mod list;
 mod look;

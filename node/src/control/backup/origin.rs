@@ -27,7 +27,7 @@ type Backups = Vec<(BackupName, BackupRecord)>;
 pub struct RegistryOrigin {
     /// The locations of its stores, for people.
     pub(super) source: String,
-    /// Distinguishes it from other registries, including copies of it.
+    /// Distinguishes it from upstreams, including copies of it.
     pub(super) origin: String,
 }
 

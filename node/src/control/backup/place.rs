@@ -1,4 +1,4 @@
-//! The place of backups.
+//! The location of backups: a directory or a bucket.
 
 use std::{
     fs,

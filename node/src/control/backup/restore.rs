@@ -1,5 +1,5 @@
-//! `zot restore`: brings repositories and users back from a backup. The process that has the
-//! metadata does it.
+//! `zot restore`: restores repositories and users from a backup. It runs in the process that has
+//! the metadata.
 
 use std::{path::PathBuf, sync::Arc};
 

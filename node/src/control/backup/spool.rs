@@ -14,7 +14,7 @@ use zot_storage::{Error, Result, backup::ContentPart};
 
 use crate::control::{ControlProgress, execute::BoxError};
 
-/// The progress is told after so many parts.
+/// Progress is reported after so many parts.
 const TOLD_EVERY: u64 = 500;
 
 /// The list of content, in the order in which it came.

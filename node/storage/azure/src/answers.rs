@@ -1,24 +1,24 @@
-//! Reads the XML in Azure's answers.
+//! Parses the XML in Azure's responses.
 
 use std::time::SystemTime;
 
 use aws_smithy_xml::decode::{Document, ScopedDecoder, XmlDecodeError, try_data};
 use zot_bucket::{BoxError, BucketListEntry, IncompleteListing};
 
-/// A page of blobs.
+/// A result page of blobs.
 #[derive(Debug, Default)]
 pub(crate) struct BlobsPage {
     pub(crate) blobs: Vec<BucketListEntry<String>>,
-    /// The beginning of the next page, if there is one.
+    /// The beginning of the next result page, if there is one.
     pub(crate) marker: Option<String>,
     /// Whether an entry is a directory. Only accounts with a hierarchical namespace have those.
     pub(crate) has_directories: bool,
 }
 
-/// A key that Azure lends to sign links.
+/// A key that Azure lends to sign presigned URLs.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DelegationKey {
-    /// The names of the fields that a link repeats, with their values.
+    /// The names of the fields that a presigned URL repeats, with their values.
     pub(crate) fields: Vec<(&'static str, String)>,
     pub(crate) key: String,
 }
@@ -100,7 +100,7 @@ pub(crate) fn error_message(text: &[u8]) -> Option<String> {
     None
 }
 
-/// Reads a key for links.
+/// Reads a key for presigned URLs.
 pub(crate) fn delegation_key(text: &[u8]) -> Result<DelegationKey, BoxError> {
     let mut found = DelegationKey::default();
     let mut document = Document::new(document(text)?);
@@ -122,7 +122,7 @@ pub(crate) fn delegation_key(text: &[u8]) -> Result<DelegationKey, BoxError> {
     Ok(found)
 }
 
-/// Returns a time as Azure writes it in links.
+/// Returns a time as Azure writes it in presigned URLs.
 pub(crate) fn iso(time: SystemTime) -> String {
     humantime::format_rfc3339_seconds(time).to_string()
 }

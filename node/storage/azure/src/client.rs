@@ -1,4 +1,4 @@
-//! Sends requests to Azure: signs them, and sends them again after temporary failures.
+//! Sends requests to Azure: signs them, and retries after transient failures.
 
 use std::time::{Duration, SystemTime};
 
@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 const ASKED_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The largest answer that is read into memory, in bytes. A list of 5,000 blobs is smaller.
+/// The largest response that is read into memory, in bytes. A list of 5,000 blobs is smaller.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The largest text of an error that is read, in bytes.
@@ -52,7 +52,7 @@ pub(crate) struct AzureClient {
     pub(crate) endpoint: String,
     pub(crate) limits: BucketLimits,
     pub(crate) counters: RequestCounters,
-    /// The clock that signs requests and links.
+    /// The clock that signs requests and presigned URLs.
     pub(crate) clock: SigningClock,
 }
 
@@ -71,9 +71,9 @@ pub(crate) struct AzureRequest {
 /// Why a request failed after all attempts.
 #[derive(Debug)]
 pub(crate) enum AzureFailure {
-    /// Azure answered with an error.
+    /// Azure responded with an error.
     Refused { status: StatusCode, code: String, message: String },
-    /// There was no answer.
+    /// There was no response.
     Unanswered { source: BoxError, is_temporary: bool },
 }
 
@@ -179,7 +179,7 @@ impl AzureClient {
         }
     }
 
-    /// Sends a request, and reads the answer into memory.
+    /// Sends a request, and reads the response into memory.
     pub(crate) async fn read(&self, request: &AzureRequest) -> Result<bytes::Bytes, AzureFailure> {
         let answer = self.send(request).await?;
         let read = read_to_end(answer.into_body(), ANSWER_BYTES_MAX).await;
@@ -244,7 +244,7 @@ impl AzureClient {
     }
 }
 
-/// Reads why Azure refused. Answers to `HEAD` have a code and no text.
+/// Reads why Azure refused. Responses to `HEAD` have a code and no text.
 async fn refusal(answer: Response<ReceivedBody>) -> AzureFailure {
     let status = answer.status();
     let code = answer.headers().get("x-ms-error-code").and_then(|code| code.to_str().ok());

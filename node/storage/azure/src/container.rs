@@ -145,7 +145,7 @@ impl AzureContainer {
         }
     }
 
-    /// Asks for a key that signs links, for a login without one.
+    /// Asks for a key that signs presigned URLs, for a login without one.
     async fn lend_key(&self, now: SystemTime) -> Answered<DelegationKey> {
         let times = format!(
             "<KeyInfo><Start>{}</Start><Expiry>{}</Expiry></KeyInfo>",
@@ -210,7 +210,7 @@ impl ObjectStore for AzureContainer {
             }
             Err(failure) => return Err(failed("get blob", key)(failure)),
         };
-        // An answer without a range has the whole blob.
+        // A response without a range has the whole blob.
         let size = number(answer.headers(), CONTENT_RANGE).or_else(|| {
             number(answer.headers(), CONTENT_LENGTH)
                 .filter(|_| range.is_none_or(|range| range.first() == 0))

@@ -31,7 +31,7 @@ const BLOCK_BYTES: u64 = (4000 << 20) >> 9;
 /// The number of blobs among which the start looks for a directory.
 const SAMPLED_BLOBS: usize = 16;
 
-/// The driver for containers of Azure.
+/// The driver for Azure containers.
 #[derive(Debug)]
 pub struct AzureDriver(AzureConfig);
 

@@ -8,8 +8,8 @@
 //! - A client that sends too much gets 503 or 429, and waits for as long as `Retry-After` says.
 //!
 //! # Permissions
-//! The role `Storage Blob Data Contributor` on the container. Links of a login without an account
-//! key also need `Storage Blob Delegator` on the account.
+//! The role `Storage Blob Data Contributor` on the container. Presigned URLs without an account key
+//! also need `Storage Blob Delegator` on the account.
 
 mod answers;
 mod client;

@@ -1,4 +1,4 @@
-//! Links with which any client can read a blob for a while: shared access signatures.
+//! Presigned URLs for blobs: shared access signatures (SAS).
 
 use std::time::{Duration, SystemTime};
 
@@ -11,10 +11,10 @@ use crate::{
     signature::AccountKey,
 };
 
-/// The version of the service whose rules links follow.
+/// The version of the service whose rules presigned URLs follow.
 const VERSION: &str = "2021-12-02";
 
-/// How long Azure lends a key for links, and how long before its end it is replaced.
+/// How long Azure lends a key for presigned URLs, and how long before its end it is replaced.
 pub(crate) const LENT_FOR: Duration = Duration::from_secs(24 * 3600);
 const RENEW_BEFORE: Duration = Duration::from_secs(2 * 3600);
 
@@ -33,8 +33,8 @@ struct LentKeyState {
 }
 
 impl LentKey {
-    /// Returns a key that outlasts a link. Asks for another one with `fetch` if its end is near.
-    /// Without a key, clients get blobs from the registry.
+    /// Returns a key that outlasts a presigned URL. Asks for another one with `fetch` if its end is
+    /// near. Without a key, clients get blobs from the registry.
     pub(crate) async fn current(
         &self,
         now: SystemTime,
@@ -60,8 +60,8 @@ impl LentKey {
     }
 }
 
-/// Returns the query of a link to a blob. `blob` is `account/container/name`. `lent` is the key
-/// that Azure lent, if the login has none of its own.
+/// Returns the query of a presigned URL to a blob. `blob` is `account/container/name`. `lent` is
+/// the key that Azure lent, if the login has none of its own.
 pub(crate) fn query(
     blob: &str,
     key: &AccountKey,

@@ -1,5 +1,5 @@
-//! Logs in to Azure: with the key of the account, with a shared access signature, or as an identity
-//! of Entra.
+//! Authenticates to Azure: with an account key, a shared access signature, or a Microsoft Entra
+//! identity.
 
 use std::{env, fs, path::PathBuf};
 
@@ -35,7 +35,7 @@ pub(crate) enum AzureLogin {
     Token(Box<EntraIdentity>, AccessTokenCache),
 }
 
-/// An identity of Entra that may use the account.
+/// A Microsoft Entra identity that may use the account.
 #[derive(Debug)]
 pub(crate) enum EntraIdentity {
     /// An application with a secret.

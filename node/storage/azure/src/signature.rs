@@ -1,10 +1,10 @@
-//! Signs requests and links with the key of an account.
+//! Signs requests and URLs with an account key.
 
 use aws_lc_rs::hmac;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use http::{HeaderMap, Method, header};
 
-/// The key of a storage account, or one that Azure lends for links.
+/// The key of a storage account, or one that Azure lends for presigned URLs.
 pub(crate) struct AccountKey(hmac::Key);
 
 impl std::fmt::Debug for AccountKey {

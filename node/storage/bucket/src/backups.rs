@@ -147,7 +147,7 @@ impl BucketBackups {
             }
             match self.bucket().complete_multipart(&upload, etags).await? {
                 MultipartCompletion::Done => Ok(()),
-                // An earlier request without an answer may have completed it.
+                // An earlier request without a response may have completed it.
                 MultipartCompletion::Unsure if self.bucket().size(&key).await?.is_some() => Ok(()),
                 MultipartCompletion::Unsure => {
                     Err(Error::remote(format!("complete object {key}"), "its parts are gone"))

@@ -87,7 +87,7 @@ impl BucketBlobs {
     /// No blob can be removed: a completed object is no longer a multipart upload, and no row
     /// refers to a tail.
     ///
-    /// Memory holds one page of names, and 16 bytes for each upload that was removed.
+    /// Memory holds one result page of names, and 16 bytes for each upload that was removed.
     pub async fn reap(
         &self,
         age: Duration,
@@ -134,7 +134,7 @@ impl BucketBlobs {
     }
 
     /// Returns stored bytes that are older than `age`, at places and under keys that belong to one
-    /// repository. Looks at up to `limit` names, in order, starting after `after`. Also returns the
+    /// repository. Examines up to `limit` names, in order, starting after `after`. Also returns the
     /// name to continue after, if there may be more.
     ///
     /// If no row refers to such bytes, their process died before it committed the row, or it lost

@@ -1,4 +1,4 @@
-//! Errors of services, as errors of the port.
+//! Converts service errors to errors of the port.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::BoxError;
 /// When a client should try again after all attempts of a request failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// A service answered with an error.
+/// A service responded with an error.
 #[derive(Debug, thiserror::Error)]
 #[error("{act}: status {status}, {code}: {message}")]
 pub struct ServiceRefusal {
     /// The failed action, as a verb and its object.
     pub act: String,
-    /// The status of the answer.
+    /// The status of the response.
     pub status: u16,
     /// The service's code for the error.
     pub code: String,
@@ -25,7 +25,7 @@ pub struct ServiceRefusal {
     pub is_upload_gone: bool,
 }
 
-/// A service gave no answer, or none that could be read.
+/// A service gave no response, or none that could be read.
 #[derive(Debug, thiserror::Error)]
 #[error("{act}")]
 struct MissingAnswer {
@@ -46,7 +46,7 @@ impl ServiceRefusal {
     }
 }
 
-/// Returns the error for an action without an answer. `passes` says whether the failure is
+/// Returns the error for an action without a response. `passes` says whether the failure is
 /// temporary.
 pub fn unanswered(act: String, source: impl Into<BoxError>, passes: bool) -> Error {
     let source = MissingAnswer { act: act.clone(), source: source.into() };

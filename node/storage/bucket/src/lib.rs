@@ -14,7 +14,7 @@
 //! | a larger layer of n parts | n [`RequestKind::UploadPart`], [`RequestKind::CreateMultipart`], [`RequestKind::CompleteMultipart`]; a [`RequestKind::Put`] for each acknowledged chunk |
 //! | a layer's entry in the image layout, in the background | 1 [`RequestKind::Put`] |
 //! | a read | 1 [`RequestKind::Get`] |
-//! | a URL for a client | 1 [`RequestKind::Head`] |
+//! | a presigned URL | 1 [`RequestKind::Head`] |
 //! | an existence check | 1 [`RequestKind::Head`]; with S3, another one if the object is absent |
 
 mod backups;

@@ -1,4 +1,4 @@
-//! Limits of memory and time.
+//! Memory limits and timeouts.
 
 use std::time::Duration;
 

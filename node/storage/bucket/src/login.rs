@@ -1,4 +1,4 @@
-//! Access tokens of OAuth 2.0, with which a process logs in to a service.
+//! OAuth 2.0 access tokens, with which a process authenticates to a service.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::{
     http::{ServiceHttpClient, read_to_end},
 };
 
-/// The longest wait for the next bytes of an answer.
+/// The longest wait for the next bytes of a response.
 const STALL: Duration = Duration::from_secs(10);
 
-/// The largest answer, in bytes.
+/// The largest response, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// How long before its end a token is replaced. A short-lived token is replaced after half its
@@ -83,7 +83,7 @@ impl AccessToken {
         self.header.clone()
     }
 
-    /// Reads the answer of a token service. Some write numbers as text, and some give the end of
+    /// Reads the response of a token service. Some write numbers as text, and some give the end of
     /// the token as a Unix time. The earlier end counts: Azure's identity endpoint caches tokens,
     /// and its `expires_in` counts from the time of issue.
     fn of_answer(answer: &Value) -> Option<Self> {
@@ -171,10 +171,10 @@ pub async fn request_token(
     })
 }
 
-/// Sends a request whose answer is JSON to a service for logins.
+/// Sends a request whose response is JSON to a service for logins.
 ///
 /// # Errors
-/// The service refuses, or answers with something else.
+/// The service refuses, or responds with something else.
 pub async fn request_json(
     client: &ServiceHttpClient,
     request: Request<ResendableBody>,
@@ -198,10 +198,10 @@ fn place(uri: &Uri) -> String {
     )
 }
 
-/// Sends a request to a service for logins, and returns the body of its answer.
+/// Sends a request to a service for logins, and returns the body of its response.
 ///
 /// # Errors
-/// The service refuses, or does not answer.
+/// The service refuses, or does not respond.
 pub async fn request_answer(
     client: &ServiceHttpClient,
     request: Request<ResendableBody>,

@@ -1,4 +1,4 @@
-//! The port to a service that stores objects. Everything else in this crate is the same for all
+//! The port to an object storage service. Everything else in this crate is the same for all
 //! services.
 
 use std::{
@@ -17,10 +17,10 @@ use crate::{RequestCounts, ResendableBody};
 /// An error of any type.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The body of a request or of an answer.
+/// The body of a request or of a response.
 pub type BoxedBody = Pin<Box<dyn Body<Data = Bytes, Error = BoxError> + Send>>;
 
-/// The number of keys that a page of [`ObjectStore::page`] has at most.
+/// The number of keys that a result page of [`ObjectStore::page`] has at most.
 const PAGE_KEYS: usize = 1000;
 
 /// One bucket, and all requests that the registry sends to it.
@@ -28,12 +28,12 @@ const PAGE_KEYS: usize = 1000;
 /// # Contract
 /// - An object has all bytes of one [`put`](Self::put) or of one completed multipart upload, or it
 ///   does not exist.
-/// - After an answer, every later request and list shows the change.
+/// - After a response, every later request and list shows the change.
 /// - A listing is complete, or it fails. A short or empty page of the service does not end it.
 /// - A request that fails for a temporary reason is sent again a few times. After that it fails
 ///   with [`zot_storage::Error::Unavailable`].
-/// - A part of a multipart upload has an identifier that tells its bytes. A completed object has
-///   the parts with the given identifiers, or the completion fails.
+/// - A part of a multipart upload has an identifier that is derived from its bytes. A completed
+///   object has the parts with the given identifiers, or the completion fails.
 /// - A completion never replaces an object that an earlier one made.
 ///
 /// No implementation needs conditional writes, renames or copies of objects: the metadata rows
@@ -65,7 +65,7 @@ pub trait ObjectStore: Debug + Send + Sync {
     ) -> Result<()>;
 
     /// Returns up to `limit` objects whose keys begin with `prefix`, in order, starting after the
-    /// key `after`. If the page is full, there may be more; otherwise there are none.
+    /// key `after`. If the result page is full, there may be more; otherwise there are none.
     async fn page(
         &self,
         prefix: &str,
@@ -94,8 +94,8 @@ pub trait ObjectStore: Debug + Send + Sync {
     /// Removes the parts, unless the upload was completed or aborted before.
     async fn abort_multipart(&self, to: &MultipartUpload) -> Result<()>;
 
-    /// Returns a page of unfinished multipart uploads whose keys begin with `prefix`, starting
-    /// after `after`. A service that removes abandoned ones by itself returns none.
+    /// Returns a result page of unfinished multipart uploads whose keys begin with `prefix`,
+    /// starting after `after`. A service that removes abandoned ones by itself returns none.
     async fn multiparts_page(
         &self,
         prefix: &str,
@@ -137,7 +137,7 @@ pub struct MultipartUpload {
     pub id: String,
 }
 
-/// A page of multipart uploads, and the last one on it if there are more pages.
+/// A result page of multipart uploads, and the last one on it if there are more pages.
 #[derive(Debug, Default)]
 pub struct MultipartsPage {
     /// The uploads.
@@ -151,7 +151,7 @@ pub struct MultipartsPage {
 pub enum MultipartCompletion {
     /// The parts are the object at the key.
     Done,
-    /// The multipart upload no longer exists. An earlier request without an answer may have
+    /// The multipart upload no longer exists. An earlier request without a response may have
     /// completed it, or another process has.
     Unsure,
 }
@@ -178,7 +178,7 @@ impl dyn ObjectStore {
     }
 
     /// Like [`ObjectStore::visit`], but leaves out the keys between two others. Lists them only as
-    /// far as they share a page with the rest.
+    /// far as they share a result page with the rest.
     pub(crate) async fn visit_around(
         &self,
         prefix: &str,

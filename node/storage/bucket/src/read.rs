@@ -86,7 +86,7 @@ pub(crate) async fn open_within(
             let last = range.last().min(found.size.saturating_sub(1));
             Ok(Some((found.size, pieces(store, key, found, range.first(), last))))
         }
-        // Services give the same answer for an absent object and for an empty one.
+        // Services give the same response for an absent object and for an empty one.
         None => Ok(store.bucket.size(&key).await?.map(|size| (size, stream::empty().boxed()))),
     }
 }

@@ -59,7 +59,7 @@ kinds! {
     Put put,
     /// Reads an object.
     Get get,
-    /// Looks at an object or at the bucket.
+    /// Reads the metadata of an object or of the bucket.
     Head head,
     /// Removes an object.
     Delete delete,

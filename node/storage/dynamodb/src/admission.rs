@@ -1,9 +1,9 @@
-//! Limits the number of concurrent calls to as many as DynamoDB answers in time.
+//! Adaptive concurrency limit: allows only as many concurrent calls as DynamoDB serves in time.
 //!
-//! An overloaded service answers all callers too late. They time out and retry, and its work is
-//! wasted. So calls wait here first, which costs DynamoDB nothing. The limit follows the answers:
-//! it grows by one for each round of quick answers, and shrinks by three tenths after a timeout or
-//! a throttled call.
+//! An overloaded service responds too late to all callers. They time out and retry, and its work is
+//! wasted. So calls wait here first, which costs DynamoDB nothing. The limit follows the responses:
+//! it grows by one for each round of quick responses, and shrinks by three tenths after a timeout
+//! or a throttled call.
 //!
 //! Changes go before reads. A push reads first and then changes rows. If both waited in one queue,
 //! all pushes of a crowd would be in progress all the time and end together, after their clients
@@ -59,7 +59,7 @@ impl CallPriority {
 /// The load of DynamoDB, as one call shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoadSignal {
-    /// The call was answered.
+    /// The call got a response.
     Answered,
     /// The call timed out or was throttled.
     TooMuch,
@@ -69,7 +69,7 @@ pub(crate) enum LoadSignal {
 #[derive(Debug, Clone)]
 pub(crate) struct CallAdmission {
     state: Arc<Mutex<AdmissionState>>,
-    /// Only answers that come within this time raise the limit.
+    /// Only responses that come within this time raise the limit.
     soon: Duration,
 }
 
@@ -83,7 +83,7 @@ struct AdmissionState {
     reads: VecDeque<oneshot::Sender<CallPermit>>,
 }
 
-/// The right to make one call, until it is dropped.
+/// A permit for one call, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct CallPermit {
     state: Arc<Mutex<AdmissionState>>,
@@ -91,7 +91,7 @@ pub(crate) struct CallPermit {
 }
 
 impl CallAdmission {
-    /// Creates the limit. Answers within `soon` raise it.
+    /// Creates the limit. Responds within `soon` raise it.
     pub(crate) fn new(soon: Duration) -> Self {
         let (changes, reads) = Default::default();
         let state = AdmissionState {
@@ -269,7 +269,7 @@ mod tests {
         }
         assert_eq!(limit(&admission), LIMIT_MIN);
 
-        // The limit stays the same while it is not reached, and while answers are slow.
+        // The limit stays the same while it is not reached, and while responses are slow.
         learn(SOON, LoadSignal::Answered).await;
         assert_eq!(limit(&admission), LIMIT_MIN);
         let _crowd = enter_all(&admission, LIMIT_MIN as usize).await;

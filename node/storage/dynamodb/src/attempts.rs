@@ -1,4 +1,4 @@
-//! Retries of calls: with growing pauses and jitter, for a limited time, and within a budget that
+//! Retries: exponential backoff with jitter, for a limited time, and within a retry budget that
 //! protects an overloaded DynamoDB.
 
 use std::{
@@ -99,7 +99,7 @@ impl<'a> DynamoCallAttempts<'a> {
             let (signed_ahead, begun) = (clock.ahead_seconds(), Instant::now());
             let call = MeasuredStore::DynamoDb.call(operation.name());
             let made = attempt.await;
-            // A refused condition is an answer too. `wait` counts the errors.
+            // A refused condition is a response too. `wait` counts the errors.
             call.ended(false);
             if made.is_ok() {
                 admission.learn(begun, LoadSignal::Answered);
@@ -120,8 +120,8 @@ impl<'a> DynamoCallAttempts<'a> {
         Ok(made)
     }
 
-    /// Returns whether an earlier attempt failed without a clear answer. DynamoDB may have applied
-    /// it, or may still do so.
+    /// Returns whether an earlier attempt failed without a clear response. DynamoDB may have
+    /// applied it, or may still do so.
     pub(crate) fn unsure(&self) -> bool {
         self.unsure
     }
@@ -197,7 +197,7 @@ impl<'a> DynamoCallAttempts<'a> {
     }
 }
 
-/// Creates the error for a temporary failure of DynamoDB.
+/// Creates the error for a transient DynamoDB failure.
 pub(crate) fn unavailable(failure: DynamoFailure) -> Error {
     Error::unavailable(WHAT, RETRY_AFTER, failure)
 }

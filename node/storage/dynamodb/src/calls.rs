@@ -1,11 +1,11 @@
-//! Counts the calls of DynamoDB, which Amazon bills.
+//! Counts DynamoDB calls, which Amazon bills.
 
 use std::{
     fmt,
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// An operation of DynamoDB that this crate uses. The permission that it needs has the same name.
+/// A DynamoDB operation that this crate uses. The permission that it needs has the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DynamoOperation {
     /// Reads several rows.

@@ -1,20 +1,20 @@
 //! Changes rows. Every transaction is applied once or not at all, also when DynamoDB does not
-//! answer.
+//! respond.
 //!
-//! An attempt without an answer may be lost, applied, or applied later. So an attempt is repeated
+//! An attempt without a response may be lost, applied, or applied later. So an attempt is repeated
 //! only if its change cannot happen twice, and cannot undo what other writers did in the meantime:
 //!
 //! - A single write of a row in a known version is an `UpdateItem`, the cheapest call. At most one
 //!   of its attempts is applied, because a version never returns. If an attempt fails its condition
-//!   after another one was not answered, the row is read. If it has the new version, the write
+//!   after another one got no response, the row is read. If it has the new version, the write
 //!   succeeded. Otherwise the outcome is unknown, and the caller gets an error that says so.
 //! - All other changes are a `TransactWriteItems` with a token. DynamoDB applies attempts with the
 //!   same token once, for ten minutes after the first one that it finishes. Attempts are made for a
 //!   much shorter time, and a signature is valid for five minutes. Single deletes need this too: a
 //!   delete that finds no row could not know which attempt, or which writer, deleted it. So do
 //!   single writes that expect no version: applied late, they would undo newer changes.
-//! - An unmet condition means a conflict if all earlier attempts were answered. After an attempt
-//!   without an answer, only an unmet condition on a version means a conflict. Any other condition
+//! - An unmet condition means a conflict if all earlier attempts got responses. After an attempt
+//!   without a response, only an unmet condition on a version means a conflict. Any other condition
 //!   may hold again, and the earlier attempt could still be applied.
 
 use aws_sdk_dynamodb::{
@@ -72,8 +72,8 @@ impl DynamoMetadata {
         }
     }
 
-    /// Finds out whether a write was applied, after one attempt had no answer and another found the
-    /// row changed.
+    /// Finds out whether a write was applied, after one attempt had no response and another found
+    /// the row changed.
     async fn was_written(
         &self,
         statement: &DynamoStatement,

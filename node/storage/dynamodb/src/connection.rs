@@ -1,4 +1,4 @@
-//! The client of DynamoDB: region, credentials, timeouts, and the loop of attempts.
+//! The DynamoDB client: region, credentials, timeouts, and the retry loop.
 
 use std::sync::Arc;
 
@@ -22,10 +22,10 @@ use crate::{
     options::DynamoOptions,
 };
 
-/// Answers count as quick if they take less than this fraction of the timeout.
+/// Responses count as quick if they take less than this fraction of the timeout.
 const SOON_IN: u32 = 3;
 
-/// The client of DynamoDB.
+/// The DynamoDB client.
 #[derive(Debug)]
 pub(crate) struct DynamoConnection {
     pub(crate) client: Client,
@@ -69,7 +69,7 @@ impl DynamoConnection {
         DynamoCallAttempts::new(self, operation)
     }
 
-    /// Makes a call that may happen twice. Repeats it until DynamoDB answers or the time is up.
+    /// Makes a call that may happen twice. Repeats it until DynamoDB responds or the time is up.
     pub(crate) async fn call<T, E, F>(
         &self,
         operation: DynamoOperation,

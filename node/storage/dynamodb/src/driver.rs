@@ -8,7 +8,7 @@ use zot_storage::{Progress, Result, drivers::DatabaseDriver, metadata::MetadataS
 
 use crate::{DynamoMetadata, DynamoOptions};
 
-/// The driver for tables of DynamoDB.
+/// The driver for DynamoDB tables.
 #[derive(Debug)]
 pub struct DynamoDriver(DynamoDb);
 

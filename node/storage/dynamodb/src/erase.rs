@@ -50,7 +50,7 @@ struct RowErasure<'a> {
 }
 
 impl DynamoMetadata {
-    /// Deletes the rows of all tables, except the records of users, which exist only here. No other
+    /// Deletes the rows of all tables, except the user records, which exist only here. No other
     /// process may use the tables. Returns the number of deleted rows. `progress` gets it too, with
     /// the number of all rows, which is an estimate, or zero if there is none.
     ///
@@ -74,7 +74,7 @@ impl DynamoMetadata {
 }
 
 impl RowErasure<'_> {
-    /// Deletes all rows of a table but the records of users. Reads further rows meanwhile.
+    /// Deletes all rows of a table but the user records. Reads further rows meanwhile.
     async fn empty(&self, table: &str) -> Result<()> {
         let parts = self.keys(table).map_ok(|keys| {
             let parts: Vec<Vec<Item>> = keys.chunks(CHANGES_MAX).map(<[Item]>::to_vec).collect();
@@ -86,7 +86,7 @@ impl RowErasure<'_> {
             .await
     }
 
-    /// Returns the keys of all rows of a table but the records of users, a page at a time.
+    /// Returns the keys of all rows of a table but the user records, a result page at a time.
     fn keys(&self, table: &str) -> impl Stream<Item = Result<Vec<Item>>> {
         stream::try_unfold(Some(None), move |start: Option<Option<Item>>| async move {
             let Some(start) = start else { return Ok(None) };

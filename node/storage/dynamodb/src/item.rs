@@ -1,4 +1,4 @@
-//! Rows as items of DynamoDB. Two attributes are the key, one is the value and one the version.
+//! Rows as DynamoDB items. Two attributes are the key, one is the value and one the version.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Metadata rows in tables of DynamoDB.
+//! Metadata rows in DynamoDB tables.
 //!
 //! # Tables
 //! `storage.cacheDriver` names the tables. All have the same keys, the texts `Partition` and
@@ -25,13 +25,12 @@
 //! # Permissions
 //! On these tables, the registry needs `dynamodb:CreateTable`, `dynamodb:DescribeTable`,
 //! `dynamodb:GetItem`, `dynamodb:BatchGetItem`, `dynamodb:UpdateItem`, `dynamodb:DeleteItem` and
-//! `dynamodb:RowRange`, like zot, and also `dynamodb:Query`, because it reads lists a page at a
-//! time.
+//! `dynamodb:Scan`, like zot, and also `dynamodb:Query`, because it paginates lists.
 //!
 //! - Transactions need no further permission: they consist of updates and deletes. That is why rows
 //!   are never written with `PutItem`.
 //! - `CreateTable` is needed only while a table is absent.
-//! - `RowRange` is needed only by a rebuild and by the search for blobs without rows.
+//! - `Scan` is needed only by a rebuild and by the search for blobs without rows.
 //! - Without `DescribeTable`, the registry checks tables at the start by reading a row.
 
 mod admission;
@@ -72,7 +71,7 @@ use tables::DynamoTableNames;
 /// The most changes of one transaction. (DynamoDB, `TransactWriteItems`.)
 const CHANGES_MAX: usize = 100;
 
-/// Metadata in tables of DynamoDB.
+/// Metadata in DynamoDB tables.
 #[derive(Debug)]
 pub struct DynamoMetadata {
     connection: DynamoConnection,
@@ -84,7 +83,7 @@ impl DynamoMetadata {
     ///
     /// # Errors
     /// Fails if there is no region or there are no credentials, if a table has no name or another
-    /// name than before, if another program made a table, or if DynamoDB cannot be reached.
+    /// name than before, if another application made a table, or if DynamoDB cannot be reached.
     #[boxed]
     pub async fn open(config: &DynamoDb, options: DynamoOptions) -> Result<Self> {
         let tables = DynamoTableNames::of(config)?;
@@ -98,7 +97,7 @@ impl DynamoMetadata {
     /// Checks the tables of a configuration without changing anything.
     ///
     /// # Errors
-    /// Fails if another program made some of the tables, or if they cannot be read.
+    /// Fails if another application made some of the tables, or if they cannot be read.
     #[boxed]
     pub async fn check(config: &DynamoDb, options: DynamoOptions) -> Result<()> {
         let tables = DynamoTableNames::of(config)?;
@@ -110,7 +109,7 @@ impl DynamoMetadata {
     /// creates none.
     ///
     /// # Errors
-    /// Fails if another program made some of the tables, or if they cannot be read.
+    /// Fails if another application made some of the tables, or if they cannot be read.
     #[boxed]
     pub async fn existing(config: &DynamoDb, options: DynamoOptions) -> Result<Option<Self>> {
         let tables = DynamoTableNames::of(config)?;

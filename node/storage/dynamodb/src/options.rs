@@ -9,7 +9,7 @@ use aws_sdk_dynamodb::config::Credentials;
 pub struct DynamoOptions {
     /// The longest wait for a connection.
     pub connect_timeout: Duration,
-    /// The longest wait for the answer to one attempt of a call.
+    /// The longest wait for the response to one attempt of a call.
     pub attempt_timeout: Duration,
     /// How long a call is retried. An attempt that has begun by then still has its own timeout.
     pub call_timeout: Duration,

@@ -1,4 +1,4 @@
-//! Creates absent tables, waits until they can be used, and refuses tables of other programs.
+//! Creates missing tables, waits until they are active, and rejects tables of other applications.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -33,12 +33,12 @@ enum TableState {
     Absent,
     /// The table is being created or deleted.
     Changing,
-    /// Another program made the table. It has these keys.
+    /// Another application made the table. It has these keys.
     Foreign(String),
 }
 
 impl DynamoMetadata {
-    /// Makes sure that every table can be used. One error names all tables of other programs.
+    /// Makes sure that every table can be used. One error names all tables of other applications.
     pub(crate) async fn provide_tables(&self) -> Result<()> {
         let provided = self
             .tables
@@ -62,7 +62,7 @@ impl DynamoMetadata {
         refuse_foreign(foreign.collect())
     }
 
-    /// Returns whether the table exists that every store has. Fails if another program made it.
+    /// Returns whether the table exists that every store has. Fails if another application made it.
     pub(crate) async fn have_version(&self) -> Result<bool> {
         let name = self.tables.name(DynamoTable::Version);
         match self.state(name).await? {
@@ -73,7 +73,7 @@ impl DynamoMetadata {
     }
 
     /// Waits until a table can be used, and creates it when absent. Returns its keys if another
-    /// program made it.
+    /// application made it.
     async fn provide_table(&self, name: &str) -> Result<Option<String>> {
         let give_up = Instant::now() + self.connection.options.table_timeout;
         let mut created = false;
@@ -170,7 +170,7 @@ impl DynamoMetadata {
                     tracing::info!(table = name, "created a table in DynamoDB");
                     return Ok(());
                 }
-                // Another process created the table, or an earlier attempt without an answer did.
+                // Another process created the table, or an earlier attempt without a response did.
                 Err(error) if error.code() == Some("ResourceInUseException") => return Ok(()),
                 Err(error) => attempts.failed(error).await?,
             }
@@ -213,7 +213,7 @@ fn described(table: &TableDescription) -> TableState {
     }
 }
 
-/// Refuses tables of other programs, and names the keys of each.
+/// Refuses tables of other applications, and names the keys of each.
 fn refuse_foreign(tables: Vec<(&str, Option<String>)>) -> Result<()> {
     let foreign: BTreeMap<&str, String> =
         tables.into_iter().filter_map(|(name, keys)| Some((name, keys?))).collect();

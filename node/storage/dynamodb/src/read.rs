@@ -1,4 +1,4 @@
-//! Reads rows, always in their latest state (`ConsistentRead`).
+//! Reads rows, always with strong consistency (`ConsistentRead`).
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -24,7 +24,7 @@ const BATCH_KEYS_MAX: usize = 100;
 /// The number of concurrent batches of one call.
 const BATCHES_AT_ONCE: usize = 4;
 
-/// The most rows in one page of a query. A page also has at most 1 MB.
+/// The most rows in one result page of a query. A page also has at most 1 MB.
 const PAGE_ROWS_MAX: usize = 1000;
 
 /// Partition and sort key, which together identify a row in all tables.
@@ -136,7 +136,8 @@ impl DynamoMetadata {
         Ok(found)
     }
 
-    /// Returns one page of a query, and the key to start the next page from, if there is one.
+    /// Returns one result page of a query, and the key to start the next page from, if there is
+    /// one.
     async fn page(
         &self,
         range: &DynamoScanRange,

@@ -1,4 +1,4 @@
-//! Converts changes of rows to statements of DynamoDB with their conditions.
+//! Converts row changes to conditional DynamoDB statements.
 
 use std::collections::HashMap;
 

@@ -16,8 +16,8 @@ use crate::{
 const LENGTH_END: char = ':';
 
 impl DynamoMetadata {
-    /// Returns the rows of `kind` on one page of the table. The page may have other items too,
-    /// including some that this release cannot read.
+    /// Returns the rows of `kind` on one result page of the table. The page may have other items
+    /// too, including some that this release cannot read.
     pub(crate) async fn walked(
         &self,
         kind: RowKind,

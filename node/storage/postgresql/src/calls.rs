@@ -1,4 +1,4 @@
-//! Calls of the database: makes each until a primary answers, for a limited time.
+//! Database calls: retries each until a primary responds, for a limited time.
 //!
 //! When a server fails, another one takes over within seconds. Calls wait for it, so that clients
 //! do not notice.
@@ -65,13 +65,13 @@ impl PostgresDatabase {
         Ok(Self { pool, outage: OutageDetector::default(), options })
     }
 
-    /// Makes a call, and returns the rows of the answer.
+    /// Makes a call, and returns the rows of the response.
     pub(crate) async fn call(&self, call: PostgresCall) -> Result<Vec<Row>> {
         let name = call.name;
         self.attempts(call).await.map_err(|failure| self.error(name, failure))
     }
 
-    /// Makes a call until it is answered. Returns the last failure if that takes too long.
+    /// Makes a call until it gets a response. Returns the last failure if that takes too long.
     pub(crate) async fn attempts(
         &self,
         call: PostgresCall,
@@ -133,7 +133,7 @@ impl PostgresDatabase {
         AbortOnDropHandle::new(attempt).await.map_err(PostgresFailure::Interrupted)?
     }
 
-    /// Converts the last failure of a call. If no server answers, it may be only this process that
+    /// Converts the last failure of a call. If no server responds, it may be only this process that
     /// does not reach them.
     pub(crate) fn error(&self, name: &str, failure: PostgresFailure) -> Error {
         if failure.kind() == PostgresFailureKind::Refused {

@@ -1,12 +1,12 @@
 //! Changes rows. Every transaction is applied once or not at all, also when PostgreSQL does not
-//! answer.
+//! respond.
 //!
 //! A transaction is one call of the function `change_rows`, which the server commits before it
-//! answers. An attempt without an answer may have been committed, or may still be. So each
+//! responds. An attempt without a response may have been committed, or may still be. So each
 //! transaction has an id, and the function stores the outcome with the rows. Another attempt waits
-//! for the earlier one and returns its outcome, also if that was a conflict. It is answered only
-//! when the synchronous standbys have the outcome too: a server that restarts shows changes that
-//! only it has.
+//! for the earlier one and returns its outcome, also if that was a conflict. It returns only when
+//! the synchronous standbys have the outcome too: a server that restarts shows changes that only it
+//! has.
 
 use std::{collections::BTreeMap, time::Duration};
 

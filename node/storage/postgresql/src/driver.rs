@@ -11,7 +11,7 @@ use zot_storage::{
 
 use crate::{PostgresMetadata, PostgresOptions, PostgresSessions};
 
-/// The driver for tables of PostgreSQL.
+/// The driver for PostgreSQL tables.
 #[derive(Debug)]
 pub struct PostgresDriver(PostgresConfig);
 

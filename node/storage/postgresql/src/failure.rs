@@ -1,4 +1,4 @@
-//! Failures of attempts, and what to do after each.
+//! Classifies failed attempts by what to do next.
 
 use std::{error::Error as _, time::Duration};
 

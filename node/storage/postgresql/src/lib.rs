@@ -1,10 +1,10 @@
-//! Metadata rows and upload sessions in tables of PostgreSQL, of version 13 or later.
+//! Metadata rows and upload sessions in PostgreSQL 13 or later.
 //!
 //! `schema.sql` has the tables, and the functions that read and change them. Each call of the port
 //! is one call of a function, and one round trip.
 //!
-//! [`PostgresMetadata::open`] creates the tables. Afterwards, the user needs only the rights to use
-//! the schema, and to select, insert, update and delete rows in its tables.
+//! [`PostgresMetadata::open`] creates the tables. Afterwards, the user needs only the privileges to
+//! use the schema, and to select, insert, update and delete rows in its tables.
 
 mod calls;
 mod commit;
@@ -44,7 +44,7 @@ pub use options::PostgresOptions;
 use rows::{PAGE_ROWS, range};
 pub use sessions::PostgresSessions;
 
-/// Metadata in tables of PostgreSQL.
+/// Metadata in PostgreSQL tables.
 #[derive(Debug)]
 pub struct PostgresMetadata {
     database: PostgresDatabase,
@@ -57,7 +57,7 @@ impl PostgresMetadata {
     /// Opens the tables of a configuration and creates those that are absent.
     ///
     /// # Errors
-    /// Fails if no primary can be reached, or if the user lacks a right.
+    /// Fails if no primary can be reached, or if the user lacks a privilege.
     #[boxed]
     pub async fn open(config: &PostgresConfig, options: PostgresOptions) -> Result<Self> {
         let metadata = Self::new(config, options)?;
@@ -98,9 +98,9 @@ impl PostgresMetadata {
         Ok(risk)
     }
 
-    /// Deletes all rows, except the records of users, which exist only here. No other process may
-    /// use the tables. Returns the number of deleted rows. `progress` gets it too, with zero for
-    /// the unknown number of all rows.
+    /// Deletes all rows, except the user records, which exist only here. No other process may use
+    /// the tables. Returns the number of deleted rows. `progress` gets it too, with zero for the
+    /// unknown number of all rows.
     ///
     /// If it is interrupted, the store is incomplete; run it again.
     #[boxed]

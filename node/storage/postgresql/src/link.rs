@@ -133,7 +133,8 @@ impl PostgresLink {
         Ok(self.client.batch_execute(sql).await?)
     }
 
-    /// Waits until the server has answered everything. Returns whether the link is still usable.
+    /// Waits until the server has responded to everything. Returns whether the link is still
+    /// usable.
     pub(crate) async fn is_answered(&self) -> bool {
         self.client.check_connection().await.is_ok()
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct PostgresOptions {
     /// The longest wait for a connection, unless the configuration sets it.
     pub connect_timeout: Duration,
-    /// The longest wait for the answer to one attempt of a call.
+    /// The longest wait for the response to one attempt of a call.
     pub attempt_timeout: Duration,
     /// How long a call is repeated. An attempt that has begun by then still has its own timeout.
     pub call_timeout: Duration,

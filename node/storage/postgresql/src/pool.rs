@@ -1,4 +1,4 @@
-//! The connections of a process, of which there are few: PostgreSQL has a process for each.
+//! The connection pool. It is small, because PostgreSQL runs a process for each connection.
 //!
 //! Changes use at most three quarters of them. A change may wait for a standby that is down, and
 //! must not keep reads waiting.
@@ -42,7 +42,7 @@ pub(crate) struct PostgresPool {
 }
 
 /// A connection that one call uses. It returns to the pool when it is dropped, unless the server
-/// still has to answer.
+/// still has to respond.
 #[derive(Debug)]
 pub(crate) struct PostgresLease {
     pool: Arc<PostgresPool>,
@@ -157,7 +157,7 @@ impl PostgresPool {
         }
     }
 
-    /// Waits until the server has answered an abandoned change, which may still be in progress
+    /// Waits until the server has responded to an abandoned change, which may still be in progress
     /// there. Until then, the connection counts as used: otherwise each attempt would occupy
     /// another one of the server's processes. Nor is the change cancelled: if it waits for
     /// standbys, the server would show it to everybody although they do not have it.
@@ -177,7 +177,7 @@ impl PostgresPool {
 
 impl PostgresLease {
     /// Makes a call. If the future is dropped before it ends, the connection is not used again
-    /// until the server has answered.
+    /// until the server has responded.
     pub(crate) async fn make(&mut self, call: &PostgresCall) -> Result<Vec<Row>, PostgresFailure> {
         let Some(link) = &self.link else { return Err(PostgresFailure::Crowded) };
         self.is_busy = true;

@@ -11,9 +11,9 @@ use zot_storage::{
 
 use crate::{PostgresMetadata, link::parameter};
 
-/// The most rows in one answer. Each has at most a few megabytes, and mostly much less.
+/// The most rows in one response. Each has at most a few megabytes, and mostly much less.
 pub(crate) const PAGE_ROWS: usize = 1000;
-/// The most keys in one answer.
+/// The most keys in one response.
 const PAGE_KEYS: usize = 10_000;
 
 /// The range of keys from the first one up to the second, without it.

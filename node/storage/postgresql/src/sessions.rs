@@ -1,7 +1,8 @@
 //! Upload sessions in PostgreSQL, so that any process can continue an upload.
 //!
 //! Each change is one call of a function, which may be made twice: the row has the id of its last
-//! change. If another process has saved the session since, the answer is a conflict, which is true.
+//! change. If another process has saved the session since, the response is a conflict, which is
+//! true.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Creates the tables, and brings those of earlier releases up to date.
+//! Creates the tables, and migrates those of earlier releases.
 
 use zot_storage::{Error, Result};
 
@@ -60,7 +60,7 @@ impl PostgresMetadata {
         Ok(Some(version))
     }
 
-    /// Fails if the user may not change the tables of this version: rights that were granted
+    /// Fails if the user may not change the tables of this version: privileges that were granted
     /// earlier do not apply to them.
     async fn expect_rights(&self) -> Result<()> {
         let table = format!("{}.uploads", self.schema);

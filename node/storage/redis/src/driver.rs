@@ -12,7 +12,7 @@ use zot_storage::{
 
 use crate::{RedisMetadata, RedisSessions};
 
-/// The driver for keys of Redis.
+/// The driver for Redis keys.
 #[derive(Debug)]
 pub struct RedisDriver {
     config: RedisConfig,

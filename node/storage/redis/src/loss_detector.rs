@@ -11,7 +11,7 @@ use zot_redis::{RedisConnection, RedisKey, Result};
 
 use crate::scripts::SERVER;
 
-/// How often to look which server has the rows, if the connection did not break. A connection to a
+/// How often to check which server has the rows, if the connection did not break. A connection to a
 /// cluster changes its servers unnoticed.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
@@ -26,7 +26,7 @@ pub(crate) struct RedisLossDetector {
 
 #[derive(Debug)]
 struct KnownServer {
-    /// Empty if the server does not tell it.
+    /// Empty if the server does not report it.
     id: String,
     seen: Instant,
 }
@@ -47,15 +47,15 @@ impl RedisLossDetector {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Looks which server has the rows, if it may be another one. Call it before an answer is used:
-    /// then the loss counts that the answer shows.
+    /// Checks which server has the rows, if it may be another one. Call it before a response is
+    /// used: then the loss counts that the response shows.
     pub(crate) async fn look(&self, connection: &RedisConnection, rows: &RedisKey) -> Result<()> {
         let links = connection.links();
         let is_new = self.links.load(Ordering::Acquire) != links;
         let mut known = if is_new {
             self.server.lock().await
         } else {
-            // One caller looks, the others need not wait.
+            // One caller checks, the others need not wait.
             let Ok(known) = self.server.try_lock() else { return Ok(()) };
             if known.seen.elapsed() < LOOK_EVERY {
                 return Ok(());
@@ -67,7 +67,7 @@ impl RedisLossDetector {
             return Ok(());
         }
         let id = server(connection, rows).await?;
-        // If the server does not tell its id, it may be another one after each interruption.
+        // If the server does not report its id, it may be another one after each interruption.
         if id != known.id || id.is_empty() && is_new {
             self.count.fetch_add(1, Ordering::AcqRel);
             tracing::info!(

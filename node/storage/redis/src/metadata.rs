@@ -47,7 +47,7 @@ const ROWS: [RedisKeyGroup<'_>; 2] = [RedisKeyGroup::Rows, RedisKeyGroup::Order]
 pub struct RedisMetadata {
     connection: RedisConnection,
     store: String,
-    /// Tells these rows from those that replace them after a loss.
+    /// Distinguishes these rows from those that replace them after a loss.
     id: Bytes,
     /// The time since when Redis is away, if it is.
     away_since: Mutex<Option<Instant>>,
@@ -105,8 +105,8 @@ impl RedisMetadata {
         settings::check(connection).await
     }
 
-    /// Deletes all rows, except the records of users, which exist only here. No other process may
-    /// use the store. Returns the number of deleted rows. `progress` gets it too, with zero for the
+    /// Deletes all rows, except the user records, which exist only here. No other process may use
+    /// the store. Returns the number of deleted rows. `progress` gets it too, with zero for the
     /// unknown number of all rows.
     ///
     /// If it is interrupted, the store is incomplete; run it again.
@@ -301,7 +301,7 @@ fn edge(bound: &Bound<Vec<u8>>) -> Bytes {
     }
 }
 
-/// Converts an error of Redis. Another process may still reach a server that does not answer this
+/// Converts a Redis error. Another process may still reach a server that does not respond to this
 /// one.
 pub(crate) fn failed(error: zot_redis::RedisCommandError) -> Error {
     match error {

@@ -1,9 +1,9 @@
-//! The scripts that read and change metadata. Redis runs each as one step.
+//! The Lua scripts that read and change metadata. Redis runs each atomically.
 //!
 //! `KEYS[1]` is a hash with the rows, and `KEYS[2]` a sorted set of their keys. Both have one more
 //! element, whose name is empty. In the hash, it holds the id of the metadata, which is `ARGV[1]`.
 //! If either is missing, Redis has lost rows, and every script but [`FIND`] and [`LOOK`] returns
-//! `false`: an absent row would be an answer, and cleanup would remove its content.
+//! `false`: a lost row would count as absent, and cleanup would remove its content.
 
 use std::sync::LazyLock;
 
@@ -68,7 +68,7 @@ return found
 /// that exists, `-` for none, or the eight bytes with which the row begins.
 ///
 /// The outcome stays at `KEYS[3]` for longer than any command is tried again. So a script that runs
-/// a second time, because its answer was lost, changes nothing and returns the same. Nothing can
+/// a second time, because its response was lost, changes nothing and returns the same. Nothing can
 /// fail after the first write: Redis refuses a script for lack of memory only before that.
 pub(crate) static CHANGE: LazyLock<LuaScript> = LazyLock::new(|| {
     needs_all(
@@ -102,7 +102,7 @@ return {outcome}
 });
 
 /// Returns the id that the server chose at its start, and the one that it got as a primary; an
-/// empty text if it does not tell them. The script runs where the rows are, also in a cluster.
+/// empty text if it does not report them. The script runs where the rows are, also in a cluster.
 pub(crate) static SERVER: LazyLock<LuaScript> = LazyLock::new(|| {
     LuaScript::new(
         "

@@ -9,7 +9,7 @@ use crate::metadata::failed;
 const RISK: &str = "Redis may lose acknowledged metadata changes when it restarts: set `appendonly yes` and `appendfsync always` there";
 
 /// Returns a warning if the server may lose metadata when it restarts. Settings that it does not
-/// tell count as right.
+/// report count as correct.
 ///
 /// # Errors
 /// Fails if the server removes metadata when its memory is full, or cannot be reached.

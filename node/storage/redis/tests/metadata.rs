@@ -1,4 +1,4 @@
-//! Metadata in every form of Redis, and during failures.
+//! Metadata in every Redis topology, and during failures.
 
 #![cfg(test)]
 
@@ -102,7 +102,7 @@ async fn an_engine_keeps_the_contract() {
     .await;
 }
 
-/// Returns a port that leads to the server at `target`, and a switch that loses the next answer
+/// Returns a port that leads to the server at `target`, and a switch that loses the next response
 /// together with its connection.
 async fn forgetful(target: u16) -> (u16, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -232,7 +232,7 @@ async fn a_server_that_became_a_replica_is_not_read() {
     let server = Redis::start().await;
     let store = open(&server.url()).await;
     put(&store, tag("v1"), RowCondition::Absent).await.unwrap();
-    // No primary answers at that port, so the server keeps its rows.
+    // No primary responds at that port, so the server keeps its rows.
     server.follow(port::free());
     assert_unavailable(store.get(&tag("v1")).await);
     assert_unavailable(store.keys(&RowRange::Repositories(None), 1).await);

@@ -1,4 +1,4 @@
-//! Upload sessions in every form of Redis, and during failures.
+//! Upload sessions in every Redis topology, and during failures.
 
 #![cfg(test)]
 

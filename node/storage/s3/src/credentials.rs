@@ -1,5 +1,5 @@
-//! The credentials that sign requests, and their expiry. A URL that they sign is not valid for
-//! longer.
+//! The credentials that sign requests, and their expiry, which also limits the lifetime of
+//! presigned URLs.
 
 use std::{sync::Arc, time::SystemTime};
 

@@ -13,7 +13,7 @@ use zot_storage::{
 
 use crate::{S3OpenError, open_s3_bucket};
 
-/// The driver for buckets of S3.
+/// The driver for S3 buckets.
 #[derive(Debug)]
 pub struct S3Driver(S3Config);
 

@@ -1,5 +1,5 @@
 //! The HTTP client below the SDK. It counts every request, signs it again if the clock of this
-//! machine is wrong, and logs in to Google if the bucket is there.
+//! machine is wrong, and authenticates to Google if the bucket is there.
 //!
 //! The SDK's own client always checks certificates, and cannot tell a slow upload from a stalled
 //! one.
@@ -82,7 +82,7 @@ impl S3HttpClient {
         if self.google.is_some() { MeasuredStore::Gcs } else { MeasuredStore::S3 }
     }
 
-    /// Replaces the signature by an access token. Google refuses headers of Amazon beside it.
+    /// Replaces the signature by an access token. Google refuses Amazon headers beside it.
     async fn log_in(&self, request: &mut http::Request<BoxedBody>) -> Result<(), ConnectorError> {
         let Some(google) = &self.google else { return Ok(()) };
         let token = google.credentials().header(&self.client).await.map_err(|error| {

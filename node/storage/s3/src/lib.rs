@@ -1,5 +1,5 @@
 //! Buckets of S3 and of compatible servers, as [`zot_bucket::ObjectStore`]. Google Cloud Storage is
-//! one of them, with logins and links of its own: see `google/`.
+//! one of them, with its own authentication and presigned URLs: see `google/`.
 //!
 //! # Permissions
 //! - on the bucket: `s3:ListBucket`, `s3:ListBucketMultipartUploads`. The condition `s3:prefix` may

@@ -83,7 +83,7 @@ pub enum S3OpenError {
         /// Its region, or `unknown`.
         region: String,
     },
-    /// S3 gave another error or did not answer.
+    /// S3 gave another error or did not respond.
     #[error("open bucket `{bucket}` at {endpoint}")]
     Failed {
         /// The bucket.

@@ -1,4 +1,4 @@
-//! Reads and hashes the content of backups.
+//! Verifies the content of backups against its digests.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,5 +1,4 @@
-//! Copies listed content to the files of a backup, as far as they do not have it from an earlier
-//! one.
+//! Copies listed content to the backup files, except what an earlier backup has stored.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -33,7 +32,7 @@ use crate::{
     error::chain,
 };
 
-/// Files copied at a time. Disks make several durable at once, and remote stores answer many
+/// Files copied at a time. Disks make several durable at once, and remote stores serve many
 /// requests as fast as one.
 const COPIES_AT_A_TIME: usize = 16;
 
@@ -171,7 +170,7 @@ impl BackupWriter {
         self.known.get(&content.digest).is_some_and(|known| known.size == content.size)
     }
 
-    /// Copies the listed parts, and describes them as a backup. Tells how many of `missing` bytes
+    /// Copies the listed parts, and describes them as a backup. Reports how many of `missing` bytes
     /// were copied.
     pub async fn copy(
         mut self,
@@ -449,7 +448,7 @@ async fn copy_content(
                 Err(error) => flaw.lock().take().ok_or(error)?,
             },
         };
-        // Without an answer from the store, nothing is known about its content.
+        // Without a response from the store, nothing is known about its content.
         if !matches!(failure, Error::Damaged { .. } | Error::File { .. }) {
             return Err(failure);
         }

@@ -18,7 +18,7 @@ pub struct ExpiredBackups {
     pub removed: Vec<BackupName>,
     /// Old backups that stay, because they have more than twice as many tags as the last one.
     pub kept: Vec<BackupName>,
-    /// The backups of other registries, which all stay.
+    /// The backups of upstreams, which all stay.
     pub foreign: Vec<(BackupName, BackupRecord)>,
     /// The bytes that became free.
     pub bytes: u64,

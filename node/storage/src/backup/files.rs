@@ -87,8 +87,8 @@ pub(super) fn whole(bytes: Bytes) -> Pieces {
     stream::iter((!bytes.is_empty()).then_some(Ok(bytes))).boxed()
 }
 
-/// The failure of content that was being copied, so that it can be told from one of the file that
-/// it was written to.
+/// The failure of content that was being copied, so that it can be distinguished from one of the
+/// file that it was written to.
 pub(super) type Flaw = Arc<Mutex<Option<Error>>>;
 
 /// Hashes content on its way. If it cannot be read, or has another digest, it fails before its end,

@@ -20,7 +20,7 @@
 //! | `origin.rs` | groups backups by the registry that made them |
 //! | `tagged.rs` | separates tagged images from garbage |
 //! | `check.rs` | reads and hashes the content of backups |
-//! | `restore.rs` | brings repositories and users back |
+//! | `restore.rs` | restores repositories and users |
 //!
 //! # Order
 //! A backup is complete once its file in `backups` exists, which is written last. So an interrupted

@@ -1,5 +1,5 @@
-//! The files that describe backups. Their format has a version, and other programs can read it: see
-//! `docs/backup.md`.
+//! The files that describe backups. Their format is versioned, and other tools can read it: see
+//! `docs/operations/backup-and-disaster-recovery.md`.
 
 use std::{fmt, str::FromStr, time::SystemTime};
 
@@ -21,7 +21,7 @@ pub(super) const FORMAT_WITHOUT_BLAKE3: u32 = 1;
 pub(super) const BACKUPS: &str = "backups";
 
 /// The annotations that say when and by whom a tag or manifest was pushed, and that it is a copy
-/// from another registry.
+/// from an upstream.
 const PUSHED: &str = "dev.zotregistry.backup.pushed";
 const PUSHED_BY: &str = "dev.zotregistry.backup.pushed-by";
 const COPIED: &str = "dev.zotregistry.backup.copied";
@@ -88,7 +88,7 @@ pub struct BackupRecord {
     pub bytes: u64,
     /// Its repositories, by name.
     pub repositories: Vec<BackedUpRepository>,
-    /// The content with the records of users.
+    /// The content with the user records.
     pub users: Descriptor,
     /// Images that are not whole, because the registry could not read a part of them.
     #[serde(default)]
@@ -160,7 +160,7 @@ pub struct PushOrigin {
     pub unix_ms: u64,
     /// The user who pushed it; empty if unknown.
     pub user: String,
-    /// Whether it was copied from another registry.
+    /// Whether it was copied from an upstream.
     pub is_copied: bool,
 }
 
@@ -205,7 +205,7 @@ pub(super) fn tag_of(entry: &Descriptor) -> Option<Tag> {
     entry.annotations.get(REFERENCE_NAME)?.parse().ok()
 }
 
-/// The records of users: the row of each, in base64, by name.
+/// The user records: the row of each, in base64, by name.
 pub(super) type UserRows = std::collections::BTreeMap<String, String>;
 
 /// The name of the file with some content.

@@ -1,4 +1,4 @@
-//! Brings repositories and users back from a backup.
+//! Restores repositories and users from a backup.
 //!
 //! A restore adds what is missing and removes nothing. A tag that a client has pushed since keeps
 //! its manifest, unless the caller wants it replaced. Content counts as missing also if the
@@ -135,7 +135,7 @@ impl Engine {
         Ok(restored)
     }
 
-    /// Restores the records of users who have none. Their browser sessions stay ended. Returns how
+    /// Restores the user records who have none. Their browser sessions stay ended. Returns how
     /// many.
     #[boxed]
     pub async fn restore_users(
@@ -171,7 +171,7 @@ impl Engine {
         Ok(restored)
     }
 
-    /// Whether other processes can have the same repositories, because the metadata are in a
+    /// Whether other processes can have the same repositories, because the metadata is in a
     /// service.
     pub fn is_shared(&self) -> bool {
         !self.content.has_local_metadata()

@@ -1,4 +1,4 @@
-//! Shows the images of the last backup to other programs, as those of an OCI image layout.
+//! Exposes the images of the last backup to other tools, as an OCI image layout.
 
 use std::sync::Arc;
 

@@ -125,7 +125,7 @@ impl BlobStore for MemoryBlobs {
         Ok(opened(pieces(bytes.slice(range.first() as usize..=range.last() as usize))))
     }
 
-    /// Returns URLs as a remote store does, although no server answers them.
+    /// Returns URLs as a remote store does, although no server responds to them.
     async fn url(
         &self,
         at: &BlobAddress,

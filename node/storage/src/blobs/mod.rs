@@ -175,7 +175,7 @@ pub trait StagedBytes: Debug + Send + Sync {
     /// bytes are under the key.
     ///
     /// After success, only [`StagedBytes::finish`] may be called. After a failure,
-    /// [`StagedBytes::truncate`] tells whether the bytes are good for another attempt.
+    /// [`StagedBytes::truncate`] shows whether the bytes are good for another attempt.
     async fn commit(&mut self, key: &BlobKey) -> Result<String>;
 
     /// Removes in the background what is left of the upload apart from the committed blob. Call it

@@ -1,14 +1,14 @@
-//! Keeps the copies of other registries' images within a size (`extensions.sync.cacheSize`): those
-//! go first that were not pulled for longest.
+//! Keeps the pull-through cache within its size (`extensions.sync.cacheSize`) by evicting the least
+//! recently pulled images.
 //!
 //! Copied bytes are counted like those of [quotas](crate::quota). Only if there are more than the
 //! size, all manifests are read, to find out which blobs each image needs. Images that clients
-//! pushed, and blobs that such images need, neither count nor go.
+//! pushed, and blobs that such images need, are neither counted nor evicted.
 //!
-//! A copy that clients get while a newer image waits (`cooldown`) counts, and does not go.
+//! A copy that clients get while a newer image waits (`cooldown`) counts, but is not evicted.
 //!
-//! An image goes like one that a client deletes: [garbage collection](super::collect) removes its
-//! content after `gcDelay`. Until then the copies may take more space.
+//! An evicted image is treated like one that a client deletes: [garbage collection](super::collect)
+//! removes its content after `gcDelay`. Until then the copies may take more space.
 
 use std::collections::{HashMap, HashSet};
 

@@ -14,7 +14,7 @@ use crate::{
 
 /// How long a push takes at most, as a rule, from putting a file in place to committing its row.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
-/// The most new files without rows that are looked at twice.
+/// The most new files without rows that are examined twice.
 const NEWER_MAX: usize = 1000;
 
 /// Bytes that a store has under their key.

@@ -1,4 +1,4 @@
-//! Holds garbage collection back while a backup copies content.
+//! Pauses garbage collection while a backup copies content.
 //!
 //! The hold is a row that ends by itself unless the backup renews it, so a killed backup holds
 //! nothing back for long. Collection in every process reads the row before each step. Processes of

@@ -4,12 +4,12 @@
 //! | file | removes |
 //! |---|---|
 //! | `retention/` | tags and untagged manifests that the policy of a repository does not keep |
-//! | `copies.rs` | tags that were copied from other registries, if their images take too much space |
+//! | `copies.rs` | tags that were copied from upstreams, if their images take too much space |
 //! | `collect/` | content that no tag needs any more: garbage collection |
 //! | `sweep.rs` | nothing itself: finds content that garbage collection has missed |
 //! | `files.rs` | files of a local store that no row refers to |
 //! | `places.rs` | bytes that no row refers to |
-//! | `round.rs` | the same, for all bytes in a remote store: it lists them a page at a time |
+//! | `round.rs` | the same, for all bytes in a remote store: it lists them one result page at a time |
 //! | `hold.rs` | nothing: keeps the others from removing content while a backup copies it |
 //! | `operations.rs` | rows of operations that ended long ago |
 //!
@@ -58,8 +58,8 @@ pub use round::{ListedBytes, UnreferencedBytes};
 pub(crate) use sweep::JOB as SWEEP;
 pub use sweep::SweepResult;
 
-/// Removes the content of a store that nothing needs: what retention does not keep, copies of other
-/// registries' images that take too much space, and garbage.
+/// Removes the content of a store that nothing needs: what retention does not keep, copies of
+/// upstream images that take too much space, and garbage.
 ///
 /// A clone is another handle on the same store.
 #[derive(Debug, Clone)]
@@ -67,7 +67,7 @@ pub struct GarbageCollector {
     content: ContentStore,
     /// The pulls that this process has counted. They may keep an image that looks unused.
     pulls: Arc<PullCounts>,
-    /// Whether copies of other registries' images must not bring back what clients deleted.
+    /// Whether copies of upstream images must not restore what clients deleted.
     remembers_deletions: bool,
     /// Whether images are scanned for vulnerabilities.
     are_scanned: bool,

@@ -1,4 +1,4 @@
-//! Forgets operations that ended long ago.
+//! Removes the rows of operations that ended long ago.
 
 use std::time::Duration;
 

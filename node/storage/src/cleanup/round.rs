@@ -32,7 +32,7 @@ pub struct UnreferencedBytes(Mutex<UnreferencedBytesRound>);
 
 #[derive(Debug, Default)]
 struct UnreferencedBytesRound {
-    /// The name after which the next page begins; the first page if there is none.
+    /// The name after which the next result page begins; the first page if there is none.
     after: Option<String>,
     /// When the last complete round ended.
     ended: Option<Instant>,
@@ -45,7 +45,7 @@ impl UnreferencedBytes {
     }
 
     /// Removes bytes that no row refers to. Completes at most one round per `age`, because each
-    /// page of bytes reads all rows. Returns how many places it emptied.
+    /// result page of bytes reads all rows. Returns how many places it emptied.
     ///
     /// `engine` knows the uploads in progress, whose bytes stay. `list` returns at most so many
     /// bytes that are old enough, after a name, and the name after which there may be more.

@@ -2,8 +2,7 @@
 //!
 //! That is content that was left when a process died, while garbage collection was off, or by an
 //! older release. The sweep only adds candidates; [collection](super::collect) decides about them.
-//! It goes through one page after the other and saves its position, so that another process can
-//! continue.
+//! It reads one result page at a time and saves its position, so that another process can continue.
 //!
 //! # Upgrade from format version 1
 //!
@@ -38,9 +37,9 @@ const STEPS: [RowKind; 4] = [RowKind::Links, RowKind::Manifests, RowKind::Delete
 /// The result of a sweep.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct SweepResult {
-    /// Rows and files that were looked at.
+    /// Rows and files that were examined.
     pub seen: usize,
-    /// Content that collection should look at.
+    /// Content that collection should examine.
     pub candidates: usize,
 }
 
@@ -53,7 +52,7 @@ struct TaggedManifests {
 }
 
 impl GarbageCollector {
-    /// Looks at everything that is stored, at most once in `every`. An interrupted sweep is
+    /// Examines everything that is stored, at most once in `every`. An interrupted sweep is
     /// continued. `format` is the newest that all processes which use the stores read and write.
     #[boxed]
     pub async fn sweep(&self, every: Duration, format: u32) -> Result<SweepResult> {
@@ -90,7 +89,7 @@ impl GarbageCollector {
         if !schema.is_indexed {
             self.complete_index(&schema).await?;
         }
-        // Files that are too new are looked at again when they are old enough.
+        // Files that are too new are examined again when they are old enough.
         let pause = if has_newer {
             every.saturating_sub(self.content.kept_for.unwrap_or_default())
         } else {

@@ -1,5 +1,5 @@
-//! Remembers how long new images of other registries have waited (`cooldown`), for the cache that
-//! decides about them. The cache alone knows what the records say.
+//! Stores how long new upstream images have been in `cooldown`. Only the pull-through cache
+//! interprets the records.
 //!
 //! While the successor of an image waits, clients get the image that is here. So its tag has to
 //! stay, whatever retention or a full cache would remove.
@@ -26,7 +26,7 @@ const SEPARATOR: char = '#';
 /// Records read at a time.
 const PAGE: usize = 1000;
 
-/// The memory of the cache of a tag or an image of another registry.
+/// The pull-through cache's record of a tag or an upstream image.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CooldownRecord {
     /// The cache's own encoding.

@@ -1,4 +1,4 @@
-//! Remembers what clients deleted, so that copies do not bring it back from a registry that has it
+//! Records what clients deleted, so that sync does not restore it from an upstream that copied it
 //! from here.
 //!
 //! The history of tags and the rows of deleted manifests know it until garbage collection removes

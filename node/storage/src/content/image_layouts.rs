@@ -7,7 +7,7 @@ use super::ContentStore;
 use crate::{Result, metadata::RowKey};
 
 impl ContentStore {
-    /// Brings image layouts up to date with all acknowledged changes.
+    /// Updates image layouts with all acknowledged changes.
     #[boxed]
     pub async fn project(&self) -> Result<()> {
         match &self.projector {
@@ -16,8 +16,8 @@ impl ContentStore {
         }
     }
 
-    /// Takes over what other programs changed in the image layouts of stores in services. Does
-    /// nothing if other processes have the same rows: then those have the changes.
+    /// Takes over what other tools changed in the image layouts of stores in services. Does nothing
+    /// if other processes have the same rows: then those have the changes.
     #[boxed]
     pub async fn take_over_layouts(&self) -> Result<()> {
         match &self.projector {
@@ -50,7 +50,7 @@ impl ContentStore {
             let losses = self.metadata.losses();
             self.compare_layout(repository).await;
             let found = look_up().await;
-            // If the store has lost rows meanwhile, they may be those of the answer.
+            // If the store has lost rows meanwhile, they may be those of the response.
             if self.metadata.losses() == losses {
                 break found;
             }
@@ -99,8 +99,8 @@ impl ContentStore {
         self.projector.as_ref().is_none_or(|projector| projector.is_compared())
     }
 
-    /// Puts files back into the image layouts that another program removed, so that other programs
-    /// can read all images.
+    /// Puts files back into the image layouts that another tool removed, so that other tools can
+    /// read all images.
     pub(crate) async fn complete_layouts(&self) -> Result<()> {
         match self.projector.as_ref().filter(|projector| projector.layouts.has_stamps()) {
             Some(projector) => projector.show_missing().await,
@@ -108,8 +108,8 @@ impl ContentStore {
         }
     }
 
-    /// Whether this process looks after a repository: it does so for all, unless other processes
-    /// share the stores.
+    /// Whether this process is responsible for a repository: it does so for all, unless other
+    /// processes share the stores.
     pub fn looks_after(&self, repository: &RepositoryName) -> bool {
         self.projector.as_ref().is_none_or(|projector| projector.is_mine(repository))
     }

@@ -17,8 +17,8 @@ use crate::{
 };
 
 impl ContentStore {
-    /// Brings a link in line with the row of its shared blob, and returns it. The blob may have
-    /// been found damaged, or stored again since.
+    /// Reconciles a link with the row of its shared blob, and returns it. The blob may have been
+    /// found damaged, or stored again since.
     pub(crate) async fn corrected_link(
         &self,
         repository: &RepositoryName,
@@ -70,8 +70,8 @@ impl ContentStore {
         );
     }
 
-    /// A note that a repository may not need content any more from now on. Garbage collection looks
-    /// at it later.
+    /// A note that a repository may not need content any more from now on. Garbage collection
+    /// examines it later.
     pub(crate) fn candidate(
         &self,
         repository: &RepositoryName,

@@ -6,7 +6,7 @@
 //! | `references.rs` | which manifests need some content |
 //! | `untagged.rs` | the manifests that no tag points to |
 //! | `deletions.rs` | what clients deleted, after its rows are gone |
-//! | `image_layouts.rs` | the image layouts that show the same content to other programs |
+//! | `image_layouts.rs` | the image layouts that show the same content to other tools |
 //! | `places.rs`, `names.rs` | what keeps pushes and removals of the same bytes apart |
 
 mod cooldown;
@@ -72,7 +72,7 @@ pub struct ContentStore {
     pub(crate) wall: WallClock,
     /// The space that groups of repositories may use; any without it.
     pub(crate) quotas: Option<Arc<QuotaCounters>>,
-    /// The space that copies of other registries' images may use; any without it.
+    /// The space that copies of upstream images may use; any without it.
     pub(crate) copies: Option<Arc<QuotaCounters>>,
     /// The receivers of events; none without it.
     pub(crate) events: Option<Arc<EventSinks>>,
@@ -80,7 +80,7 @@ pub struct ContentStore {
     pub(crate) site: Option<Arc<OwnSite>>,
     /// The source of the changes that this handle makes.
     pub(crate) source: ChangeSource,
-    /// Knows whether another registry uses the stores; absent if none can.
+    /// Knows whether an upstream uses the stores; absent if none can.
     pub(crate) writer_guard: Option<Arc<WriterGuard>>,
 }
 
@@ -108,13 +108,12 @@ impl ContentStore {
         }
     }
 
-    /// Whether the metadata are on the local disk: only such a store takes transactions of any
-    /// size.
+    /// Whether the metadata is on the local disk: only such a store takes transactions of any size.
     pub(crate) fn has_local_metadata(&self) -> bool {
         self.metadata.changes_max() == usize::MAX
     }
 
-    /// Whether the rows are complete that tell which blobs are needed. Waits until they are
+    /// Whether the rows that record which blobs are needed are complete. Waits until they are
     /// compared with the image layouts.
     pub(crate) async fn is_indexed(&self) -> Result<bool> {
         self.compare_layouts().await?;
@@ -163,7 +162,7 @@ impl ContentStore {
         self.metadata.commit(save).await.map(drop)
     }
 
-    /// Tells the projector, and those who send events, that there is something to do.
+    /// Wakes the projector and event delivery.
     pub(crate) fn wake(&self) {
         if let Some(projector) = &self.projector {
             projector.wake();

@@ -1,4 +1,4 @@
-//! Keeps removals and pushes of the same blob apart, in a store that uses names again.
+//! Serializes removals and pushes of the same blob, in a store that reuses names.
 //!
 //! A push puts its file in place before it commits the rows. A removal of the same name at that
 //! moment would take the new file instead of the old one. Removals never wait, and a push only

@@ -1,5 +1,5 @@
-//! Lists of repositories, tags and referrers. The rows are stored in order, so each page is one
-//! range.
+//! Lists of repositories, tags and referrers. The rows are sorted, so each result page is one range
+//! scan.
 
 use zot_contract::{
     CallContext, Catalog, ListPage, PageRequest, ReferrersPage, RegistryError, Result,
@@ -92,7 +92,7 @@ impl Engine {
         Ok(keys)
     }
 
-    /// Reads one row more than the page holds, to see whether there is another page.
+    /// Reads one row more than the result page holds, to see whether there is another page.
     pub(super) async fn page(
         &self,
         scan: &RowRange,

@@ -109,7 +109,7 @@ impl Engine {
         database: &str,
         within: Duration,
     ) -> Result<bool> {
-        // The findings last: a process saves them before it gives up its claim.
+        // The findings last: a process saves them before it releases its lock.
         let (key, now) = (scan_of(digest), self.content.wall.unix_ms());
         let other = self.content.metadata.get(&key).await?;
         let claimed: ScanRow =
@@ -130,7 +130,7 @@ impl Engine {
         Ok(self.content.metadata.commit(claim).await? == CommitOutcome::Committed)
     }
 
-    /// Gives up the claim of [`Engine::begin_scan`], so that the scan may begin again.
+    /// Releases the lock of [`Engine::begin_scan`], so that the scan may begin again.
     #[boxed]
     pub async fn release_scan(&self, digest: &Digest) -> Result<()> {
         let mut release = Transaction::new();
@@ -200,7 +200,7 @@ impl Engine {
             .saturating_add(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Notes that an index needs no look before one of its images has to be scanned again, unless
+    /// Notes that an index needs no check before one of its images has to be scanned again, unless
     /// one has to be now. An index has no vulnerabilities of its own.
     #[boxed]
     pub async fn note_scanned(

@@ -1,5 +1,4 @@
-//! Descriptions of images for an index: what rows say about tags, and the content of manifests and
-//! configs.
+//! Image descriptions for the search index: tag rows, and the content of manifests and configs.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -20,8 +19,8 @@ use crate::{
     },
 };
 
-/// The most pages of earlier values of tags that one request reads. The newest may be missing in a
-/// repository with more.
+/// The most result pages of earlier values of tags that one request reads. The newest may be
+/// missing in a repository with more.
 const PAST_PAGES_MAX: usize = 16;
 
 /// Images described at a time. Each may read its content from a remote store.

@@ -5,17 +5,17 @@
 //!
 //! # Garbage collection at the same time
 //!
-//! - *A client is told that a blob is there*, and does not send it. So a link that could be removed
-//!   soon is renewed before that answer: the client has at least half of the time for which
+//! - *A client learns that a blob exists*, and does not send it. So a link that could be removed
+//!   soon is renewed before that response: the client has at least half of the time for which
 //!   unneeded content is kept.
 //! - *A repository is linked to a blob that another one had*, and that is being removed. Collection
 //!   marks the blob's row as leaving, looks for holders, and then deletes the row in the version
-//!   that it marked. A request commits the link and its holder, and then looks at the blob's row.
-//!   So one of them sees the other: either collection finds the holder, or the request finds the
-//!   mark and removes it, or it finds no row. Then it stores the blob again, or tells the client to
-//!   send it.
-//! - *The process dies before it looked.* The link may then name a blob that is gone. No client was
-//!   told of it, and a push of a manifest looks at the blobs' rows again before it relies on links.
+//!   that it marked. A request commits the link and its holder, and then reads the blob's row. So
+//!   one of them sees the other: either collection finds the holder, or the request finds the mark
+//!   and removes it, or it finds no row. Then it stores the blob again, or has the client upload
+//!   it.
+//! - *The process dies before that read.* The link may then name a blob that is gone. No client has
+//!   seen it, and a manifest push reads the blobs' rows again before it relies on links.
 
 use std::time::Duration;
 
@@ -153,7 +153,7 @@ impl Engine {
     }
 
     /// Deletes the note that [`Self::add_link`] wrote, in the transaction of a manifest that needs
-    /// the blob: garbage collection need not look at what is pushed. In a remote store, whose
+    /// the blob: garbage collection need not examine what is pushed. In a remote store, whose
     /// transactions have a limit and a price, it does so later.
     pub(super) fn no_candidate(
         &self,

@@ -132,7 +132,7 @@ impl Engine {
         self
     }
 
-    /// Limits the space that copies of other registries' images use, in bytes: see
+    /// Limits the space that copies of upstream images use, in bytes: see
     /// [`GarbageCollector::trim_copies`](crate::GarbageCollector::trim_copies).
     #[must_use]
     pub fn with_size_of_copies(mut self, size: Option<u64>) -> Self {
@@ -154,7 +154,7 @@ impl Engine {
         self
     }
 
-    /// Stamps the changes of replicated repositories, and queues them for other registries.
+    /// Stamps the changes of replicated repositories, and queues them for sites and targets.
     #[must_use]
     pub fn with_site(mut self, site: Option<OwnSite>) -> Self {
         self.content.site = site.map(Arc::new);
@@ -168,7 +168,7 @@ impl Engine {
         self
     }
 
-    /// Reports the changes that the metadata store tells `watchers`.
+    /// Reports the changes that the metadata store publishes to `watchers`.
     pub(crate) fn with_watchers(self, watchers: ChangeWatchers) -> Self {
         Self { watchers, ..self }
     }
@@ -191,9 +191,9 @@ impl Engine {
         self
     }
 
-    /// Saves uploads and pull statistics that are only in memory, brings image layouts up to date,
-    /// and releases the stores, as far as possible `within` a time. The next start does the rest.
-    /// Call no method afterwards.
+    /// Saves uploads and pull statistics that are only in memory, updates image layouts, and
+    /// releases the stores, as far as possible `within` a time. The next start does the rest. Call
+    /// no method afterwards.
     #[boxed]
     pub async fn close(&self, within: Duration) -> Result<()> {
         let begun = Instant::now();
@@ -225,7 +225,7 @@ impl Engine {
     }
 }
 
-/// Limits a step to a time: a disk that hangs may never answer.
+/// Limits a step to a time: a disk that hangs may never respond.
 async fn in_time(within: Duration, step: impl Future<Output = Result<()>>) -> Result<()> {
     timeout(within, step).await.unwrap_or_else(|late| Err(crate::Error::Interrupted(late.into())))
 }

@@ -1,25 +1,25 @@
 //! Applies each change that a client requests once, even if several members of a cluster work on
 //! it.
 //!
-//! If a member does not answer for some seconds, the gateway sends the same request to another one.
-//! The first may only have paused, right before its transaction. It may continue after the other
-//! member made the change, acknowledged it, and later changes followed: then it would undo these.
-//! So the transaction that completes a change also writes a row with the id of the operation, and
-//! needs that row to be absent. Only one attempt succeeds. A later one finds the row and has
-//! nothing left to do.
+//! If a member does not respond for some seconds, the gateway sends the same request to another
+//! one. The first may only have paused, right before its transaction. It may continue after the
+//! other member made the change, acknowledged it, and later changes followed: then it would undo
+//! these. So the transaction that completes a change also writes a row with the id of the
+//! operation, and needs that row to be absent. Only one attempt succeeds. A later one finds the row
+//! and has nothing left to do.
 //!
-//! - *A refusal is an answer too.* Before a member refuses a change that another one may have
-//!   attempted, it writes the row. So no earlier attempt can succeed after the client was told that
-//!   the change failed.
+//! - *A refusal is an outcome too.* Before a member refuses a change that another one may have
+//!   attempted, it writes the row. So no earlier attempt can succeed after the client has seen the
+//!   change fail.
 //! - *Changes that are safe to repeat*, such as a mount or the end of an upload, cost no row as
-//!   long as every member answers: the first attempt only needs the row to be absent. A later
+//!   long as every member responds: the first attempt only needs the row to be absent. A later
 //!   attempt writes it, even if the change is made already. So no blob that was deleted meanwhile
 //!   comes back.
 //! - *If a change takes several transactions*, the last one writes the row, and earlier ones that
 //!   move tags need it to be absent. A push with more tags than one transaction can hold may write
-//!   a tag twice before it is answered.
+//!   a tag twice before it is acknowledged.
 //! - *The row is kept* for as long as an attempt may be in progress. Members reject calls whose
-//!   claim is older than an hour and a half.
+//!   signed claim is older than an hour and a half.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Records of users. Each has a row, which is only replaced if it has not changed since it was
-//! read.
+//! User records. Each has a row, which is replaced only if it has not changed since it was read.
 
 use prost::Message;
 use zot_contract::{

@@ -1,4 +1,4 @@
-//! Limits how many events wait, and for how long.
+//! Limits the length of event queues and the age of queued events.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::{
     metadata::{RowCondition, RowKey, RowRange, Transaction},
 };
 
-/// The most events that wait for a sink in one store, for each process that looks after its
+/// The most events that wait for a sink in one store, for each process that is responsible for its
 /// repositories.
 pub const EVENTS_MAX: usize = 100_000;
 
@@ -46,8 +46,8 @@ impl Default for EventLimits {
 
 impl ContentStore {
     /// Drops the oldest events of each sink as far as there are too many, and those that are too
-    /// old. It counts the events of repositories that this process looks after. Returns the result
-    /// by the sink's identifier, also for sinks that are no longer configured.
+    /// old. It counts the events of repositories that this process is responsible for. Returns the
+    /// result by the sink's identifier, also for sinks that are no longer configured.
     #[boxed]
     pub async fn limit_events(&self, limits: EventLimits) -> Result<BTreeMap<u64, LimitedEvents>> {
         let (mut limited, mut from) = (BTreeMap::new(), Some(0));
@@ -78,8 +78,8 @@ impl ContentStore {
         by_age.max(by_count)
     }
 
-    /// Calls `see` for the events of a sink that this process looks after. Returns the next sink
-    /// that has events.
+    /// Calls `see` for the events of a sink that this process is responsible for. Returns the next
+    /// sink that has events.
     async fn each_event(
         &self,
         sink: u64,

@@ -1,8 +1,8 @@
-//! Events, which tell other systems about changes (`extensions.events`).
+//! Events for webhooks and NATS (`extensions.events`).
 //!
 //! The transaction of a change also writes a row for each sink. So no crash loses an event, and no
-//! event tells of a change that was not made. Each sink has rows of its own, so that one that does
-//! not answer delays no other. The process that looks after a repository sends its events, and
+//! event reports a change that was not made. Each sink has rows of its own, so that an unresponsive
+//! sink delays no other. The process that is responsible for a repository sends its events, and
 //! removes the row of each event that arrived.
 //!
 //! # Order
@@ -32,7 +32,7 @@ pub(crate) use write::NewEvents;
 /// The low bits of an event's number, which are random. The others are the time in milliseconds.
 const RANDOM_BITS: u32 = 20;
 
-/// A change, as other systems are told about it.
+/// A change, as it is reported to sinks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// A UUID, the same for all sinks and in each attempt.
@@ -65,8 +65,8 @@ pub enum EventKind {
     ImageRefused(EventImage, Bytes),
     /// An image was scanned for vulnerabilities.
     ImageScanned(EventImage, ScanSummary),
-    /// A new image of another registry begins to wait: until a time in milliseconds since the Unix
-    /// epoch, or until it is accepted or trusted. Its media type is unknown.
+    /// A new upstream image begins to wait: until a time in milliseconds since the Unix epoch, or
+    /// until it is accepted or trusted. Its media type is unknown.
     ImageWaits(EventImage, Option<u64>),
 }
 
@@ -105,7 +105,7 @@ impl EventSinks {
         Self { ids, newest: AtomicU64::default(), written: watch::Sender::default() }
     }
 
-    /// Tells that there may be new events.
+    /// Signals that there may be new events.
     pub(crate) fn wake(&self) {
         self.written.send_replace(());
     }

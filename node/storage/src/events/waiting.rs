@@ -1,4 +1,4 @@
-//! The events that wait for a sink.
+//! The event queue of a sink.
 
 use bytes::Bytes;
 use tokio::sync::watch;

@@ -68,7 +68,7 @@ impl ContentStore {
         Ok(NewEvents(Some(EventWriter { sinks, repository, common })))
     }
 
-    /// Returns the rows that tell of a removed tag or manifest.
+    /// Returns the rows that report a removed tag or manifest.
     pub(crate) async fn image_deleted(
         &self,
         cx: &CallContext,
@@ -90,12 +90,12 @@ impl ContentStore {
 }
 
 impl NewEvents<'_> {
-    /// Returns the rows that tell of the repository's creation.
+    /// Returns the rows that report the repository's creation.
     pub(crate) fn repository_created(&self) -> Vec<RowChange> {
         self.note(|common| EventRow { kind: EventType::RepositoryCreated.into(), ..common })
     }
 
-    /// Returns the rows that tell of a new manifest, or of the new manifest of a tag.
+    /// Returns the rows that report a new manifest, or of the new manifest of a tag.
     pub(crate) fn image_updated(
         &self,
         reference: &str,
@@ -105,7 +105,7 @@ impl NewEvents<'_> {
         self.image(EventType::ImageUpdated, reference, digest, media_type)
     }
 
-    /// Returns the rows that tell of a refused image.
+    /// Returns the rows that report a refused image.
     pub(crate) fn image_refused(&self, reference: &str, push: &ManifestPush) -> Vec<RowChange> {
         let manifest =
             if push.bytes.len() <= INLINE_BYTES_MAX { push.bytes.clone() } else { Bytes::new() };
@@ -119,7 +119,7 @@ impl NewEvents<'_> {
         })
     }
 
-    /// Returns the rows that tell of a scan.
+    /// Returns the rows that report a scan.
     pub(crate) fn image_scanned(
         &self,
         reference: &str,
@@ -137,7 +137,7 @@ impl NewEvents<'_> {
         })
     }
 
-    /// Returns the rows that tell of a new image of another registry that waits.
+    /// Returns the rows that report a new upstream image that waits.
     pub(crate) fn image_waits(
         &self,
         tag: &str,

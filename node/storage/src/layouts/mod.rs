@@ -38,8 +38,7 @@ pub trait LayoutStore: Debug + Send + Sync {
     /// Replaces the `index.json` of a repository. Creates the layout if there is none.
     async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()>;
 
-    /// Removes the layout of a repository that has no content any more. Files of other programs
-    /// stay.
+    /// Removes the layout of a repository that has no content any more. Files of other tools stay.
     async fn remove(&self, repository: &RepositoryName) -> Result<()>;
 
     /// Makes everything written so far durable.
@@ -51,7 +50,7 @@ pub trait LayoutStore: Debug + Send + Sync {
     /// Reads the `index.json` of a repository, if it has one.
     async fn index(&self, repository: &RepositoryName) -> Result<Option<Bytes>>;
 
-    /// Whether a stamp tells a changed `index.json` without reading it. In a bucket, that would
+    /// Whether a stamp reveals a changed `index.json` without reading it. In a bucket, that would
     /// cost as much as reading the file.
     fn has_stamps(&self) -> bool {
         false

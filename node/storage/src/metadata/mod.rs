@@ -31,8 +31,8 @@ pub const FORMAT: u32 = format::SCHEMA_WITH_BLAKE3;
 /// The number of rows that a walk over ordered rows returns at a time.
 const WALKED_ROWS: usize = 1000;
 
-/// Returns a page of ordered rows and the cursor for the next page. A page that is not full is the
-/// last.
+/// Returns a result page of ordered rows and the cursor for the next page. A page that is not full
+/// is the last.
 fn walked(rows: Vec<(RowKey, Row)>) -> (Vec<(RowKey, Row)>, Option<RowCursor>) {
     let next = rows
         .last()
@@ -90,7 +90,7 @@ pub trait MetadataStore: Debug + Send + Sync {
     fn changes_max(&self) -> usize;
 
     /// How often the store may have lost its last changes since it was opened: another server took
-    /// over, or the server restarted. An answer comes after the loss was counted that it may be
+    /// over, or the server restarted. A response comes after the loss was counted that it may be
     /// wrong about.
     fn losses(&self) -> u64 {
         0

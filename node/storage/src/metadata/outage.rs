@@ -1,5 +1,5 @@
-//! Notices that a database answers no call of this process. Retries then end early, so that another
-//! node of the cluster can be asked.
+//! Detects that a database responds to no call from this process. Retries then end early, so that
+//! the gateway can fail over to another node.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -8,15 +8,15 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long a database may answer nothing until calls are no longer retried. Shorter interruptions
-/// are not noticed by clients.
+/// How long a database may stay unresponsive until calls are no longer retried. Shorter
+/// interruptions are not noticed by clients.
 const LONG: Duration = Duration::from_secs(5);
 
-/// The time in which a database has answered no attempt of any call.
+/// The time in which a database has responded to no attempt of any call.
 #[derive(Debug, Default)]
 pub struct OutageDetector(Mutex<Option<UnansweredAttempts>>);
 
-/// The attempts since the last answer.
+/// The attempts since the last response.
 #[derive(Debug, Clone, Copy)]
 struct UnansweredAttempts {
     first_began: Instant,
@@ -25,13 +25,13 @@ struct UnansweredAttempts {
 }
 
 impl OutageDetector {
-    /// Notes that an attempt was answered, with an error or without.
+    /// Notes that an attempt got a response, with an error or without.
     pub fn end(&self) {
         *self.unanswered() = None;
     }
 
-    /// Notes that an attempt that began at `begun` was not answered. A time without any attempts
-    /// tells nothing about the database, so silence begins anew after it.
+    /// Notes that an attempt that began at `begun` got no response. A time without any attempts
+    /// says nothing about the database, so silence begins anew after it.
     pub fn goes_on(&self, begun: Instant) {
         let mut unanswered = self.unanswered();
         let before = unanswered.filter(|before| before.last_failed + LONG >= begun);
@@ -44,13 +44,13 @@ impl OutageDetector {
         *unanswered = Some(UnansweredAttempts { last_failed: now, ..first });
     }
 
-    /// Returns whether the last attempt was not answered.
+    /// Returns whether the last attempt got no response.
     pub fn is_on(&self) -> bool {
         self.unanswered().is_some()
     }
 
     /// Returns whether it is no use to try again after an attempt that began at `begun`. One whose
-    /// time was up while this process was stopped tells nothing about the database, so there must
+    /// time was up while this process was stopped says nothing about the database, so there must
     /// have been a failure before it.
     pub fn is_long(&self, begun: Instant) -> bool {
         let is_long = |attempts: &UnansweredAttempts| {

@@ -1,4 +1,4 @@
-//! Tells which repositories and users change: every change of rows passes here.
+//! Reports which repositories and users change: every row change passes through here.
 
 use std::{
     sync::{

@@ -1,5 +1,5 @@
 //! Adds content that is missing in the image layouts: blobs that no manifest lists, and files that
-//! another program deleted. That happens before a rebuild, which would lose all content that the
+//! another tool deleted. That happens before a rebuild, which would lose all content that the
 //! layouts lack, and when a process with local image layouts stops.
 
 use std::collections::{BTreeMap, HashSet};

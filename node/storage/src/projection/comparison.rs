@@ -1,8 +1,8 @@
 //! Compares the rows with all image layouts in a bucket: after each start, and when the store of
 //! the rows may have lost its last changes.
 //!
-//! Metadata can be older than the bucket, because an operator restored a backup, or because Redis
-//! lost changes in a failover. Then images are missing that only the layouts list. Until all
+//! The metadata can be older than the bucket, because an operator restored a backup, or because
+//! Redis lost changes in a failover. Then images are missing that only the layouts list. Until all
 //! layouts are compared,
 //!
 //! - a request waits until the layout of its repository is, so that clients do not miss an image or
@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// How long a request waits for the comparison of its repository. Then it gets what the rows have:
-/// clients can pull while the bucket does not answer.
+/// clients can pull while the bucket does not respond.
 const COMPARED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The repositories that were compared before all were. Unlike with `DeduplicatedTasks`, the result
@@ -70,7 +70,7 @@ pub(super) struct LayoutComparison {
     written: Mutex<Option<(RepositoryName, u64)>>,
     /// Held while all are compared.
     comparing: tokio::sync::Mutex<()>,
-    /// Tells that a comparison may be due.
+    /// Signals that a comparison may be due.
     due: Notify,
 }
 
@@ -274,8 +274,8 @@ impl Projector {
         let Some((name, as_of_unix_ms)) = self.comparison.written.lock().clone() else {
             return false;
         };
-        // An absent row means that the repository was removed. If the store does not answer, the
-        // next look tells.
+        // An absent row means that the repository was removed. If the store does not respond, the
+        // next check finds out.
         let Ok(Some(home)) = self.changes.home(&name).await else { return false };
         let went_back = home.as_of_unix_ms() < as_of_unix_ms;
         if went_back {

@@ -20,9 +20,9 @@ pub(crate) const REFERENCE_NAME: &str = "org.opencontainers.image.ref.name";
 /// The annotation with which this registry seals an `index.json`: a digest of its manifests and
 /// tags.
 ///
-/// Other programs, such as zot and skopeo, keep annotations when they change the index. So a
-/// matching seal means that the index is as this registry wrote it, and another seal identifies the
-/// index that the other program started from.
+/// Other tools, such as zot and skopeo, keep annotations when they change the index. So a matching
+/// seal means that the index is as this registry wrote it, and another seal identifies the index
+/// that the other tool started from.
 const SEAL: &str = "dev.zotregistry.layout.seal";
 
 /// The annotation that says how new an `index.json` in a bucket is: the time before which its rows

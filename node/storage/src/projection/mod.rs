@@ -62,7 +62,7 @@ const PAUSE_FACTOR: u32 = 20;
 /// The longest pause, which limits how old a layout can be.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// How often to look for marks of other processes, if several share the stores.
+/// How often to poll for marks of other processes, if several share the stores.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
 /// The pause after a round that failed.
@@ -78,7 +78,7 @@ pub(crate) struct Projector {
     pub(crate) layouts: Arc<dyn LayoutStore>,
     /// Absent if no other process projects.
     mine: Option<Mine>,
-    /// Takes over changes that other programs make to the layouts.
+    /// Takes over changes that other tools make to the layouts.
     pub(crate) changes: LayoutImporter,
     changed: Notify,
     /// Held during a round, so that only one runs at a time.
@@ -155,8 +155,7 @@ impl Projector {
         self.mine.as_ref().is_none_or(|mine| mine(name))
     }
 
-    /// Takes over what other programs changed in all layouts, if no other process has the same
-    /// rows.
+    /// Takes over what other tools changed in all layouts, if no other process has the same rows.
     pub(crate) async fn take_over_all(&self) -> Result<()> {
         if self.mine.is_some() {
             return Ok(());
@@ -175,7 +174,7 @@ impl Projector {
         taken
     }
 
-    /// Tells the projector that there are new marks.
+    /// Notifies the projector of new marks.
     pub(crate) fn wake(&self) {
         self.changed.notify_one();
     }

@@ -53,8 +53,8 @@ pub(super) struct ProjectionRound<'a> {
     gone: Vec<Digest>,
     done: Vec<Mark>,
     written: Vec<WrittenIndex>,
-    /// Whether a repository was postponed to the next round, because another program had changed
-    /// its layout.
+    /// Whether a repository was postponed to the next round, because another tool had changed its
+    /// layout.
     postponed: bool,
     failed: Option<crate::Error>,
 }
@@ -200,7 +200,7 @@ impl<'a> ProjectionRound<'a> {
         self.hide(name, &marked).await
     }
 
-    /// Writes the index of a repository. Returns `false` if another program had changed the layout:
+    /// Writes the index of a repository. Returns `false` if another tool had changed the layout:
     /// its changes are in the rows then, and the next round writes them.
     async fn replace_index(
         &mut self,
@@ -222,7 +222,7 @@ impl<'a> ProjectionRound<'a> {
             projector.changes.take_over(name, IndexComparisonDepth::With(&index, &marked)).await?;
         if taken.any {
             projector.note_taken(taken);
-            // Clients may have pulled its images from the other program.
+            // Clients may have pulled its images from the other tool.
             forget_pulls(projector.metadata.as_ref()).await?;
             return Ok(false);
         }
@@ -250,7 +250,7 @@ impl<'a> ProjectionRound<'a> {
         }
         let encoded = index.encode()?;
         projector.layouts.write_index(name, encoded.clone()).await?;
-        // If the size differs, another program wrote the file at this very moment.
+        // If the size differs, another tool wrote the file at this very moment.
         let stamp = projector
             .layouts
             .index_stamp(name)

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// The most idle uploads that one request looks at to make room.
+/// The most idle uploads that one request examines to make room.
 const RECLAIMED_MAX: usize = 256;
 
 /// One limit that applies to a repository, and the content that counts against it.

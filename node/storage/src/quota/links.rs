@@ -15,8 +15,8 @@ use crate::{
 /// Repositories with a blob that are read at a time.
 const PAGE: usize = 1000;
 
-/// The most pages that a request reads. If so many repositories have a blob, one of the same quota
-/// is likely to be among them.
+/// The most result pages that a request reads. If so many repositories have a blob, one of the same
+/// quota is likely to be among them.
 const PAGES_MAX: usize = 16;
 
 impl ContentStore {

@@ -1,4 +1,4 @@
-//! Limits: how many repositories may exist, and how much space groups of them may use.
+//! Quotas: limits on the number of repositories, and on the space that groups of them use.
 //!
 //! | file | does |
 //! |---|---|
@@ -8,7 +8,7 @@
 //! | `open_uploads.rs` | knows how much space open uploads hold |
 //! | `admission.rs` | decides whether a blob or an upload fits |
 //! | `links.rs` | counts each link that is added or removed |
-//! | `recount.rs` | counts everything, now and then |
+//! | `recount.rs` | recounts everything periodically |
 //!
 //! # How space is counted
 //!

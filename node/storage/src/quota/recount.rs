@@ -1,7 +1,7 @@
-//! Counts what the repositories of each quota have.
+//! Recounts the usage of each quota.
 //!
 //! Pushes and deletions go on meanwhile, and the count sees some of them. How many is unknown, but
-//! the stored usage tells how much was added and removed in the meantime. So a recount only
+//! the stored usage shows how much was added and removed in the meantime. So a recount only
 //! corrects the part of a difference that these changes cannot explain.
 
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::{
 /// Repositories with a blob that are read at a time.
 const PAGE: usize = 1000;
 
-/// Blobs whose repositories are read at the same time: a remote store answers many requests as fast
+/// Blobs whose repositories are read at the same time: a remote store serves many requests as fast
 /// as one.
 const BLOBS_AT_A_TIME: usize = 16;
 

@@ -1,4 +1,4 @@
-//! The most repositories that may exist (`storage.maxRepos`).
+//! The limit on the number of repositories (`storage.maxRepos`).
 //!
 //! Only a push to a new repository counts the others. Pushes at the same time may all find room for
 //! one, so there can be more repositories than the limit, at most by the number of these pushes.
@@ -34,7 +34,7 @@ impl RepositoryLimit {
     }
 
     /// Fails if a repository that does not exist yet would be one too many. If a store does not
-    /// answer, allows it.
+    /// respond, allows it.
     pub(crate) async fn admit(&self, repository: &RepositoryName) -> zot_contract::Result<()> {
         let limit = self.limit;
         match self.is_reached().await {

@@ -111,7 +111,7 @@ impl QuotaCounters {
         }
     }
 
-    /// Creates the counter of all copies of other registries' images.
+    /// Creates the counter of all copies of upstream images.
     pub(crate) fn of_copies(limit: u64) -> Self {
         let quota = SpaceQuota { name: "copies of other registries".to_owned(), limit };
         // The name of a quota is a digest, so there is none like this.
@@ -218,7 +218,7 @@ impl QuotaCounter {
         }
         let (stored, expect) = self.stored(metadata).await?;
         let usage = stored.plus(gathered);
-        // If the store applies this and does not answer, the changes are stored twice. The next
+        // If the store applies this and does not respond, the changes are stored twice. The next
         // recount corrects that.
         if self.store(metadata, &usage, expect).await? == CommitOutcome::Conflict {
             return Ok(false);
@@ -268,12 +268,12 @@ impl ContentStore {
         self.quotas.is_some()
     }
 
-    /// Whether copies of other registries' images have a size.
+    /// Whether copies of upstream images have a size.
     pub fn has_size_of_copies(&self) -> bool {
         self.copies.is_some()
     }
 
-    /// Counts a blob that was copied from another registry.
+    /// Counts a blob that was copied from an upstream.
     pub(crate) fn count_copied(&self, bytes: u64) {
         if let Some((copies, (counter, _))) =
             self.copies.as_ref().and_then(|copies| Some((copies, copies.only()?)))

@@ -1,5 +1,5 @@
-//! Tells how an `index.json` that this registry wrote into a bucket compares with the rows: whether
-//! they know it, and whether they explain its entries.
+//! Compares an `index.json` that this registry wrote to a bucket with the rows: whether they know
+//! it, and whether they explain its entries.
 
 use std::collections::HashSet;
 
@@ -30,7 +30,7 @@ pub(crate) struct VersionedRepositoryRow {
     pub(super) version: u64,
 }
 
-/// An index that another program may have changed.
+/// An index that another tool may have changed.
 #[derive(Debug, Default)]
 pub(super) struct ChangedIndex {
     pub(super) manifests: Vec<Descriptor>,
@@ -57,7 +57,7 @@ pub(super) enum IndexFreshness {
 }
 
 impl ChangedIndex {
-    /// Whether another program wrote the index, and it lists nothing.
+    /// Whether another tool wrote the index, and it lists nothing.
     pub(super) fn is_without_manifests(&self) -> bool {
         self.is_readable && self.seal.is_empty() && self.manifests.is_empty() && self.unusable == 0
     }

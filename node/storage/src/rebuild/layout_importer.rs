@@ -1,5 +1,5 @@
-//! Takes over what another program changed in an image layout: zot during a rollback, a restored
-//! backup, or a layout that was copied in.
+//! Adopts external changes to an image layout: by zot during a rollback, from a restored backup, or
+//! from a layout that was copied in.
 //!
 //! For each repository, a row keeps the seal and the stamp of the last `index.json` that matched
 //! the rows. A different stamp only means that the file has to be read: the process may have died
@@ -82,8 +82,8 @@ pub(crate) struct TakenOver {
 }
 
 impl LayoutImporter {
-    /// Takes over what the layout of a repository has and the rows lack: changes of another
-    /// program, and images that are newer than the rows.
+    /// Takes over what the layout of a repository has and the rows lack: changes of another tool,
+    /// and images that are newer than the rows.
     pub(crate) async fn take_over(
         &self,
         name: &RepositoryName,
@@ -128,8 +128,8 @@ impl LayoutImporter {
         let held = RecordedContent::read(self.metadata.as_ref(), name).await?;
         let mut plan = merge(&changed.manifests, &held, origin);
         if origin == IndexOrigin::Unknown && !matches!(look, IndexComparisonDepth::With(..)) {
-            // A start does not rewrite the index of another program. The next push to the
-            // repository does.
+            // A start does not rewrite the index of another tool. The next push to the repository
+            // does.
             plan.unshown.clear();
         }
         if let Some(stamp) = stamp {
@@ -209,7 +209,7 @@ impl LayoutImporter {
         let is_explained = match standing {
             IndexFreshness::Older => true,
             IndexFreshness::Last => look.explains(&found.manifests),
-            // Without marks, nothing tells that the repository was removed.
+            // Without marks, nothing shows that the repository was removed.
             IndexFreshness::Removed => {
                 matches!(look, IndexComparisonDepth::With(..)) && look.explains(&found.manifests)
             }
@@ -283,7 +283,7 @@ impl LayoutImporter {
         }
     }
 
-    /// Determines where an index comes from that is on the local disk, or that another program
+    /// Determines where an index comes from that is on the local disk, or that another tool
     /// changed. Returns nothing if the rows have everything in it.
     fn origin(&self, changed: &ChangedIndex, agreed: Option<&AgreedIndex>) -> Option<IndexOrigin> {
         let is_latest =

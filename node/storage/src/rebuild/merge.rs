@@ -1,7 +1,7 @@
-//! Decides which changes in an image layout the rows take over.
+//! Decides which changes in an image layout the rows adopt.
 //!
 //! Losing an image is worse than keeping one too many. So a layout can always add manifests, add
-//! tags and move tags. It can only delete a tag if the other program clearly started from the last
+//! tags and move tags. It can only delete a tag if the other tool clearly started from the last
 //! index that this registry wrote. It never deletes manifests: those without tags can still be
 //! pulled by digest.
 
@@ -38,7 +38,7 @@ pub(super) struct RecordedContent {
 /// The origin of a changed index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IndexOrigin {
-    /// Another program changed the last index that this registry wrote.
+    /// Another tool changed the last index that this registry wrote.
     Successor,
     /// The index was put in place after this registry wrote its last one.
     Later,
@@ -110,7 +110,7 @@ impl RecordedContent {
         match self.tags.get(tag) {
             None => true,
             Some((held, _)) if held == to => false,
-            // The rows have never had this manifest, so it was pushed to the other program, and its
+            // The rows have never had this manifest, so it was pushed to the other tool, and its
             // tag is newer than the row.
             Some(_) if !self.manifests.contains(to) => true,
             Some((held, _)) => origin != IndexOrigin::Unknown && !self.marked.contains(held),
@@ -128,8 +128,7 @@ impl RecordedContent {
         is_marked && self.pushed_unix_ms.get(tag).is_some_and(|pushed| *pushed > unix_ms)
     }
 
-    /// Whether a tag was pushed after this time. If the time is unknown, a projection mark tells
-    /// it.
+    /// Whether a tag was pushed after this time. If the time is unknown, a projection mark decides.
     pub(super) fn was_pushed_since(&self, tag: &Tag, unix_ms: u64) -> bool {
         if unix_ms == 0 {
             return self.tags.get(tag).is_some_and(|(digest, _)| self.marked.contains(digest));
@@ -137,7 +136,7 @@ impl RecordedContent {
         self.pushed_unix_ms(tag) >= unix_ms
     }
 
-    /// When a tag was pushed, as far as its row tells.
+    /// When a tag was pushed, according to its row.
     pub(super) fn pushed_unix_ms(&self, tag: &Tag) -> u64 {
         self.pushed_unix_ms.get(tag).copied().unwrap_or_default()
     }
@@ -158,7 +157,7 @@ impl RecordedContent {
             }
         }
         held.read_manifests(metadata, name).await?;
-        // A client may have deleted an image since the first look, and it must not come back.
+        // A client may have deleted an image since the first check, and it must not come back.
         held.read_marks(metadata, name).await?;
         Ok(held)
     }

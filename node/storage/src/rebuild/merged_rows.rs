@@ -1,5 +1,5 @@
-//! Writes into the rows what a merge takes over from an image layout, unless clients changed the
-//! same content meanwhile.
+//! Writes the changes that a merge adopts from an image layout to the rows, unless clients changed
+//! the same content meanwhile.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

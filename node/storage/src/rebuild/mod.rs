@@ -1,5 +1,5 @@
 //! Reads image layouts into rows: after metadata was lost, when a directory that zot wrote is
-//! adopted, and when another program has changed layouts.
+//! adopted, and when another tool has changed layouts.
 
 mod expected_blobs;
 mod freshness;

@@ -26,7 +26,7 @@ use crate::{
     wall::unix_ms,
 };
 
-/// Manifests read at a time: a remote store answers many requests as fast as one.
+/// Manifests read at a time: a remote store serves many requests as fast as one.
 const READS_AT_A_TIME: usize = 32;
 
 /// Reads a repository from its image layout.

@@ -26,7 +26,8 @@ const ROWS_AT_A_TIME: usize = 1000;
 /// The longest time without a write, so that no other process takes this one for dead.
 const SILENT_MAX: Duration = Duration::from_secs(10);
 
-/// The right to fill a shared store: the schema row, in a version that only the holder has written.
+/// The lock for filling a shared store: the schema row, in a version that only the holder has
+/// written.
 ///
 /// Each transaction writes it again, under the condition that it is unchanged. So a process that
 /// was taken for dead and replaced by another can no longer write. Otherwise it could undo newer
@@ -157,7 +158,7 @@ impl<'a> RebuildWriter<'a> {
         Ok(())
     }
 
-    /// Waits for long `work`, and renews the claim meanwhile.
+    /// Waits for long `work`, and renews the lock meanwhile.
     pub(super) async fn during<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         loop {

@@ -1,5 +1,5 @@
-//! Finds image layouts that another program changed while this registry was not running, by the
-//! stamps of their indexes.
+//! Finds image layouts that another tool changed while this registry was not running, by the stamps
+//! of their indexes.
 
 use std::{collections::HashMap, future::ready};
 

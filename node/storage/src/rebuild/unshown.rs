@@ -14,9 +14,9 @@ use crate::{
     projection::{Mine, Projector},
 };
 
-/// Brings the image layouts of stores in services up to date with the rows. No process may serve
-/// meanwhile. `mine` is that of [`crate::SharedStores`]. Without it, the rows take over images that
-/// only the layouts list.
+/// Updates the image layouts of remote stores from the rows. No process may serve meanwhile. `mine`
+/// is that of [`crate::SharedStores`]. Without it, the rows take over images that only the layouts
+/// list.
 ///
 /// Many rebuilds happen because rows are damaged. What only the damaged rows held is lost, and the
 /// log says so. Any other failure is an error, because the user can remove its cause first.
@@ -29,7 +29,7 @@ pub async fn show_all(
     show(metadata, |metadata| Projector::new(metadata, blobs, layouts, true, mine)).await
 }
 
-/// Brings all image layouts up to date with the rows, with the given projector.
+/// Updates all image layouts with the rows, with the given projector.
 pub(crate) async fn show(
     metadata: impl Future<Output = Result<Arc<dyn MetadataStore>>>,
     projector: impl FnOnce(Arc<dyn MetadataStore>) -> Projector,

@@ -90,7 +90,7 @@ pub(super) struct StampRow {
     made_unix_ms: u64,
     #[prost(message, optional, tag = "8")]
     subject: Option<DigestField>,
-    /// The number of the change in the queues for other registries.
+    /// The number of the change in the queues for sites and targets.
     #[prost(uint64, tag = "9")]
     pub(super) queued_as: u64,
 }

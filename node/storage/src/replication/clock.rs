@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use crate::WallClock;
 
-/// How long the time that a site has told is used. The monotonic clock that carries it on may
+/// How long the time that a site has reported is used. The monotonic clock that carries it on may
 /// drift, or stand still while a machine is suspended.
 const TOLD_VALID_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How far this machine's clock may be from the agreed time and still count as right, in
-/// milliseconds. The times of other sites are late by the time that their answers took, so clocks
+/// milliseconds. The times of other sites are late by the time that their responses took, so clocks
 /// that are set by NTP order changes better than those do.
 const RIGHT_WITHIN_MS: u64 = 2000;
 
@@ -22,8 +22,8 @@ const RIGHT_WITHIN_MS: u64 = 2000;
 #[derive(Debug, Default)]
 pub struct SiteClock {
     wall: WallClock,
-    /// The last time that each site has told, and when. This machine's is noted with each, so that
-    /// a jump of its clock does not count before the other sites can learn of it.
+    /// The last time that each site has reported, and when. This machine's is noted with each, so
+    /// that a jump of its clock does not count before the other sites can learn of it.
     told: Mutex<BTreeMap<Option<String>, (u64, Instant)>>,
 }
 

@@ -11,7 +11,7 @@
 //! | `clock.rs` | the time that sites agree on |
 //! | `read.rs` | the last changes of a repository |
 //! | `write.rs` | the rows that a change writes |
-//! | `waiting.rs` | the changes that other registries have not taken yet |
+//! | `waiting.rs` | the changes that are queued for sites and targets |
 
 mod change;
 mod clock;
@@ -50,7 +50,7 @@ impl OwnSite {
         Self { name, clock, queues, events: EventSinks::new(Vec::new()) }
     }
 
-    /// Tells that changes may wait.
+    /// Signals that changes may be queued.
     pub(crate) fn wake(&self) {
         self.events.wake();
     }

@@ -1,7 +1,7 @@
 //! Reads the last changes of a repository's tags and manifests.
 //!
 //! Not every writer writes stamps: there are images from before replication was configured, and
-//! image layouts that other programs change. The time of such a change is estimated.
+//! image layouts that other tools change. The time of such a change is estimated.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// Rows read for one page of changes.
+/// Rows read for one result page of changes.
 const PAGE: usize = 250;
 
 /// How much earlier than its push the estimated time of a tag is, in milliseconds. A tag from a
@@ -96,7 +96,7 @@ impl ContentStore {
     ) -> Result<(Vec<KnownChange>, Option<ChangeCursor>)> {
         self.compare_layout(repository).await;
         let (mut references, mut next) = (Vec::new(), Some(from));
-        // A small repository needs one page.
+        // A small repository needs one result page.
         while let Some(cursor) = next.take() {
             let is_full;
             (is_full, next) = self.list_references(repository, cursor, &mut references).await?;
@@ -267,8 +267,8 @@ fn state_of(
     Ok((StampedState { last, is_stored, unchanged }, !agree))
 }
 
-/// Returns the push that the row of a tag or a manifest shows. Copies of other registries' images
-/// are not replicated.
+/// Returns the push that the row of a tag or a manifest shows. Copies of upstream images are not
+/// replicated.
 fn estimated(
     site: &OwnSite,
     reference: &ManifestReference,

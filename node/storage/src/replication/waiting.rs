@@ -1,5 +1,5 @@
-//! The changes that other registries have not taken yet. They are rows of events, with the same
-//! limits: see [`crate::events`].
+//! The changes that are queued for sites and targets. They are event rows, with the same limits:
+//! see [`crate::events`].
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ const COUNTED_AT_A_TIME: usize = 1000;
 /// The entries that are read first. A scan goes on into other queues, which may be long.
 const FIRST_PAGE: usize = 8;
 
-/// The most repositories with a blob that are looked at.
+/// The most repositories with a blob that are examined.
 const HOLDERS_MAX: usize = 100;
 
 /// The changes of a repository that wait in a queue.
@@ -48,8 +48,8 @@ impl ContentStore {
         self.site.as_ref().map(|site| &site.clock)
     }
 
-    /// Returns the repositories with changes in a queue that this process looks after. It reads few
-    /// rows of each.
+    /// Returns the repositories with changes in a queue that this process is responsible for. It
+    /// reads few rows of each.
     #[boxed]
     pub async fn waiting_repositories(&self, queue: u64) -> Result<Vec<RepositoryName>> {
         let (mut names, mut after) = (Vec::<RepositoryName>::new(), None);
@@ -66,7 +66,7 @@ impl ContentStore {
         }
     }
 
-    /// Counts the changes in a queue, for the repositories that this process looks after.
+    /// Counts the changes in a queue, for the repositories that this process is responsible for.
     #[boxed]
     pub async fn count_waiting(
         &self,
@@ -135,7 +135,7 @@ impl ContentStore {
         Ok(keys.into_iter().filter_map(name).collect())
     }
 
-    /// Whether another registry has yet to take the last change of a tag or a manifest. Retention
+    /// Whether a site or target has yet to take the last change of a tag or a manifest. Retention
     /// and garbage collection leave it alone until then.
     pub(crate) async fn is_awaited(
         &self,

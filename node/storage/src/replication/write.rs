@@ -57,7 +57,7 @@ impl ContentStore {
             let of = |reference| if reference == changed { rows.clone() } else { Vec::new() };
             return Ok(references.iter().map(of).collect());
         }
-        // Copies of other registries' images, and what retention removes, concern only this site.
+        // Copies of upstream images, and what retention removes, concern only this site.
         let stays_here = match change {
             OwnChange::Push(_, row) => row.provenance() == ImageOrigin::Copied,
             OwnChange::Deletion(cx, _) => cx.is_internal,
@@ -109,7 +109,7 @@ impl ContentStore {
             (None, Some(_)) if is_restored => now.estimated_at(site),
             (Some(last), Some(_)) if is_restored && last.digest == digest => return None,
             (None, Some(_)) => now,
-            // Only a copy of another registry's image is deleted.
+            // Only a copy of an upstream image is deleted.
             (None, None) => return None,
             // A deletion follows at once on the push that it deletes, so that it loses against
             // every push that is later than that one.

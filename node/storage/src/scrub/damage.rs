@@ -1,4 +1,4 @@
-//! Marks damaged content, and removes the marks once it is whole again.
+//! Marks damaged content, and removes the marks once it is repaired.
 
 use std::time::Duration;
 
@@ -107,7 +107,7 @@ impl ContentStore {
         self.metadata.commit(settled).await.map(drop)
     }
 
-    /// Brings all links to a shared blob in line with its row.
+    /// Reconciles all links to a shared blob with its row.
     async fn correct_links(&self, stored: &StoredContent) -> Result<()> {
         if let RowKey::Blob(digest) = &stored.key {
             for repository in self.repositories_with(stored).await? {
@@ -166,7 +166,7 @@ impl ContentStore {
         }
     }
 
-    /// Looks at the links of all repositories, for a store of an older release, which lacks
+    /// Examines the links of all repositories, for a store of an older release, which lacks
     /// holders.
     async fn linked(&self, digest: &Digest) -> Result<Vec<RepositoryName>> {
         let (mut found, mut after) = (Vec::new(), None);

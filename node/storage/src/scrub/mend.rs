@@ -1,5 +1,5 @@
-//! Stores damaged bytes again from another copy: one in the disk cache of remote blobs, or one in
-//! an image layout that does not share the bytes.
+//! Repairs damaged bytes from another copy: one in the blob cache, or one in an image layout that
+//! does not share the bytes.
 
 use futures::StreamExt;
 use zot_contract::UploadId;

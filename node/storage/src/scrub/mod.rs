@@ -8,9 +8,9 @@
 //! | file | does |
 //! |---|---|
 //! | `stored_content.rs` | says which bytes belong to a row |
-//! | `reading.rs` | reads and hashes them, at a pace |
+//! | `reading.rs` | reads and hashes them, with a rate limit |
 //! | `damage.rs` | marks damaged bytes, so that they are not served |
-//! | `mend.rs` | stores damaged bytes again from another copy |
+//! | `mend.rs` | repairs damaged bytes from another copy |
 //! | `images.rs` | names the images that need damaged content |
 //! | `presence.rs` | checks that the bytes of one blob exist, for a restore |
 //! | `latest.rs` | checks what was stored last, after a power cut |
@@ -18,12 +18,12 @@
 //! # Marks
 //!
 //! The row of a damaged blob gets a mark, and then the links of all repositories to it. A request
-//! reads the link anyway, so healthy content costs no further reads. Requests answer for a marked
-//! link:
+//! reads the link anyway, so healthy content costs no further reads. The responses for a marked
+//! link are:
 //!
 //! - *GET*: a failure, as for a blob whose file has the wrong size.
-//! - *HEAD*: the blob is unknown. So the next push sends it, and replaces its row. A cache of
-//!   another registry fetches it again.
+//! - *HEAD*: the blob is unknown. So the next push sends it, and replaces its row. A pull-through
+//!   cache fetches it again.
 //!
 //! A link whose mark is out of date corrects itself when it is read: only the blob's row decides. A
 //! push of a manifest may have read a link before it was marked, and write it back without the
@@ -67,7 +67,7 @@ const JOB: &str = "scrub";
 /// The steps of a round, in order. Deleted manifests are checked if a user restores them.
 const STEPS: [RowKind; 3] = [RowKind::Blobs, RowKind::Links, RowKind::Manifests];
 
-/// How often the position is saved within a page of rows.
+/// How often the position is saved within a result page of rows.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 
 /// Blobs that a round at full speed reads at a time.
@@ -256,8 +256,8 @@ impl<'a> ScrubRound<'a> {
         self.save(&position).await.map(|()| true)
     }
 
-    /// Checks the rows of a page after the last one that was checked. Returns whether it reached
-    /// the end of the page.
+    /// Checks the rows of a result page after the last one that was checked. Returns whether it
+    /// reached the end of the page.
     async fn check_page(
         &mut self,
         rows: Vec<(RowKey, Row)>,
@@ -265,7 +265,7 @@ impl<'a> ScrubRound<'a> {
     ) -> Result<bool> {
         let mut rows: Vec<(Vec<u8>, RowKey, Row)> =
             rows.into_iter().map(|(key, row)| (key.encode(), key, row)).collect();
-        // A walk has no order. With one, a single key says how far the page is.
+        // A walk has no order. With one, a single key says how far the result page is.
         rows.sort_unstable_by(|(one, ..), (other, ..)| one.cmp(other));
         rows.retain(|(encoded, ..)| *encoded > position.last);
         let (content, pace) = (self.content, self.pace.clone());

@@ -1,4 +1,4 @@
-//! Reads stored bytes and hashes them, at a pace.
+//! Reads and hashes stored bytes, with a rate limit.
 
 use std::{
     fmt, io,

@@ -19,7 +19,7 @@ pub use memory::MemorySessions;
 ///
 /// # Contract
 /// - When [`UploadSessionStore::save`] returns, the session survives the death of this process. It
-///   need not survive a power cut: its hash state tells whether the uploaded bytes did.
+///   need not survive a power cut: its hash state shows whether the uploaded bytes did.
 /// - If several processes save from the same revision, one succeeds and the others conflict.
 /// - A session is read as it was saved, or not at all. A failed read is an error, never an absent
 ///   session.
@@ -93,7 +93,7 @@ pub struct SessionRecord {
     /// How many bytes there were before that operation.
     #[prost(uint64, tag = "13")]
     pub operation_from: u64,
-    /// The announced length of the last body, if it should have brought the whole blob;
+    /// The announced length of the last body, if it should have contained the whole blob;
     /// otherwise 0.
     #[prost(uint64, tag = "14")]
     pub whole: u64,

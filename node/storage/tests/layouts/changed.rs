@@ -1,4 +1,4 @@
-//! Another program changes image layouts: between two starts, or while the registry runs.
+//! Another tool changes image layouts: between two starts, or while the registry runs.
 
 use std::{fs, path::Path};
 
@@ -291,7 +291,7 @@ async fn an_image_in_dockers_format_that_left_the_index_keeps_its_tag() {
     delete_elsewhere(root.path(), "a", "deleted");
     let store = open(root.path(), true).await;
     assert_eq!(client(&store).tags().await, ["collected", "kept"]);
-    // The layout shows the image again, for the next program that reads it.
+    // The layout shows the image again, for the next tool that reads it.
     store.local.engine.content.project().await.unwrap();
     assert_eq!(index(root.path(), "a"), ["collected", "kept"]);
 }

@@ -53,7 +53,7 @@ fn index(root: &Path, repository: &str) -> Vec<String> {
     tags
 }
 
-/// Writes an image layout as another program would: files by the digest that they are named by, and
+/// Writes an image layout as another tool would: files by the digest that they are named by, and
 /// the entries of its index.
 fn write_layout(root: &Path, repository: &str, files: &[(Digest, &[u8])], entries: Value) {
     let layout = root.join(repository);

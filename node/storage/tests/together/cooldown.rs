@@ -1,4 +1,4 @@
-//! Records of images that wait, and the tags that have to stay meanwhile.
+//! Cooldown records, and the tags that have to stay during a cooldown.
 
 use zot_contract::{
     CallContext,

@@ -1,4 +1,4 @@
-//! Copies of other registries' images within a size.
+//! The size limit of the pull-through cache.
 
 use std::{
     sync::{

@@ -19,7 +19,7 @@ use zot_storage::{
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
 };
 
-/// Sessions that can be out of reach, and can be lost.
+/// Sessions that can be unreachable, and can be lost.
 #[derive(Debug)]
 pub(crate) struct FaultySessions {
     sessions: Mutex<Arc<MemorySessions>>,

@@ -1,4 +1,4 @@
-//! Runs of retention that wait because the rules may have a mistake, and tags that come back.
+//! Retention holds, and restored tags.
 
 use std::{
     sync::{
@@ -21,7 +21,7 @@ use crate::Stores;
 const HOUR: Duration = Duration::from_secs(3600);
 const HOUR_MS: u64 = 3_600_000;
 
-/// Keeps the tags that begin with a letter, and perhaps images without tags.
+/// Keeps the tags that begin with a letter, and perhaps untagged images.
 #[derive(Debug, Clone, Copy)]
 struct KeepLetter {
     letter: char,

@@ -1,4 +1,4 @@
-//! Garbage collection while clients change what it looks at, and collections that end between any
+//! Garbage collection while clients change what it examines, and collections that end between any
 //! two steps.
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::{
 enum Change {
     /// Pushes the same image again, with its blobs.
     Push,
-    /// Pushes the manifest only, after it was told that all blobs are there.
+    /// Pushes the manifest only, after it has learned that all blobs are there.
     PushFound,
     /// Mounts the blobs from another repository that still has them.
     Mount,

@@ -1,4 +1,4 @@
-//! Tests of blobs that clients fetch directly from the blob store, through a URL.
+//! Tests of blobs that clients fetch directly from the blob store, through a presigned URL.
 
 use std::{sync::Arc, time::Duration};
 

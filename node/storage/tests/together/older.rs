@@ -1,5 +1,5 @@
-//! Metadata that are older than the bucket: an operator restored a backup, or a server lost its
-//! last changes. Nothing newer is lost.
+//! Metadata that is older than the bucket: an operator restored a backup, or a server lost its last
+//! changes. Nothing newer is lost.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -106,8 +106,8 @@ async fn a_restored_backup_loses_no_newer_image() {
     assert_eq!(scene.rebuilt_tags().await, ["a", "b", "c", "latest"]);
 }
 
-/// The projector must not write an index before it has looked at the one that is there, also
-/// without a start.
+/// The projector must not write an index before it has examined the one that is there, also without
+/// a start.
 #[tokio::test]
 async fn a_backup_that_is_restored_while_the_registry_runs_loses_nothing_that_is_pushed_to_again() {
     let scene = Scene::new();

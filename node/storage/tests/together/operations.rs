@@ -160,7 +160,7 @@ async fn what_was_pushed_again_since_is_not_deleted() {
     }
 }
 
-/// Repeats the mount of a blob from `b` while the first attempt is held, checks the answer, and
+/// Repeats the mount of a blob from `b` while the first attempt is held, checks the response, and
 /// deletes the blob.
 async fn mounted_meanwhile(again: SuiteClient, client: SuiteClient, digest: Digest, way: usize) {
     match way {

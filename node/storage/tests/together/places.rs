@@ -1,4 +1,4 @@
-//! Bytes that a push has stored and no row speaks of: removed step by step, and never while the
+//! Bytes that a push has stored and no row refers to: removed step by step, and never while the
 //! push may still succeed.
 
 use std::sync::Arc;
@@ -217,8 +217,8 @@ async fn places_may_be_shown_a_page_at_a_time() {
             page(place).await;
         }
     }
-    // Bytes that were condemned with one page are removed with a later one, whatever that page
-    // lists.
+    // Bytes that were condemned with one result page are removed with a later one, whatever that
+    // page lists.
     assert_eq!(stores.places().len(), 1);
     assert_eq!(client.read(&kept).await.unwrap(), blob_of(6, LARGE));
 }

@@ -99,7 +99,7 @@ fn image(seed: u64) -> (ManifestBuilder, Vec<bytes::Bytes>) {
     (ManifestBuilder::image(&described[0], &described[1..]), blobs)
 }
 
-/// Takes a step. A refusal is as good as any other answer.
+/// Takes a step. A refusal is as good as any other response.
 async fn take(scene: &Scene, client: &SuiteClient, step: Step) {
     let tag = |tag: usize| format!("v{tag}");
     match step {

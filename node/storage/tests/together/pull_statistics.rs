@@ -125,7 +125,7 @@ async fn pulls_known_since(directory: &Path) -> u64 {
     planned[0].reason.parse().unwrap()
 }
 
-/// Another program served the directory meanwhile, and did not count its pulls here.
+/// Another tool served the directory meanwhile, and did not count its pulls here.
 #[tokio::test]
 async fn statistics_begin_again_when_another_program_has_changed_a_layout() {
     let directory = tempfile::tempdir().unwrap();

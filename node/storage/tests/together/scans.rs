@@ -1,4 +1,4 @@
-//! Scans for vulnerabilities that several processes share.
+//! Vulnerability scans that several processes share.
 
 use std::time::SystemTime;
 

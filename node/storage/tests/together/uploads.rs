@@ -142,7 +142,7 @@ async fn pushes_go_on_in_one_process_while_the_sessions_are_out_of_reach() {
             one.append(upload, UploadChunk::of(bytes.slice(LARGE..2 * LARGE))).await.unwrap(),
             2 * LARGE as u64
         );
-        // While the sessions are out of reach, the upload is not reported as unknown.
+        // While the sessions are unreachable, the upload is not reported as unknown.
         assert!(matches!(two.status(upload).await, Err(RegistryError::Unavailable { .. })));
         one.finish(upload, UploadChunk::of(bytes.slice(2 * LARGE..)), &Digest::sha256(&bytes))
             .await
@@ -246,7 +246,7 @@ async fn interrupted(
     writer.await.unwrap().unwrap_err()
 }
 
-/// The sessions may be out of reach when the request begins, and are empty when it ends. No other
+/// The sessions may be unreachable when the request begins, and are empty when it ends. No other
 /// process has the upload then.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_whose_session_is_lost_during_a_request_is_unknown_and_not_busy() {
@@ -303,7 +303,7 @@ async fn stuck_at_its_end(
     (upload, stuck)
 }
 
-/// The bytes in the request that finishes an upload are acknowledged only by its answer.
+/// The bytes in the request that finishes an upload are acknowledged only by its response.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_whose_process_died_at_its_end_goes_on_where_it_was_acknowledged() {
     for first in [0, SMALL] {
@@ -339,7 +339,7 @@ async fn only_another_attempt_at_the_end_of_an_upload_does_not_wait_for_the_firs
             };
             let refused = two.finish(upload, chunk(), &digest).await;
             assert!(matches!(refused, Err(RegistryError::Unavailable { .. })), "{refused:?}");
-            // A client that got no answer can ask how many bytes were stored.
+            // A client that got no response can ask how many bytes were stored.
             assert_eq!(two.status(upload).await.unwrap(), SMALL as u64);
             let of_another = two.user("bob").status(upload).await;
             assert!(matches!(of_another, Err(RegistryError::Unavailable { .. })), "{of_another:?}");

@@ -1,4 +1,4 @@
-//! Whether clients get an image by its digest that is new at the other registry.
+//! Decides whether a new upstream image may be pulled by digest.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -143,7 +143,7 @@ impl HeldBackImages {
                     |parsed| parsed.children.iter().map(|child| child.digest).collect(),
                 )
             }
-            // The other registry has removed it.
+            // The upstream has removed it.
             Err(UpstreamFailure::Absent) => Arc::default(),
             Err(failure) => return Err(failure),
         };

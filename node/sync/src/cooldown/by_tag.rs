@@ -1,4 +1,4 @@
-//! Whether a tag here follows the other registry to a new image.
+//! Decides whether a local tag follows the upstream to a new image.
 
 use std::sync::Arc;
 
@@ -107,7 +107,7 @@ impl UpstreamImages {
                 Err(UpstreamFailure::unavailable(error))
             }
             Err(error) => {
-                // The log has the failures of other registries and of the store already.
+                // The log has the failures of upstreams and of the store already.
                 tracing::debug!(%repository, %tag, error = %chain(&error), "could not verify the signatures of a new image");
                 Ok(false)
             }
@@ -193,7 +193,7 @@ impl HeldBackImages {
             self.write(repository, &reference, &read, rule, None).await
         };
         if let Err(error) = left.await {
-            // The next look notices it.
+            // The next check notices it.
             tracing::debug!(%repository, %tag, error = %chain(&error), "could not record that the tag moved back");
         }
     }

@@ -1,7 +1,7 @@
-//! New images of other registries wait before clients get them (`cooldown`). Until then, clients
-//! get the former image of the tag.
+//! Cooldown: new upstream images wait before clients get them (`cooldown`). Until then, clients get
+//! the former image of the tag.
 //!
-//! Pulls and copies ask [`UpstreamImages::admit`] about each image that they find there. `by_tag.rs`
+//! Pulls and scheduled sync call [`UpstreamImages::admit`] for each upstream image. `by_tag.rs`
 //! decides about tags, `by_digest.rs` about digests. `rule.rs` says which images wait, `record.rs`
 //! counts the time, `signatures.rs` finds the images that may come sooner, and `watch.rs` looks up
 //! tags that no client wants meanwhile.
@@ -36,11 +36,11 @@ use crate::{
     upstream::{UpstreamDeadlines, UpstreamRepository},
 };
 
-/// How many tags are remembered whose clients are told that they get a former image.
+/// How many tags are remembered whose clients are warned that they get a former image.
 const TOLD_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 /// How many indexes of waiting images are remembered.
 const INDEXES_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
-/// How long the tag of the former image stays after the last look, besides the cooldown. Retention
+/// How long the tag of the former image stays after the last check, besides the cooldown. Retention
 /// and a full cache leave it alone.
 const NEEDED_FOR: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// The last time that can be written as a date, in milliseconds since the Unix epoch.
@@ -70,7 +70,7 @@ pub trait CooldownRecords: Send + Sync {
     ) -> Result<Option<(StoredCooldown, u64)>, RegistryError>;
 
     /// Replaces a record, or removes it. Returns false and changes nothing if it does not have the
-    /// `expected` version; `None` is an absent record. `news` is told to other systems.
+    /// `expected` version; `None` is an absent record. `news` is sent to the sinks.
     async fn write(
         &self,
         repository: &RepositoryName,
@@ -161,8 +161,8 @@ impl HeldBackImages {
         Ok(ReadState { state: decode(&stored.record)?, version: Some(version) })
     }
 
-    /// Replaces a state. If another process has changed it meanwhile, that one stays: the next look
-    /// counts the time.
+    /// Replaces a state. If another process has changed it meanwhile, that one stays: the next
+    /// check counts the time.
     async fn write(
         &self,
         repository: &RepositoryName,
@@ -193,8 +193,8 @@ impl HeldBackImages {
 }
 
 impl UpstreamImages {
-    /// Fails if clients may not have an image of another registry yet. Returns the one that they get
-    /// instead, if there is one.
+    /// Fails if clients may not have an upstream image yet. Returns the one that they get instead,
+    /// if there is one.
     pub(crate) async fn admit(
         self: &Arc<Self>,
         source: &UpstreamRepository,

@@ -1,4 +1,4 @@
-//! The record of a tag while its new images wait.
+//! The cooldown record of a tag.
 
 use std::{fmt::Display, mem, str::FromStr, time::Duration};
 
@@ -11,16 +11,16 @@ const IMAGES_MAX: usize = 8;
 /// The new images of a tag, and how long each has waited; or whether an administrator has accepted
 /// an image.
 ///
-/// Times are counted in steps, from one look at the tag to the next, and a step has a limit. So
-/// neither a clock that jumps nor a tag that nobody looked at can end the wait.
+/// Times are counted in steps, from one check of the tag to the next, and a step has a limit. So
+/// neither a clock that jumps nor a tag that nobody examined can end the wait.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct CooldownState {
-    /// The images to which the tag pointed there. The last look found the last one.
+    /// The images to which the tag pointed there. The last check found the last one.
     pub(crate) images: Vec<WaitingImage>,
-    /// Whether the tag still pointed to the last one at the last look.
+    /// Whether the tag still pointed to the last one at the last check.
     pub(crate) is_there: bool,
-    /// The last look, in milliseconds since the Unix epoch.
+    /// The last check, in milliseconds since the Unix epoch.
     pub(crate) looked_unix_ms: u64,
     /// The last time that a client or a copy wanted the tag.
     pub(crate) wanted_unix_ms: u64,
@@ -50,7 +50,7 @@ impl CooldownState {
     }
 
     /// Notes that the tag points to an image there `now`. At most `step_max` counts since the last
-    /// look. Returns whether the tag has come to the image since then.
+    /// check. Returns whether the tag has come to the image since then.
     pub(crate) fn see(&mut self, digest: &Digest, now_unix_ms: u64, step_max: Duration) -> bool {
         let is_same = self.current().is_some_and(|image| image.digest == *digest);
         let step = self.pass(now_unix_ms, step_max);

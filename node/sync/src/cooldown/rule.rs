@@ -12,11 +12,11 @@ use zot_trust::WantedSigner;
 use super::record::{CooldownState, WaitingImage, milliseconds};
 use crate::upstream::UpstreamRepository;
 
-/// At most this part of a cooldown counts from one look at a tag to the next.
+/// At most this part of a cooldown counts from one check of a tag to the next.
 const STEPS_MIN: u32 = 8;
 /// How often a tag is looked up during a cooldown if nobody wants it.
 const LOOKS: u32 = 24;
-/// The shortest limit of a step, and the shortest pause between two such looks.
+/// The shortest limit of a step, and the shortest pause between two such checks.
 const STEP_MIN: Duration = Duration::from_secs(600);
 const PAUSE_MIN: Duration = Duration::from_secs(300);
 

@@ -1,4 +1,4 @@
-//! Whether a new image has the signatures that `cooldownTrusted` asks for.
+//! Whether a new image has the signatures that `cooldownTrusted` requires.
 
 use std::{num::NonZeroUsize, sync::Arc};
 
@@ -15,8 +15,8 @@ use crate::{
     upstream::{UpstreamDeadlines, UpstreamRepository},
 };
 
-/// How long a verdict holds, in milliseconds. Each new one may take requests to the other registry,
-/// and publishers sign an image a moment after its push.
+/// How long a verdict holds, in milliseconds. Each new one may take requests to the upstream, and
+/// publishers sign an image a moment after its push.
 const VERDICT_HOLDS_MS: u64 = 30_000;
 const VERDICTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// The most attestations of an index that are fetched.
@@ -43,8 +43,8 @@ impl NewImageVerifier {
 }
 
 impl UpstreamImages {
-    /// Whether a `wanted` signer vouches for an image of another registry. The signatures that are
-    /// read there stay here; nothing of the image does.
+    /// Whether a `wanted` signer vouches for an upstream image. The signatures that are read there
+    /// stay here; nothing of the image does.
     pub(super) async fn is_trusted(
         self: &Arc<Self>,
         source: &UpstreamRepository,

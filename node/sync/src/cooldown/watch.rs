@@ -1,5 +1,5 @@
-//! Looks up tags whose new images wait, also while nobody wants them; lists them; and lets images
-//! in that an administrator accepts.
+//! Polls tags in cooldown, even while no client pulls them; lists them; and releases images that an
+//! administrator accepts.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ const LOOKS_AT_ONCE: usize = 8;
 /// How often an acceptance is written again if other processes change the record meanwhile.
 const ATTEMPTS_MAX: usize = 8;
 
-/// Returns the repository there behind one of ours that this process has to look after.
+/// Returns the repository there behind one of ours that this process has to handle.
 pub(crate) type SourceOf<'a> =
     &'a (dyn Fn(&RepositoryName) -> Option<UpstreamRepository> + Send + Sync);
 
@@ -102,7 +102,7 @@ impl UpstreamImages {
         if !state.is_there || !rule.is_time_to_look(state, now) {
             return Ok(state.is_there);
         }
-        // The time does not count while the other registry fails, which the log has already.
+        // The time does not count while the upstream fails, which the log has already.
         let Ok(there) = self.digest_there(source, repository, reference).await else {
             return Ok(true);
         };

@@ -1,4 +1,4 @@
-//! Which tags are copied by schedule (`content[].tags`).
+//! The tag filter of scheduled sync (`content[].tags`).
 
 use regex::Regex;
 use semver::Version;

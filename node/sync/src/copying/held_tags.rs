@@ -1,4 +1,4 @@
-//! Tags of one registry whose new images wait (`cooldown`).
+//! The tags of one upstream whose new images are in `cooldown`.
 
 use zot_contract::RegistryError;
 use zot_macros::boxed;

@@ -1,4 +1,4 @@
-//! Copies one image: its manifests, its blobs, and what refers to it.
+//! Copies one image: its manifests, blobs and referrers.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -37,7 +37,7 @@ pub(super) struct ImageCopies<'a> {
     pub(super) source: &'a UpstreamRepository,
     /// The tags of cosign's signatures, attestations and SBOMs, by the image that they belong to.
     pub(super) attached: HashMap<Digest, Vec<Tag>>,
-    /// When the tags of the repository were looked at before.
+    /// When the tags of the repository were examined before.
     pub(super) looked_at: SystemTime,
     /// When each tag was pointed to its image here, as far as that is known.
     pub(super) arrivals: HashMap<Tag, SystemTime>,
@@ -47,7 +47,7 @@ pub(super) struct ImageCopies<'a> {
     /// The platforms of indexes that are copied.
     pub(super) platforms: PlatformFilter,
     /// Whether the schedule asks for the copy. Then it leaves the last requests that the registry
-    /// allows to clients, and does not bring back what clients deleted here.
+    /// allows to clients, and does not restore what clients deleted here.
     pub(super) is_scheduled: bool,
     pub(super) unfinished: &'a UnfinishedCopies,
     pub(super) bytes: AtomicU64,
@@ -65,9 +65,9 @@ pub(super) enum TagCopyOutcome {
     /// It is not signed, and only signed ones are copied.
     Unsigned,
     /// A client pushed another image under this tag here, which stays. Or a client deleted the tag
-    /// here, and the other registry only has a copy of it.
+    /// here, and the upstream only has a copy of it.
     Pushed,
-    /// The other registry does not have the tag, or no longer.
+    /// The upstream does not have the tag, or no longer.
     Absent,
     /// The tag leads to an index of referrers. This registry lists referrers itself.
     ListsReferrers,
@@ -216,8 +216,8 @@ impl ImageCopies<'_> {
         fetched.map_err(|failure| failure.told(|| self.unknown(reference)))
     }
 
-    /// Returns the digests of all manifests of an image, if it is here as far as the other registry
-    /// has it.
+    /// Returns the digests of all manifests of an image, if it is here as far as the upstream has
+    /// it.
     async fn whole(&self, top: StoredManifest) -> Result<Option<Vec<Digest>>> {
         let is_sparse = self.unfinished.is_sparse(&top.info.digest);
         let (mut all, mut left) = (Vec::new(), vec![top]);
@@ -447,7 +447,7 @@ impl ImageCopies<'_> {
             return Ok(true);
         }
         let unknown = |failure: UpstreamFailure| failure.told(|| self.unknown(&(*digest).into()));
-        // The list of tags tells whether to look.
+        // The list of tags shows whether to check.
         if self.attached.contains_key(digest)
             && has_signature_tag(self.source, digest, UpstreamDeadlines::scheduled())
                 .await

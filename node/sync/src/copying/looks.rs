@@ -1,14 +1,14 @@
-//! When the referrers of an image are looked for that is here and has not changed. New ones, such
-//! as signatures, show in no answer to other requests.
+//! When to poll the referrers of a local image that has not changed. No other response reveals new
+//! referrers, such as signatures.
 //!
-//! Most images are signed right after they were pushed. So their referrers are looked for with each
-//! copy at first, and then less and less often.
+//! Most images are signed right after they were pushed. So every sync polls their referrers at
+//! first, and then less and less often.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use zot_oci::Digest;
 
-/// The longest pause between two looks, in seconds.
+/// The longest pause between two checks, in seconds.
 const PAUSE_MAX: u64 = 24 * 60 * 60;
 /// The pause is at most this part of the time since which an image is here.
 const PART_OF_AGE: u64 = 8;
@@ -16,8 +16,8 @@ const PART_OF_AGE: u64 = 8;
 /// Whether the referrers of a manifest are looked for `now`, if they were at `looked_at`. The
 /// manifest is here since it `arrived`. It counts as old if that is not known.
 ///
-/// The looks are at fixed times that depend on the digest, so that the requests are spread, and a
-/// new process needs no memory of the last look.
+/// The checks are at fixed times that depend on the digest, so that the requests are spread, and a
+/// new process needs no memory of the last check.
 pub(super) fn is_time_to_look(
     digest: &Digest,
     arrived: Option<SystemTime>,
@@ -35,7 +35,7 @@ pub(super) fn is_time_to_look(
     pauses(looked_at) < pauses(now)
 }
 
-/// Returns the pause between two looks, in seconds: the longest one, halved until it is short
+/// Returns the pause between two checks, in seconds: the longest one, halved until it is short
 /// enough for this age.
 fn pause_at(age: Option<Duration>) -> u64 {
     let wanted = age.map_or(PAUSE_MAX, |age| age.as_secs() / PART_OF_AGE).max(1);

@@ -1,10 +1,9 @@
-//! Copying images for which no client waits: by schedule (`pollInterval`), and when an operator
-//! asks for it.
+//! Scheduled sync (`pollInterval`) and `zot sync now`: mirrors images for which no client waits.
 //!
-//! [`RegistryCopier`] copies from one registry. It knows the repositories there, when each is due,
-//! and how the last copy went (`schedule.rs`). `repository.rs` copies the images of a repository,
-//! `image.rs` copies one of them with everything that belongs to it, and `unfinished_copies.rs`
-//! remembers what the next copy has to make up for.
+//! [`RegistryCopier`] copies from one upstream. It knows the upstream's repositories, when each is
+//! due, and how the last copy went (`schedule.rs`). `repository.rs` copies the images of a
+//! repository, `image.rs` copies one of them with everything that belongs to it, and
+//! `unfinished_copies.rs` remembers what the next copy has to make up for.
 
 mod filter;
 mod held_tags;
@@ -133,7 +132,7 @@ impl CopyOutcome {
 pub struct CopyProgress<'a> {
     /// The repository here.
     pub repository: &'a RepositoryName,
-    /// Its tags that have been looked at, and all.
+    /// Its tags that have been examined, and all.
     pub done: u64,
     /// All of them.
     pub all: u64,
@@ -141,7 +140,7 @@ pub struct CopyProgress<'a> {
     pub bytes: u64,
 }
 
-/// Tells whether this process owns a repository.
+/// Returns whether this process owns a repository.
 pub type Owns<'a> = &'a (dyn Fn(&RepositoryName) -> bool + Send + Sync);
 
 /// Receives the progress.
@@ -270,8 +269,8 @@ impl RegistryCopier {
         all.filter_map(ready).collect().await
     }
 
-    /// Returns the repositories that are due. Lists those of the other registry first, if that is
-    /// due too.
+    /// Returns the repositories that are due. Lists those of the upstream first, if that is due
+    /// too.
     async fn find_due(&self, owns: Owns<'_>, interval: Duration) -> Vec<ScheduledRepository> {
         if self.plan.lock().is_list_due() {
             self.renew_list(interval).await;

@@ -1,5 +1,5 @@
-//! Which platforms of an image are copied by schedule (`platforms`). The index stays as it is, and
-//! the others come when clients ask for them.
+//! The platforms of an image that scheduled sync copies (`platforms`). The index stays unchanged,
+//! and other platforms are fetched on demand.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,7 +16,7 @@ const UNKNOWN: &str = "unknown";
 #[derive(Debug, Clone, Default)]
 pub(super) struct PlatformFilter(Vec<Vec<String>>);
 
-/// The part of an index that tells the platforms.
+/// The part of an index that lists the platforms.
 #[derive(Deserialize)]
 struct IndexPlatforms {
     manifests: Vec<PlatformIndexEntry>,

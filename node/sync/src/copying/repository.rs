@@ -1,4 +1,4 @@
-//! Copies one repository: the images of its tags, some at a time.
+//! Copies one repository: the images of its tags, several at a time.
 
 use std::{
     collections::{HashMap, HashSet},

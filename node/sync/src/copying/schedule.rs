@@ -1,4 +1,4 @@
-//! When each repository is copied next, and how the last copy went.
+//! When each repository is synced next, and the result of its last sync.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use crate::failure::UpstreamFailure;
 /// schedule.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 
-/// The repositories of one registry that are copied by schedule.
+/// The repositories of one registry that are mirrored by scheduled sync.
 #[derive(Debug, Default)]
 pub(super) struct CopySchedule {
     /// When the list of repositories is due again. It is due at once at first.
@@ -28,7 +28,7 @@ pub(super) struct CopySchedule {
     repositories: BTreeMap<RepositoryName, PlannedRepository>,
     /// The sum of the copies that have ended and are not reported yet.
     pub(super) copied: CopyCounts,
-    /// Tells those who wait for a turn that a copy has ended.
+    /// Notifies those who wait for a turn that a copy has ended.
     ended: watch::Sender<()>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct CopySchedule {
 #[derive(Debug)]
 pub(super) struct ScheduledRepository {
     pub(super) here: RepositoryName,
-    /// Its name at the other registry.
+    /// Its name at the upstream.
     pub(super) there: RepositoryName,
     /// The entry of `content` that names it.
     pub(super) rule: usize,
@@ -67,9 +67,9 @@ struct CopyFailures {
 /// How the copies of a repository went.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyState {
-    /// The repository here; nothing for the list of the other registry's repositories.
+    /// The repository here; nothing for the upstream's repository list.
     pub repository: Option<RepositoryName>,
-    /// Its name at the other registry; empty for the list.
+    /// Its name at the upstream; empty for the list.
     pub there: String,
     /// Whether it is being copied.
     pub is_running: bool,
@@ -90,8 +90,8 @@ impl CopySchedule {
         self.list_due.is_none_or(|due| due <= Instant::now())
     }
 
-    /// Takes the repositories that the other registry has now. After a `failure`, the list may lack
-    /// some, and the ones before stay.
+    /// Takes the repositories that the upstream has now. After a `failure`, the list may lack some,
+    /// and the ones before stay.
     pub(super) fn take_list(
         &mut self,
         listed: Vec<ScheduledRepository>,
@@ -239,11 +239,11 @@ impl PlannedRepository {
     }
 }
 
-/// The right to copy a repository. Nobody else copies it until this is dropped.
+/// The exclusive turn to copy a repository. Nobody else copies it until this is dropped.
 pub(super) struct CopyTurn<'a> {
     plan: &'a Mutex<CopySchedule>,
     here: &'a RepositoryName,
-    /// When its tags were looked at last.
+    /// When its tags were examined last.
     pub(super) looked_at: Option<SystemTime>,
 }
 
@@ -293,7 +293,7 @@ impl Drop for CopyTurn<'_> {
     }
 }
 
-/// Counts a failure and returns the pause after it. Only the first in a row is told.
+/// Counts a failure and returns the pause after it. Only the first in a row is logged.
 fn fail(
     failed: &mut Option<CopyFailures>,
     reason: String,

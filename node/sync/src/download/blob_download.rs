@@ -1,4 +1,4 @@
-//! Bringing one blob from an upstream registry into a temporary file and into the store.
+//! Downloads one blob from an upstream registry into a temporary file and into the store.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -29,7 +29,7 @@ pub(super) struct BlobDownload {
 }
 
 impl BlobDownload {
-    /// Brings the blob `digest` into a repository of `registry`.
+    /// Downloads the blob `digest` into a repository of `registry`.
     pub(super) async fn run(
         self,
         registry: &dyn Registry,

@@ -1,4 +1,4 @@
-//! Fetching a blob from an upstream registry: once, while all clients that want it read along.
+//! Fetches a blob from an upstream registry once, and streams it to all clients that request it.
 //!
 //! The bytes go to a temporary file, from which clients are served, and to the store at the same
 //! time. Clients get the last byte only after the digest of all bytes was checked. If the disk is
@@ -80,8 +80,8 @@ impl RunningDownloads {
         Self { registry, directory, room: Arc::default(), running }
     }
 
-    /// Fetches a blob from the first of `sources` that has it, unless it is here or that is under
-    /// way already.
+    /// Fetches a blob from the first of `sources` that has it, unless it is here or that is in
+    /// progress already.
     pub(crate) fn begin(
         &self,
         repository: &RepositoryName,

@@ -1,4 +1,4 @@
-//! Reading a blob while it is fetched.
+//! Reads a blob while it is being fetched.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Downloading a blob from upstream registries, with retries.
+//! Downloads a blob from upstream registries, with retries.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Bundles of sigstore, which have a signature or something else that is said about an image.
+//! Sigstore bundles, which hold a signature or an attestation.
 
 use serde_json::{Value, json};
 use zot_contract::Manifests as _;

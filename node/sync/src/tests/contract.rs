@@ -1,4 +1,4 @@
-//! The contract, with a registry behind the one that keeps it which has nothing.
+//! The contract suite over a pull-through cache with an empty upstream.
 
 use zot_contract::{
     MemoryRegistry,

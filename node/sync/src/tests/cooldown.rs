@@ -1,5 +1,5 @@
-//! New images of another registry wait, and clients get the former ones meanwhile. The time is that
-//! of the tests.
+//! New upstream images wait, and clients get the former ones meanwhile. The tests control the
+//! clock.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,5 @@
-//! Which parts of images are copied by schedule, and when: platforms, referrers, and what lists
-//! leave out.
+//! Which parts of images scheduled sync copies, and when: platforms, referrers, and what lists
+//! omit.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ async fn the_last_requests_that_a_registry_allows_are_not_for_new_referrers_whic
     }
 }
 
-/// Registries leave out what a user may not see, also if nothing is left of a page.
+/// Registries leave out what a user may not see, also if nothing is left of a result page.
 #[tokio::test]
 async fn an_empty_page_does_not_end_a_list() {
     let there = There::default();

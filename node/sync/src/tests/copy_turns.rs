@@ -30,7 +30,8 @@ impl Here {
     }
 }
 
-/// Copies `small` by schedule, while a layer of `large` does not come until the sender is dropped.
+/// Runs a scheduled sync of `small`, while a layer of `large` does not come until the sender is
+/// dropped.
 async fn during_a_long_copy() -> (There, Scripted, Here, watch::Sender<()>) {
     let there = There::default();
     there.image("large", Some("v1"), b"a large layer");

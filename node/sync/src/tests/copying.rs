@@ -20,7 +20,7 @@ pub(super) fn content(prefix: &str) -> SyncContent {
     SyncContent { prefix: prefix.to_owned(), ..SyncContent::default() }
 }
 
-/// Copies `content` of a registry by schedule.
+/// Runs a scheduled sync of a registry's `content`.
 pub(super) fn schedule(
     there: &Scripted,
     content: Vec<SyncContent>,

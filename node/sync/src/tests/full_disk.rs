@@ -1,4 +1,4 @@
-//! No room for what comes: it passes through, and nothing is kept.
+//! On a full disk, upstream content passes through, and nothing is stored.
 
 use zot_contract::{Blobs as _, Manifests as _};
 use zot_oci::Tag;

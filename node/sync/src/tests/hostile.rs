@@ -1,5 +1,4 @@
-//! Registries that send other content than was asked for, and others that are after what is shown
-//! to them.
+//! Upstreams that send the wrong content, and hosts that try to obtain credentials.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -14,7 +13,7 @@ use super::*;
 async fn content_of_another_digest_is_neither_passed_on_whole_nor_kept() {
     let there = Scripted::start(|asked| part(asked, &Bytes::from(vec![6; 100_000]))).await;
     let (here, digest) = (Here::before(&there.section()), Digest::sha256(&vec![7; 100_000]));
-    // If all has come before it is looked at, nothing is passed on at all.
+    // If all has come before it is examined, nothing is passed on at all.
     if let Ok(body) = here.through.read_blob(&cx(), &app(), &digest, None).await {
         let (mut length, mut pieces) = (0, body.in_memory());
         let ended = loop {

@@ -26,7 +26,7 @@ fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-/// Answers as a registry that accepts one `Authorization` header.
+/// Responds as a registry that accepts one `Authorization` header.
 fn guarded(asked: &Asked, image: &Image, accepted: &str, challenge: &str) -> Answer {
     if asked.header("authorization") == accepted {
         image.answer(asked)

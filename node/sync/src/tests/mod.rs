@@ -118,7 +118,7 @@ impl Image {
         Scripted::start(move |asked| image.answer(asked)).await
     }
 
-    /// Answers a request as a registry that has the image as `app:v1`.
+    /// Responds to a request as a registry that has the image as `app:v1`.
     fn answer(&self, asked: &Asked) -> Answer {
         let digest = self.digest();
         let (layer, config) = (Digest::sha256(&self.layer), Digest::sha256(b"{}"));
@@ -138,7 +138,7 @@ impl Image {
     }
 }
 
-/// Answers with the range of a blob that the request asks for.
+/// Responds with the range of a blob that the request asks for.
 fn part(asked: &Asked, whole: &Bytes) -> Answer {
     match asked.header("range").strip_prefix("bytes=").and_then(|range| range.strip_suffix('-')) {
         Some(first) => {

@@ -1,5 +1,5 @@
-//! Several registries whose repositories have the same names here. The one that a client names
-//! answers.
+//! Several upstreams whose repositories have the same local names. The one that a client names
+//! serves the pull.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -11,7 +11,7 @@ use zot_oci::{ManifestReference, Tag};
 
 use super::{there::There, *};
 
-/// Two registries behind one cache, the first of which answers clients that name none.
+/// Two registries behind one cache, the first of which responds to clients that name none.
 struct Both {
     here: Here,
     first: Scripted,

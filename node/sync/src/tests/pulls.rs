@@ -126,7 +126,7 @@ async fn a_tag_moves_also_if_its_lookups_take_longer_than_clients_wait() {
     let here = Here::before(&there.section());
     here.through.get_manifest(&cx(), &app(), &v1()).await.unwrap();
     kept(&here, old.digest()).await;
-    // This answer stands for one that came after its client had stopped waiting.
+    // This response stands for one that came after its client had stopped waiting.
     step.store(1, Ordering::Relaxed);
     assert_eq!(
         here.through.stat_manifest(&cx(), &app(), &v1()).await.unwrap().digest,

@@ -1,4 +1,4 @@
-//! A mock registry that answers as its test says, and records the requests.
+//! A mock registry that responds as its test specifies, and records the requests.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -42,14 +42,14 @@ impl Asked {
     }
 }
 
-/// An answer: a status, headers, and a body that may break off.
+/// A response: a status, headers, and a body that may break off.
 pub(super) struct Answer {
     status: u16,
     headers: Vec<(&'static str, String)>,
     body: Bytes,
     /// After how many bytes the connection breaks.
     breaks_after: Option<usize>,
-    /// The answer is sent when the other end of this is dropped.
+    /// The response is sent when the other end of this is dropped.
     held_by: Option<watch::Receiver<()>>,
 }
 
@@ -71,7 +71,7 @@ impl Answer {
         Self { breaks_after: Some(bytes), ..self }
     }
 
-    /// Holds the answer back until the sender of `held_by` is dropped.
+    /// Holds the response back until the sender of `held_by` is dropped.
     pub(super) fn held_by(self, held_by: watch::Receiver<()>) -> Self {
         Self { held_by: Some(held_by), ..self }
     }

@@ -1,4 +1,4 @@
-//! Registries that answer as well-known services do.
+//! Mock registries that behave like well-known services.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},

@@ -1,4 +1,4 @@
-//! Another registry, whose repositories the tests change.
+//! An upstream whose repositories the tests change.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,7 +15,7 @@ use super::{
 
 pub(super) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// A registry whose content can change, and which answers as the specification says.
+/// A registry whose content can change, and which responds as the specification says.
 #[derive(Clone, Default)]
 pub(super) struct There(pub(super) Arc<Mutex<Content>>);
 
@@ -79,7 +79,7 @@ impl There {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let names = |field: &str, mut names: Vec<&String>| {
             names.dedup();
-            // One entry a page, which the next one names.
+            // One entry a result page, which the next one names.
             let last = query.split('&').find_map(|pair| pair.strip_prefix("last="));
             let rest: Vec<&&String> =
                 names.iter().filter(|name| last.is_none_or(|last| name.as_str() > last)).collect();

@@ -1,4 +1,4 @@
-//! Pauses after failures. Until a pause ends, requests that would fail again get an error at once,
+//! Backoff after failures. Until a pause ends, requests that would fail again get an error at once,
 //! so that clients do not wait in vain.
 
 use std::{
@@ -57,7 +57,7 @@ pub(super) struct BackoffPause {
 
 impl HostBackoff {
     /// Takes the pauses from `retryDelay` and `maxRetryDelay`, within the limits above. Many
-    /// configurations have minutes there, which suit copying by schedule.
+    /// configurations have minutes there, which suit scheduled sync.
     pub(super) fn new(delay: Option<Duration>, longest: Option<Duration>) -> Self {
         let first = delay.unwrap_or(FIRST_PAUSE_MAX).min(FIRST_PAUSE_MAX);
         let longest = longest.or(delay).unwrap_or(PAUSE_MAX).clamp(first, PAUSE_MAX.max(first));

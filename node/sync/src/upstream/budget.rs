@@ -1,4 +1,5 @@
-//! How many requests a host still allows: Docker Hub, for example, limits pulls by the hour.
+//! The remaining requests under a host's rate limit: Docker Hub, for example, limits pulls by the
+//! hour.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ const FOR_CLIENTS: u64 = 5;
 /// How long a limit counts if the host does not say for which period it holds.
 const PERIOD: Duration = Duration::from_secs(60 * 60);
 
-/// The last limit that a host has told, and when.
+/// The last limit that a host has reported, and when.
 #[derive(Debug, Default)]
 pub(super) struct HostRequestBudget(Mutex<Option<(RequestAllowance, Instant)>>);
 
@@ -32,7 +33,7 @@ pub struct RequestAllowance {
 }
 
 impl HostRequestBudget {
-    /// Learns from an answer. Returns what it says. If a `counted` one says nothing, there is no
+    /// Learns from a response. Returns what it says. If a `counted` one says nothing, there is no
     /// limit any more, for example for a paid account.
     pub(super) fn learn(&self, headers: &HeaderMap, counted: bool) -> Option<RequestAllowance> {
         let allowance = HEADERS.iter().find_map(|(limit, left)| {

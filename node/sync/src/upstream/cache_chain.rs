@@ -1,5 +1,5 @@
-//! Request IDs that list the caches on a request's way. With them, two caches behind each other
-//! notice a circle.
+//! Request IDs that list the caches that a request has passed through, so that chained caches
+//! detect a loop.
 
 use std::{
     collections::BTreeMap,
@@ -32,8 +32,8 @@ static OURS: LazyLock<String> = LazyLock::new(|| format!("{:08x}", random()));
 static ARRIVED: Mutex<BTreeMap<u32, Option<Instant>>> = Mutex::new(BTreeMap::new());
 
 /// The mark of a host in trails. With it, the process recognises a request of its own, and that the
-/// host is the process itself. It is random, because another registry could have a host left out
-/// whose mark it knows.
+/// host is the process itself. It is random, because an upstream could have a host left out whose
+/// mark it knows.
 #[derive(Debug)]
 pub(super) struct HostMark(u32);
 
@@ -96,18 +96,19 @@ impl CacheChain {
         Self { caches: format!("{START}{}", *OURS).into(), is_for_copies: true }
     }
 
-    /// Returns the trail of requests to another site, which answers them without asking further sites.
+    /// Returns the trail of requests to another site, which responds to them without asking further
+    /// sites.
     pub(crate) fn of_sites() -> Self {
         Self { caches: format!("{OF_SITE}{}", *OURS).into(), is_for_copies: false }
     }
 
-    /// Whether no client waits for the answer.
+    /// Whether no client waits for the response.
     pub(super) fn is_for_copies(&self) -> bool {
         self.is_for_copies
     }
 
-    /// Returns until when the rest of an answer may take that has begun to come. That of a copy may
-    /// have waited long for its turn.
+    /// Returns until when the rest of a response may take that has begun to come. That of a copy
+    /// may have waited long for its turn.
     pub(super) fn deadline(&self, patience: UpstreamDeadlines) -> tokio::time::Instant {
         if self.is_for_copies { UpstreamDeadlines::scheduled().until } else { patience.until }
     }

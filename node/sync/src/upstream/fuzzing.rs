@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` play another registry and its token service. No connection is made.
+//! Lets `tests/fuzz` act as an upstream and its token service. No connection is made.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::{
     repository::{extent, read_manifest},
 };
 
-/// Reads an answer in each way that one is read: as a manifest, a blob, a list, a token, a refusal
+/// Reads a response in each way that one is read: as a manifest, a blob, a list, a token, a refusal
 /// and a redirect. Returns the target of the redirect.
 pub async fn read_answer(
     from: &Url,

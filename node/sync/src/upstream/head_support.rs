@@ -1,5 +1,5 @@
-//! Whether a host answers HEAD of manifests. Some registries refuse it with 404, 403 or 405, and
-//! answer GET of the same manifest.
+//! Whether a host supports HEAD for manifests. Some registries reject it with 404, 403 or 405, but
+//! serve GET for the same manifest.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use super::request::UpstreamRequest;
 /// been an accident.
 const REFUSED_FOR: Duration = Duration::from_secs(60 * 60);
 
-/// Remembers how a host answers HEAD.
+/// Remembers how a host responds to HEAD.
 #[derive(Debug, Default)]
 pub(super) struct HeadSupport(Mutex<HeadRefusal>);
 
@@ -19,7 +19,7 @@ pub(super) struct HeadSupport(Mutex<HeadRefusal>);
 struct HeadRefusal {
     /// The manifest for which HEAD was refused last, as repository and path.
     last: Option<(String, String)>,
-    /// Set once GET has brought a manifest for which HEAD was refused.
+    /// Set once GET has returned a manifest for which HEAD was refused.
     until: Option<Instant>,
 }
 
@@ -29,13 +29,13 @@ impl HeadSupport {
         self.0.lock().until.is_some_and(|until| until > Instant::now())
     }
 
-    /// Notes whether HEAD told the digest of a manifest.
+    /// Notes whether HEAD returned the digest of a manifest.
     pub(super) fn answered_head(&self, question: &UpstreamRequest<'_>, is_told: bool) {
         self.0.lock().last =
             (!is_told).then(|| (question.repository.to_owned(), question.what.clone()));
     }
 
-    /// Notes whether GET brought a manifest. HEAD counts as refused if it did not find the same
+    /// Notes whether GET returned a manifest. HEAD counts as refused if it did not find the same
     /// manifest right before.
     pub(super) fn answered_get(&self, question: &UpstreamRequest<'_>, is_found: bool) {
         let mut refusal = self.0.lock();

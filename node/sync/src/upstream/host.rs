@@ -1,4 +1,4 @@
-//! One host of a registry. After a failure it gets no requests for a while.
+//! One host of an upstream. After a failure it gets no requests for a while.
 
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ impl UpstreamHost {
         self.budget.last()
     }
 
-    /// Sends a request and returns the successful answer.
+    /// Sends a request and returns the successful response.
     pub(super) async fn ask(
         &self,
         question: &UpstreamRequest<'_>,
@@ -194,7 +194,7 @@ impl UpstreamHost {
         }
     }
 
-    /// Learns from an answer how many requests are left, and whether the host supports HEAD for
+    /// Learns from a response how many requests are left, and whether the host supports HEAD for
     /// manifests.
     fn learn(&self, question: &UpstreamRequest<'_>, answer: &Response) {
         let status = answer.status();
@@ -218,7 +218,7 @@ impl UpstreamHost {
         }
     }
 
-    /// Classifies an answer as success, as "not found" or as a temporary error.
+    /// Classifies a response as success, as "not found" or as a temporary error.
     fn judge(
         &self,
         question: &UpstreamRequest<'_>,
@@ -235,7 +235,7 @@ impl UpstreamHost {
             {
                 Err(UpstreamFailure::Absent.into())
             }
-            // If a store of blobs limits requests, the registry itself may still answer.
+            // If a store of blobs limits requests, the registry itself may still respond.
             (_, StatusCode::TOO_MANY_REQUESTS) => Err(unavailable(if is_elsewhere {
                 HostFailureScope::Repository
             } else {
@@ -253,7 +253,7 @@ impl UpstreamHost {
             (UpstreamRequestKind::Blob, StatusCode::FORBIDDEN) if is_elsewhere => {
                 Err(unavailable(HostFailureScope::Repository))
             }
-            // Many registries answer 401 or 403 for repositories that do not exist.
+            // Many registries respond with 401 or 403 for repositories that do not exist.
             _ if status.is_client_error() && status != StatusCode::REQUEST_TIMEOUT => {
                 Err(UpstreamFailure::Absent.into())
             }
@@ -261,8 +261,8 @@ impl UpstreamHost {
         }
     }
 
-    /// Follows redirects and returns the final answer. Registries redirect requests for blobs to a
-    /// store, and all requests if they have moved.
+    /// Follows redirects and returns the final response. Registries redirect requests for blobs to
+    /// a store, and all requests if they have moved.
     async fn follow(&self, question: &UpstreamRequest<'_>) -> Result<Response, HostFailure> {
         if let Some(pace) = self.pace.as_ref().filter(|_| !question.trail.is_for_copies()) {
             pace.admit_client().await;

@@ -31,7 +31,7 @@ pub(super) enum HostFailureScope {
 }
 
 impl HostFailure {
-    /// Creates the trouble of a host that gave no answer.
+    /// Creates the trouble of a host that gave no response.
     pub(super) fn unreachable(failure: UpstreamFailure) -> Self {
         Self { extent: HostFailureScope::Host, pause: None, failure }
     }
@@ -50,7 +50,7 @@ impl HostFailure {
         Self { extent, pause: Some(REFUSED_PAUSE), failure }
     }
 
-    /// Creates the trouble of a host that answered with an error, maybe with `Retry-After`.
+    /// Creates the trouble of a host that responded with an error, maybe with `Retry-After`.
     pub(super) fn answered(extent: HostFailureScope, headers: &HeaderMap, reason: String) -> Self {
         Self { extent, pause: retry_after(headers), failure: UpstreamFailure::unavailable(reason) }
     }

@@ -1,4 +1,4 @@
-//! Lists of another registry: its repositories, and the tags of one of them (distribution-spec,
+//! Lists from an upstream: its repositories, and the tags of one of them (distribution-spec,
 //! "Listing Tags").
 
 use http::{HeaderMap, header::LINK};
@@ -16,15 +16,15 @@ use crate::failure::UpstreamFailure;
 
 /// How many entries are asked for at a time. Registries may send fewer, or all.
 const ENTRIES: usize = 1000;
-/// The most pages that are read of one list.
+/// The most result pages that are read of one list.
 const PAGES_MAX: usize = 1000;
 /// The longest page, in bytes.
 const PAGE_BYTES_MAX: usize = 32 << 20;
 
-/// The most bytes of all pages of a list, which are in memory together.
+/// The most bytes of all result pages of a list, which are in memory together.
 const LIST_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
 
-/// A page of a list.
+/// A result page of a list.
 #[derive(Deserialize)]
 pub(super) struct UpstreamListPage {
     /// Tools in Go write `null` for an empty list.
@@ -79,7 +79,7 @@ impl UpstreamRegistry {
             let is_full = entries.len() >= ENTRIES;
             all.extend(entries);
             query = match (next, last) {
-                // A page may be empty because the registry shows nothing of it to this user.
+                // A result page may be empty because the registry shows nothing of it to this user.
                 (Some(next), _) if next != query => next,
                 (None, Some(last)) if is_full => {
                     format!("n={ENTRIES}&last={}", utf8_percent_encode(&last, NON_ALPHANUMERIC))
@@ -102,8 +102,8 @@ impl UpstreamRepository {
     }
 }
 
-/// Returns the query of the next page: `</v2/…?QUERY>; rel="next"` (RFC 8288). There may be other
-/// links, in the same header or in others.
+/// Returns the query of the next result page: `</v2/…?QUERY>; rel="next"` (RFC 8288). There may be
+/// other links, in the same header or in others.
 pub(super) fn next_page(headers: &HeaderMap) -> Option<String> {
     let links = headers.get_all(LINK).iter().filter_map(|links| links.to_str().ok());
     // A target may have commas and semicolons, and ends with the first `>`.
@@ -115,7 +115,7 @@ pub(super) fn next_page(headers: &HeaderMap) -> Option<String> {
     next.next().map(|(_, query)| query.to_owned())
 }
 
-/// Whether a parameter of a link says that it leads to the next page.
+/// Whether a parameter of a link says that it leads to the next result page.
 fn is_next(parameter: &str) -> bool {
     let Some((name, value)) = parameter.split_once('=') else { return false };
     let relations = value.trim().trim_matches('"');

@@ -1,4 +1,4 @@
-//! Another registry and its hosts.
+//! An upstream registry and its hosts.
 
 mod backoff;
 mod budget;
@@ -62,20 +62,20 @@ const COPIES_MAX: usize = 4;
 /// How long a failed request is retried before the client gets an error. It is short because
 /// clients with another mirror try that one next.
 const HICCUP: Duration = Duration::from_secs(4);
-/// How long the answer to a scheduled request may take, and how long failed ones are retried.
-/// No client waits for a scheduled request.
+/// How long the response to a scheduled request may take, and how long failed ones are retried. No
+/// client waits for a scheduled request.
 const SCHEDULED: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(30));
 /// The host that serves Docker Hub.
 const DOCKER_HOST: &str = "registry-1.docker.io";
 
-/// Another registry.
+/// An upstream.
 #[derive(Debug)]
 pub(crate) struct UpstreamRegistry {
     /// Its host, with the port if that is not the default.
     pub(crate) name: String,
     /// The host by which clients name it in `?ns=`.
     namespace: String,
-    /// Mirrors come first, to spare the registry itself. The registry comes last, and its answer
+    /// Mirrors come first, to spare the registry itself. The registry comes last, and its response
     /// decides.
     hosts: Vec<UpstreamHost>,
     pub(crate) names: RepositoryNames,
@@ -98,7 +98,7 @@ pub(crate) struct UpstreamRegistry {
     pub(crate) copies: Semaphore,
 }
 
-/// Why another registry cannot be used.
+/// Why an upstream cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidUpstreamRegistry {
     /// One of its URLs is malformed. It may hold a login, so the error does not quote it.
@@ -127,14 +127,14 @@ pub enum InvalidUpstreamRegistry {
 /// How long a request may take.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct UpstreamDeadlines {
-    /// The deadline for an answer.
+    /// The deadline for a response.
     pub(crate) until: Instant,
     /// The time until which failed requests are retried.
     pub(crate) again_until: Instant,
 }
 
 impl UpstreamDeadlines {
-    /// Waits up to `longest` for an answer. A failed request is sent again only if its answer
+    /// Waits up to `longest` for a response. A failed request is sent again only if its response
     /// `is_needed` because nothing is cached.
     pub(crate) fn new(longest: Duration, is_needed: bool) -> Self {
         let now = Instant::now();
@@ -212,7 +212,7 @@ impl UpstreamRegistry {
         origin.is_none_or(|origin| origin == self.namespace)
     }
 
-    /// Returns the other registry's repository behind one of ours, if the configuration names one.
+    /// Returns the upstream repository behind one of ours, if the configuration names one.
     pub(crate) fn source(
         self: &Arc<Self>,
         here: &RepositoryName,
@@ -221,7 +221,7 @@ impl UpstreamRegistry {
         self.source_of(self.names.there(here.as_str())?.parse().ok()?, trail)
     }
 
-    /// Returns a repository by its name at the other registry.
+    /// Returns a repository by its name at the upstream.
     pub(crate) fn source_of(
         self: &Arc<Self>,
         there: RepositoryName,
@@ -242,7 +242,7 @@ impl UpstreamRegistry {
         self.others().iter().all(|host| host.is_doubtful())
     }
 
-    /// Returns the first successful answer and the host that gave it.
+    /// Returns the first successful response and the host that gave it.
     async fn ask(
         &self,
         question: &UpstreamRequest<'_>,
@@ -260,7 +260,7 @@ impl UpstreamRegistry {
         }
     }
 
-    /// Returns the smallest allowance that a host has told.
+    /// Returns the smallest allowance that a host has reported.
     pub(crate) fn allowance(&self) -> Option<RequestAllowance> {
         self.hosts.iter().filter_map(UpstreamHost::allowance).min_by_key(|allowance| allowance.left)
     }
@@ -270,7 +270,7 @@ impl UpstreamRegistry {
         self.hosts.iter().filter(|host| self.hosts.len() == 1 || !host.is_this_process()).collect()
     }
 
-    /// Asks all hosts, and again if one turned out to be this process: what it has is no answer.
+    /// Asks all hosts, and again if one turned out to be this process: what it has does not count.
     async fn ask_all(
         &self,
         question: &UpstreamRequest<'_>,
@@ -305,7 +305,7 @@ impl UpstreamRegistry {
                 Err(UpstreamFailure::Unavailable { .. } | UpstreamFailure::TooNew { .. }) => {}
             }
         }
-        // Without another host, no other registry has it.
+        // Without another host, no other upstream has it.
         let mut failure = UpstreamFailure::Absent;
         for (number, host) in hosts.iter().enumerate() {
             let patience = question.patience.part_of(hosts.len() - number);

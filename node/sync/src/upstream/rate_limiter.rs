@@ -1,5 +1,5 @@
-//! The requests to a host in a second (`reqPerSec`). While clients wait for their turn, copies by
-//! schedule get none.
+//! Limits the requests per second to a host (`reqPerSec`). Client pulls take priority over
+//! scheduled sync.
 
 use std::{num::NonZeroU32, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The referrers of a manifest at another registry (distribution-spec, "Listing Referrers").
+//! The referrers of a manifest at an upstream (distribution-spec, "Listing Referrers").
 
 use serde::Deserialize;
 use tokio::time::timeout_at;
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::failure::UpstreamFailure;
 
-/// The most pages that are read of one list.
+/// The most result pages that are read of one list.
 const PAGES_MAX: usize = 16;
 
 /// The most characters of a digest's value in the tag of a list of referrers.

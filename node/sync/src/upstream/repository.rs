@@ -1,4 +1,4 @@
-//! A repository of another registry: its manifests and blobs.
+//! A repository of an upstream: its manifests and blobs.
 
 use std::{str::FromStr, sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ pub(super) const MANIFEST_BYTES_MAX: usize = 4 << 20;
 /// The beginning of the media types of Docker's first format of images, schema 1. This registry
 /// cannot store them: their digests are not those of their bytes.
 const SCHEMA_1: &str = "application/vnd.docker.distribution.manifest.v1+";
-/// Whether a client pushed the tag or the manifest to the registry that answers.
+/// Whether a client pushed the tag or the manifest to the registry that responds.
 const PUSHED: HeaderName = HeaderName::from_static("zot-pushed");
 /// The slowest download: at least so many bytes in this time. A slower one fails.
 const PACE: (u64, Duration) = (64 * 1024, Duration::from_secs(30));
@@ -40,11 +40,11 @@ const PACE: (u64, Duration) = (64 * 1024, Duration::from_secs(30));
 /// All repositories behind one of ours, in the order of the configuration.
 pub(crate) type Sources = Arc<[UpstreamRepository]>;
 
-/// A repository of another registry.
+/// A repository of an upstream.
 #[derive(Debug, Clone)]
 pub(crate) struct UpstreamRepository {
     pub(crate) upstream: Arc<UpstreamRegistry>,
-    /// The other registry's name for it.
+    /// The upstream's name for it.
     pub(super) name: RepositoryName,
     pub(super) trail: CacheChain,
 }
@@ -80,7 +80,7 @@ impl UpstreamBlobStream<'_> {
 }
 
 impl UpstreamRepository {
-    /// The other registry's name for it.
+    /// The upstream's name for it.
     pub(crate) fn name(&self) -> &RepositoryName {
         &self.name
     }
@@ -114,7 +114,7 @@ impl UpstreamRepository {
     }
 
     /// Whether the registry says that no client pushed a tag or a manifest to it. Only registries
-    /// of this program say so.
+    /// that run this software say so.
     pub(crate) async fn has_copied(
         &self,
         reference: &ManifestReference,
@@ -196,7 +196,7 @@ impl UpstreamRepository {
     }
 }
 
-/// Reads the manifest in an answer and checks its digest.
+/// Reads the manifest in a response and checks its digest.
 pub(super) async fn read_manifest(
     answer: Response,
     reference: &ManifestReference,
@@ -242,7 +242,7 @@ fn header<T: FromStr>(headers: &HeaderMap, name: &HeaderName) -> Option<T> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
-/// Returns the offset of the first byte in an answer, and the size of the whole blob.
+/// Returns the offset of the first byte in a response, and the size of the whole blob.
 pub(super) fn extent(answer: &Response) -> (u64, Option<u64>) {
     if answer.status() != StatusCode::PARTIAL_CONTENT {
         return (0, header(answer.headers(), &CONTENT_LENGTH));

@@ -1,4 +1,4 @@
-//! A request to a registry, before a host is chosen.
+//! A request to an upstream, before a host is chosen.
 
 use std::fmt;
 
@@ -23,7 +23,7 @@ const REQUEST_ID: &str = "x-request-id";
 /// manifests only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum UpstreamRequestKind {
-    /// HEAD of a manifest, which tells its digest.
+    /// HEAD of a manifest, which returns its digest.
     Digest,
     Manifest,
     Blob,
@@ -37,8 +37,7 @@ pub(super) enum UpstreamRequestKind {
 #[derive(Debug, Clone)]
 pub(super) struct UpstreamRequest<'a> {
     pub(super) kind: UpstreamRequestKind,
-    /// The other registry's name for the repository; empty for
-    /// [`UpstreamRequestKind::Repositories`].
+    /// The upstream's name for the repository; empty for [`UpstreamRequestKind::Repositories`].
     pub(super) repository: &'a str,
     /// The path below the repository, such as `manifests/latest`.
     pub(super) what: String,

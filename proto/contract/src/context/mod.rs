@@ -19,17 +19,18 @@ pub struct CallContext {
     pub trace: Option<TraceParent>,
     /// How the gateway chose the node; absent outside a cluster.
     pub routed: Option<CallRouting>,
-    /// The gateway's sealed statement of what the call may do; absent if no other process needs it.
+    /// The gateway's signed claim, which lists the permissions of the call; absent if no other
+    /// process needs it.
     pub claim: Option<SealedClaim>,
     /// The change that the call attempts; absent if only one node is ever asked for it.
     pub operation: Option<OperationAttempt>,
     /// The client's request, for events about the change; absent if no event is sent.
     pub client: Option<Arc<ClientRequest>>,
-    /// The other registry whose content the client wants, as the configuration names it; absent if
-    /// the client names none.
+    /// The upstream whose content the client wants, as the configuration names it; absent if the
+    /// client names none.
     pub origin: Option<Arc<str>>,
     /// Whether this registry makes the call for itself. A read is no pull then, and a manifest that
-    /// it stores is a copy from another registry.
+    /// it stores is a copy from an upstream.
     pub is_internal: bool,
 }
 
@@ -59,7 +60,7 @@ impl CallContext {
         Self { routed: Some(routed), ..self }
     }
 
-    /// Adds the gateway's claim.
+    /// Adds the gateway's signed claim.
     pub fn claimed(self, claim: SealedClaim) -> Self {
         Self { claim: Some(claim), ..self }
     }
@@ -102,11 +103,11 @@ pub struct ClientRequest {
     pub address: String,
     /// The HTTP method.
     pub method: String,
-    /// The name of the client's program; empty if it sent none.
+    /// The client's user agent; empty if it sent none.
     pub user_agent: String,
 }
 
-/// A claim that only members of the cluster can create and read. To all other programs it is
+/// A signed claim that only members of the cluster can create and read. To everything else it is
 /// opaque.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedClaim(Arc<[u8]>);
@@ -130,7 +131,7 @@ pub struct CallRouting {
     /// The number of the cluster view that the caller used.
     pub view: u64,
     /// Whether the node must serve the call if it can, even if another node owns the repository.
-    /// Set if the nodes before it did not answer, or if a node has already forwarded the call.
+    /// Set if the nodes before it did not respond, or if a node has already forwarded the call.
     pub failover: bool,
 }
 

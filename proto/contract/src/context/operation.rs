@@ -8,8 +8,8 @@ use std::{
 
 use uuid::Uuid;
 
-/// A change that the caller may request again, from another node, if it gets no answer. If one
-/// attempt has changed something or was answered, the other attempts do not change it again.
+/// A change that the caller may request again, from another node, if it gets no response. If one
+/// attempt has changed something or got a response, the other attempts do not change it again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OperationAttempt {
     /// The identifier, which is the same in all attempts.

@@ -72,7 +72,7 @@ impl MemoryManifest {
     }
 }
 
-/// Returns the entries from the start of the page on.
+/// Returns the entries from the start of the result page on.
 pub(super) fn after<'a, K: Ord + Borrow<str>, V>(
     map: &'a BTreeMap<K, V>,
     page: &PageRequest,

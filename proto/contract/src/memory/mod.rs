@@ -43,7 +43,7 @@ struct MemoryRepository {
     blobs: BTreeMap<Digest, Bytes>,
     manifests: BTreeMap<Digest, MemoryManifest>,
     tags: BTreeMap<Tag, Digest>,
-    /// The tags that were copied from other registries.
+    /// The tags that were copied from upstreams.
     copied: BTreeSet<Tag>,
     /// Whether the repository has ever had a manifest.
     listed: bool,

@@ -1,4 +1,4 @@
-//! Pieces of blobs on their way, in memory or still held by the operating system.
+//! Pieces of blobs in transit, in memory or still held by the kernel.
 
 mod file;
 mod growing;
@@ -15,8 +15,8 @@ pub use self::{
     pipe::{PipePart, PipePool},
 };
 
-/// The most bytes in a piece that the system holds. After each piece, the sender can choose again
-/// between the system and memory.
+/// The most bytes in a piece that the kernel holds. After each piece, the sender can choose again
+/// between the kernel and memory.
 pub const HELD_BYTES_MAX: usize = 1024 * 1024;
 /// The most bytes of such a piece that are read into memory at a time.
 const TAKEN_BYTES_MAX: usize = 256 * 1024;
@@ -26,11 +26,11 @@ const TAKEN_BYTES_MAX: usize = 256 * 1024;
 pub enum BlobPiece {
     /// Bytes in the memory of this process.
     Bytes(Bytes),
-    /// Bytes that the system holds for this process.
+    /// Bytes that the kernel holds for this process.
     Held(KernelBytes),
 }
 
-/// Up to [`HELD_BYTES_MAX`] bytes that the system holds. It can send them without copying them into
+/// Up to [`HELD_BYTES_MAX`] bytes that the kernel holds. It can send them without copying them into
 /// the memory of this process.
 #[derive(Debug)]
 pub enum KernelBytes {

@@ -1,4 +1,4 @@
-//! Bytes in pipes. The system moves them from one socket to another without copying them.
+//! Bytes in pipes. The kernel splices them from one socket to another without copying them.
 
 use std::{
     io,
@@ -83,7 +83,7 @@ impl PipePool {
 impl PipeEnds {
     fn open() -> io::Result<Self> {
         let (exit, entrance) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-        // With many open pipes the system may refuse the larger size. A small pipe works too, but
+        // With many open pipes the kernel may refuse the larger size. A small pipe works too, but
         // is slower.
         fcntl_setpipe_size(&entrance, PIPE_BYTES).ok();
         Ok(Self { entrance, exit })

@@ -105,7 +105,7 @@ pub(super) async fn a_manifest_can_be_read_as_a_blob(registry: Arc<dyn Registry>
     assert!(!client.has_blob(&push.digest).await);
 }
 
-/// The source is always in reach here, so the registry may not answer "upload it".
+/// The source is always in reach here, so the registry may not respond with "upload it".
 pub(super) async fn a_mounted_blob_is_in_both_repositories(registry: Arc<dyn Registry>) {
     let (source, target) =
         (SuiteClient::new(&registry, "from/here"), SuiteClient::new(&registry, "to/there"));
@@ -134,8 +134,8 @@ pub(super) async fn mounting_what_the_source_lacks_changes_nothing(registry: Arc
     assert_refused!(target.stat(&digest).await, RegistryError::NameUnknown { .. });
 }
 
-/// Without shared bytes, the registry may not know which repository has the blob. It may answer
-/// "upload it" then.
+/// Without shared bytes, the registry may not know which repository has the blob. It may respond
+/// with "upload it" then.
 pub(super) async fn mounting_without_a_source_finds_one_or_changes_nothing(
     registry: Arc<dyn Registry>,
 ) {

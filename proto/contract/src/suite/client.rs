@@ -243,7 +243,7 @@ impl SuiteClient {
 
 /// Lists.
 impl SuiteClient {
-    /// Returns a page of the repository's tags.
+    /// Returns a result page of the repository's tags.
     pub async fn tags_page(&self, page: &PageRequest) -> Result<ListPage<String>> {
         let page = self.registry.list_tags(&self.cx, &self.repository, page).await?;
         Ok(texts(page))
@@ -254,7 +254,7 @@ impl SuiteClient {
         self.tags_page(&PageRequest::first(usize::MAX)).await.unwrap().entries
     }
 
-    /// Returns a page of the registry's repositories.
+    /// Returns a result page of the registry's repositories.
     pub async fn repositories_page(&self, page: &PageRequest) -> Result<ListPage<String>> {
         let page = self.registry.list_repositories(&self.cx, page).await?;
         Ok(texts(page))
@@ -265,7 +265,7 @@ impl SuiteClient {
         self.repositories_page(&PageRequest::first(usize::MAX)).await.unwrap().entries
     }
 
-    /// Returns a page of the manifests that refer to `subject`.
+    /// Returns a result page of the manifests that refer to `subject`.
     pub async fn referrers_page(
         &self,
         subject: &Digest,
@@ -274,7 +274,7 @@ impl SuiteClient {
         self.registry.list_referrers(&self.cx, &self.repository, subject, page).await.unwrap()
     }
 
-    /// Returns all manifests that refer to `subject`. They must fit on one page.
+    /// Returns all manifests that refer to `subject`. They must fit on one result page.
     pub async fn referrers(&self, subject: &Digest) -> Vec<Descriptor> {
         let page = self.referrers_page(subject, &PageRequest::first(usize::MAX)).await;
         assert!(!page.more, "more than a page refer to {subject}");

@@ -1,4 +1,4 @@
-//! The contract as a program. Every implementation of a registry, every decorator and every
+//! The contract as a test suite. Every implementation of a registry, every decorator and every
 //! transport runs it, with a fresh registry for each test.
 //!
 //! ```text

@@ -106,7 +106,7 @@ pub(super) async fn a_chunk_that_is_sent_again_is_part_of_the_upload_once(
     let bytes = blob_of(4, 100_000);
     let upload = client.open().await;
     let [one, other] = attempts(&client);
-    // The caller got no answer to the first attempt, although the upload took some or all of its
+    // The caller got no response to the first attempt, although the upload took some or all of its
     // bytes.
     assert_refused!(
         one.append(upload, body::broken_after(bytes.slice(..30_000))).await,

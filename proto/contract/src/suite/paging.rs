@@ -1,4 +1,4 @@
-//! Tests for pages of lists.
+//! Tests for pagination.
 
 use std::{collections::BTreeSet, future::Future, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Tests for the records of users.
+//! Tests for the user records.
 
 use std::sync::Arc;
 

@@ -40,13 +40,13 @@ impl Default for SimdInstructions {
 }
 
 impl SimdInstructions {
-    /// Uses the instructions of this processor.
+    /// Uses the instructions of this CPU.
     pub fn new() -> Self {
         Self(Level::new())
     }
 
-    /// Uses the instructions of this processor if that is faster than the library: with AVX2, and
-    /// without the SHA extensions.
+    /// Uses the instructions of this CPU if that is faster than the library: with AVX2, and without
+    /// the SHA extensions.
     pub fn if_it_pays() -> Option<Self> {
         #[cfg(target_arch = "x86_64")]
         if !std::arch::is_x86_feature_detected!("sha") && Level::new().as_avx2().is_some() {
@@ -66,8 +66,8 @@ impl SimdInstructions {
     }
 }
 
-/// The rounds depend on each other and leave the processor partly idle. It computes the schedules
-/// of the next eight blocks in between.
+/// The rounds depend on each other and leave the CPU partly idle. It computes the schedules of the
+/// next eight blocks in between.
 #[inline(always)]
 fn one<S: Simd>(simd: S, words: &mut Words, blocks: &[Block]) {
     if blocks.is_empty() {

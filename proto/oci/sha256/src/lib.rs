@@ -1,5 +1,4 @@
-//! SHA-256 of many streams at a time, for processors with SIMD instructions and without
-//! instructions for SHA-256.
+//! SHA-256 of many streams at a time, for CPUs with SIMD instructions but without SHA extensions.
 //!
 //! It is a crate of its own so that development builds optimise it and little else. The tests of
 //! `zot-oci`'s hasher compare it with two libraries.

@@ -48,7 +48,7 @@ impl Sha256 {
 
     /// Returns the state: the hash words and the number of whole blocks, little-endian, then the
     /// number of remaining bytes, and these bytes, padded with zeros. The library that hashes on
-    /// other processors has the same format.
+    /// other CPUs has the same format.
     pub fn state(&self) -> Vec<u8> {
         let mut state = Vec::with_capacity(STATE_BYTES);
         state.extend(self.words.iter().flat_map(|word| word.to_le_bytes()));

@@ -19,9 +19,9 @@ pub const STREAMS_TOGETHER: usize = sha256::LANES;
 
 /// Computes a [`Digest`] from successive pieces.
 ///
-/// Of the two libraries below, aws-lc is fast on every processor but does not export its state, and
-/// sha2 exports it. On processors without instructions for SHA-256, `zot-sha256` hashes many
-/// streams [together](DigestHasher::update_all), several times as fast as either.
+/// Of the two libraries below, aws-lc is fast on every CPU but does not export its state, and sha2
+/// exports it. On CPUs without instructions for SHA-256, `zot-sha256` hashes many streams
+/// [together](DigestHasher::update_all), several times as fast as either.
 #[derive(Clone)]
 pub struct DigestHasher(HashState);
 
@@ -65,7 +65,7 @@ impl DigestHasher {
     }
 
     /// Creates a resumable SHA-256 hasher that [works together](DigestHasher::goes_together) with
-    /// others, even if that is slower on this processor.
+    /// others, even if that is slower on this CPU.
     pub fn in_lanes() -> Self {
         Self(HashState::Lanes(sha256::Sha256::new(SimdInstructions::new())))
     }

@@ -1,4 +1,4 @@
-//! Tells whether a manifest belongs to another image, whose digest is in its tag.
+//! Determines whether a manifest is attached to another image, whose digest is in its tag.
 //!
 //! Mirror tools name ordinary images like that too. So the name alone says nothing: the content of
 //! the manifest decides.

@@ -1,5 +1,5 @@
-//! Refuses keys that programs read differently. Go's decoder takes `Manifests` for `manifests`. A
-//! document with both is an image to one program and an index to another, so users could verify one
+//! Rejects keys that clients read differently. Go's decoder takes `Manifests` for `manifests`. A
+//! document with both is an image to one client and an index to another, so users could verify one
 //! image and run another.
 
 use std::fmt;
@@ -38,7 +38,7 @@ pub(super) fn check_keys(bytes: &[u8]) -> Result<(), InvalidManifest> {
     }
 }
 
-/// Finds the first key that programs read differently, and the key that some take it for.
+/// Finds the first key that clients read differently, and the key that some take it for.
 struct MisreadKeyVisitor;
 
 impl<'de> Visitor<'de> for MisreadKeyVisitor {

@@ -46,8 +46,8 @@ pub struct Manifest {
     /// The content that must be in the repository before the manifest is accepted: config and
     /// layers, except non-distributable layers.
     pub blobs: Vec<Descriptor>,
-    /// Whether the first of these is the config of an image. Only manifests of other registries may
-    /// have none.
+    /// Whether the first of these is the config of an image. Only manifests of upstreams may have
+    /// none.
     pub has_config: bool,
     /// The non-distributable layers of an image. They may be absent, but some clients push them.
     pub non_distributable: Vec<Descriptor>,
@@ -112,8 +112,8 @@ struct ManifestDocument {
 /// A field as it stands in a document: `None` without the field, `Some(None)` for `null`.
 type Given<T> = Option<Option<T>>;
 
-/// Go's encoder writes `null` for a list without entries, so that `null` must be told from a field
-/// that is missing.
+/// Go's encoder writes `null` for a list without entries, so that `null` must be distinguished from
+/// a field that is missing.
 fn given<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Given<T>, D::Error> {
@@ -138,8 +138,8 @@ impl Manifest {
         Ok(document.into_manifest(kind, media_type))
     }
 
-    /// Parses a manifest that another registry serves as `media_type`, or that is stored here
-    /// already. One that breaks the rules for pushes still says which blobs it needs.
+    /// Parses a manifest that an upstream serves as `media_type`, or that is stored here already.
+    /// One that breaks the rules for pushes still says which blobs it needs.
     pub fn parse_served(media_type: &MediaType, bytes: &[u8]) -> Result<Self, InvalidManifest> {
         Self::parse(media_type, bytes).or_else(|_| served::parse(media_type, bytes))
     }

@@ -1,6 +1,6 @@
-//! Manifests that another registry serves. Old public images have wrong sizes, fields of other
-//! types, or a `mediaType` that contradicts the header. Clients pull them all the same, so only
-//! what leads to content is read, and the rest is skipped.
+//! Manifests that an upstream serves. Old public images have wrong sizes, fields of other types, or
+//! a `mediaType` that contradicts the header. Clients pull them all the same, so only what leads to
+//! content is read, and the rest is skipped.
 
 use serde_json::{Map, Value};
 

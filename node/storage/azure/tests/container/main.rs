@@ -87,7 +87,7 @@ async fn what_cannot_be_used_is_named_with_the_reason() {
     assert!(refused(AzureConfig { service_url: Some(closed), ..good }).await.is_temporary);
 }
 
-/// Azurite knows no such accounts, so another server answers as Azure does.
+/// Azurite knows no such accounts, so another server responds as Azure does.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_account_with_a_hierarchical_namespace_is_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -137,7 +137,7 @@ async fn a_link_needs_no_credentials() {
     expect_link(&store, &[]).await;
 }
 
-/// Fetches a blob by its link.
+/// Fetches a blob by its presigned URL.
 async fn expect_link(store: &BucketBlobs, options: &[&str]) {
     let bytes = content(1000);
     let at = BlobAddress::from(key(&bytes));

@@ -1,5 +1,5 @@
-//! Bodies of requests and responses. Requests are sent in frames small enough to show progress. The
-//! wait for each frame of a response is limited.
+//! Request and response bodies. Requests are sent in frames small enough to show progress. Each
+//! frame of a response has a timeout.
 
 use std::{
     future::poll_fn,
@@ -114,10 +114,10 @@ impl Body for ReceivedBody {
     }
 }
 
-/// Reads a short answer into memory.
+/// Reads a short response into memory.
 ///
 /// # Errors
-/// The answer breaks off, or has more than `bytes_max`.
+/// The response breaks off, or has more than `bytes_max`.
 pub async fn read_to_end(mut body: ReceivedBody, bytes_max: usize) -> Result<Bytes, BoxError> {
     let mut read = BytesMut::new();
     while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {

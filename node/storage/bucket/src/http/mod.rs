@@ -45,7 +45,7 @@ pub struct ServiceHttpClient {
     proxies: EnvironmentProxies,
 }
 
-/// A request got no answer.
+/// A request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpFailure {
     /// Nothing was sent or received for too long.
@@ -82,10 +82,10 @@ impl ServiceHttpClient {
     }
 
     /// Sends a request. It fails after the time `stall` without a byte sent or received, and so
-    /// does the body of the answer.
+    /// does the body of the response.
     ///
     /// # Errors
-    /// There is no answer.
+    /// There is no response.
     pub async fn send(
         &self,
         mut request: Request<BoxedBody>,

@@ -1,4 +1,4 @@
-//! Decides which certificates of servers are accepted.
+//! Decides which server certificates are accepted.
 
 use std::{io, sync::Arc};
 
@@ -13,7 +13,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 /// The certificates that are accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateTrust {
-    /// Those signed by the system's authorities (`SSL_CERT_FILE` replaces these).
+    /// Those signed by the system's CAs (`SSL_CERT_FILE` replaces these).
     System,
     /// All.
     Anybody,

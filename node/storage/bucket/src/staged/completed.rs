@@ -1,4 +1,4 @@
-//! Completes the parts of an upload to an object.
+//! Completes a multipart upload.
 
 use futures::TryStreamExt;
 use zot_oci::{ByteRange, Digest, DigestHasher};

@@ -11,7 +11,7 @@
 //!   an ETag), and the commit names those of all parts. If one differs, the commit fails, and the
 //!   client starts again.
 //! - Each multipart upload has a key of its own, so no process completes an object at the same key
-//!   twice. If a completion had no answer, or its process died, the parts are gone at the next
+//!   twice. If a completion had no response, or its process died, the parts are gone at the next
 //!   attempt. Then the object at the key is read, and must have the blob's digest.
 //! - Content that fits into one part is one object, written once. A flush that covered the whole
 //!   content has already stored the blob. Only the process that wrote that object uses it as the

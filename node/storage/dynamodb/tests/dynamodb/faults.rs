@@ -1,4 +1,4 @@
-//! Calls that are refused, lost, late or not answered.
+//! Calls that are rejected, lost or late, or get no response.
 
 use std::time::{Duration, Instant};
 
@@ -142,7 +142,7 @@ async fn an_outcome_that_nobody_can_tell_is_neither_of_both() {
     let key = tag("untold", "v1");
     put(&store, key.clone(), RowCondition::Absent, "1").await.unwrap();
     let first = version(&store, &key).await;
-    // Another writer was faster, and the answer was lost. The store cannot tell this from its own
+    // Another writer was faster, and the response was lost. The store cannot tell this from its own
     // success.
     put(&store, key.clone(), RowCondition::Anything, "theirs").await.unwrap();
     proxy.plan(&[Fault::LoseAnswer]);

@@ -82,8 +82,8 @@ fn one_table(endpoint: &str) -> Config {
     }
 }
 
-/// Returns options with long timeouts, so that only calls without any answer are retried, even on a
-/// slow machine.
+/// Returns options with long timeouts, so that only calls without any response are retried, even on
+/// a slow machine.
 fn options() -> DynamoOptions {
     DynamoOptions {
         keys: Some(AccessKeys::new("id", "secret")),

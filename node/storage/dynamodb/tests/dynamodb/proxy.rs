@@ -1,4 +1,4 @@
-//! A proxy before DynamoDB that loses, delays or refuses calls and answers.
+//! A proxy in front of DynamoDB that drops, delays or rejects requests and responses.
 
 use std::{
     collections::VecDeque,
@@ -16,13 +16,13 @@ use tokio::{
 /// The fate of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// DynamoDB answers the call.
+    /// DynamoDB responds to the call.
     None,
-    /// DynamoDB applies the call, but the answer is lost.
+    /// DynamoDB applies the call, but the response is lost.
     LoseAnswer,
     /// The call is delayed until [`Proxy::deliver`], and its connection is closed.
     Delay,
-    /// DynamoDB answers a batch without any rows.
+    /// DynamoDB responds to a batch without any rows.
     LeaveUnread,
     /// The call is refused with a status and a code. A transaction is cancelled because of a
     /// conflict.
@@ -74,7 +74,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Starts a proxy before `endpoint`. The `faults` affect successive calls of `operation`. All
-    /// other calls are answered.
+    /// other calls get responses.
     pub(crate) async fn start(endpoint: &str, operation: &str, faults: Vec<Fault>) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -118,7 +118,7 @@ impl Proxy {
         self.state.lock().unwrap().untimely
     }
 
-    /// Sends the delayed calls to DynamoDB. Returns the answers.
+    /// Sends the delayed calls to DynamoDB. Returns the responses.
     pub(crate) async fn deliver(&self) -> Vec<String> {
         let (server, late) = {
             let mut state = self.state.lock().unwrap();
@@ -138,7 +138,7 @@ impl Drop for Proxy {
     }
 }
 
-/// Serves one call. Every answer closes the connection.
+/// Serves one call. Every response closes the connection.
 async fn serve(mut client: TcpStream, state: Arc<Mutex<ProxyState>>) {
     let Some(call) = read_call(&mut client).await else { return };
     let (server, fault) = state.lock().unwrap().judge(&call);
@@ -157,7 +157,7 @@ async fn serve(mut client: TcpStream, state: Arc<Mutex<ProxyState>>) {
     client.write_all(&answer).await.ok();
 }
 
-/// Reads a whole call, and changes it so that DynamoDB closes the connection after the answer.
+/// Reads a whole call, and changes it so that DynamoDB closes the connection after the response.
 async fn read_call(client: &mut TcpStream) -> Option<Vec<u8>> {
     let mut call = Vec::new();
     loop {
@@ -210,7 +210,7 @@ fn signed(call: &[u8]) -> i64 {
     DateTime::from_str(&text, Format::DateTime).unwrap().secs()
 }
 
-/// Returns DynamoDB's answer to a signature with a wrong time, when its own clock shows `there`.
+/// Returns DynamoDB's response to a signature with a wrong time, when its own clock shows `there`.
 fn untimely(there: i64) -> Vec<u8> {
     let date = DateTime::from_secs(there).fmt(Format::HttpDate).unwrap();
     let body = r#"{"__type": "com.amazon.coral.service#InvalidSignatureException", "message": "Signature expired"}"#;
@@ -228,7 +228,7 @@ fn refusal(status: u16, code: &str) -> Vec<u8> {
     )
 }
 
-/// Returns an answer that leaves all keys of a batch unread.
+/// Returns a response that leaves all keys of a batch unread.
 fn unread(call: &[u8]) -> Vec<u8> {
     let call = String::from_utf8_lossy(call);
     let (_, body) = call.split_once("\r\n\r\n").unwrap();

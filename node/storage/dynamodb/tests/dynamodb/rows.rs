@@ -44,7 +44,7 @@ async fn scans_go_on_over_pages_of_a_megabyte() {
     assert!(rows.iter().all(|row| row.as_ref().is_some_and(|row| row.value.len() == 30_000)));
 }
 
-/// Returns all rows of a walk, and the number of pages.
+/// Returns all rows of a walk, and the number of result pages.
 async fn walk(store: &impl MetadataStore, kind: RowKind) -> (Vec<RowKey>, usize) {
     let (mut found, mut after) = (Vec::new(), None);
     for pages in 1.. {
@@ -72,7 +72,7 @@ async fn a_walk_goes_on_after_pages_that_end_with_what_is_no_row() {
     for blob in &blobs {
         put(&store, blob.clone(), RowCondition::Absent, "x").await.unwrap();
     }
-    // The items have 400 KB, so that a page ends after every two or three.
+    // The items have 400 KB, so that a result page ends after every two or three.
     let table = config.cache_table.as_deref().unwrap();
     for number in 0..20 {
         let (key, filler) = (

@@ -168,7 +168,7 @@ fn refuse(client: std::net::TcpStream) -> std::io::Result<String> {
     );
     client.get_mut().write_all((head + body).as_bytes())?;
     client.get_mut().shutdown(std::net::Shutdown::Write)?;
-    // If a connection is closed before everything was read, it is reset and the answer is lost.
+    // If a connection is closed before everything was read, it is reset and the response is lost.
     std::io::copy(&mut client, &mut std::io::sink())?;
     Ok(line)
 }
@@ -236,7 +236,7 @@ async fn erasing_leaves_users_alone() {
     // tables does.
     assert_eq!(store.erase(&|_, _| {}).await.unwrap(), 101);
     assert!(store.get_many(&keys).await.unwrap().iter().all(Option::is_none));
-    // The records of users cannot be restored from anywhere else.
+    // The user records cannot be restored from anywhere else.
     assert!(store.get(&user).await.unwrap().is_some());
     assert_eq!(store.scan(&RowRange::Tags("a".parse().unwrap(), None), 10).await.unwrap(), []);
     put(&store, tag("a", "v1"), RowCondition::Absent, "x").await.unwrap();

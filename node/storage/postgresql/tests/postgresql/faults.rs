@@ -1,4 +1,4 @@
-//! Lost answers, restarts, and standbys that take over.
+//! Lost responses, restarts, and standbys that take over.
 
 use std::time::Duration;
 
@@ -93,7 +93,7 @@ async fn a_change_is_acknowledged_only_when_the_standby_has_it() {
     let interrupted = async {
         let count = || primary.ask(&format!("SELECT count(*) {waiting}"));
         wait::until("the change waits for the standby", async || count() != "0").await;
-        // The server now shows the change, and answers as if the standby had it.
+        // The server now shows the change, and responds as if the standby had it.
         primary.ask(&format!("SELECT pg_cancel_backend(pid) {waiting}"));
         wait::until("another attempt waits", async || count() != "0").await;
         assert!(store.get(&tag("v1")).await.unwrap().is_some(), "reads need no standby");

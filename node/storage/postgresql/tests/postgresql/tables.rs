@@ -1,4 +1,4 @@
-//! Logins, rights, and tables of other releases.
+//! Authentication, privileges, and tables of other releases.
 
 use zot_config::{Secret, postgresql::PostgresConfig};
 use zot_postgresql::PostgresMetadata;
@@ -65,7 +65,7 @@ async fn daily_work_needs_few_rights() {
     assert_eq!(changed, CommitOutcome::Committed);
     assert_eq!(store.erase(&|_, _| {}).await.unwrap(), 1);
 
-    // As after an upgrade that brought a table: its owner has to grant the rights again.
+    // As after an upgrade that added a table: its owner has to grant the privileges again.
     server.ask(&format!("REVOKE ALL ON {name}.uploads FROM {user}"));
     let refused = told(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
     assert!(refused.contains(&format!("{name}.uploads")) && refused.contains("GRANT"), "{refused}");

@@ -14,9 +14,9 @@ use zot_bucket::ResendableBody;
 /// The error codes with which S3 and compatible servers reject a body without a checksum.
 const REFUSALS: [&str; 2] = ["InvalidRequest", "MissingContentMD5"];
 
-/// Whether the bucket requires a checksum, learned from its answers. All servers know
-/// `Content-MD5`, and some know no other checksum. It takes half as much processor time as SHA-256,
-/// so only buckets that require it get it.
+/// Whether the bucket requires a checksum, learned from its responses. All servers know
+/// `Content-MD5`, and some know no other checksum. It takes half as much CPU time as SHA-256, so
+/// only buckets that require it get it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ChecksumRequirement {
     wanted: Arc<AtomicBool>,

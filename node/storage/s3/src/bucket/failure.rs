@@ -1,4 +1,4 @@
-//! Converts errors of the SDK to errors of the port, and tells temporary failures from permanent
+//! Converts SDK errors to errors of the port, and distinguishes transient failures from permanent
 //! ones.
 
 use std::error::Error as StdError;
@@ -11,8 +11,9 @@ use zot_storage::Error;
 /// The error code for a multipart upload that does not exist, or no longer exists.
 pub(super) const NO_SUCH_UPLOAD: &str = "NoSuchUpload";
 
-/// Codes of temporary errors. They count more than the status: S3 starts to answer the completion
-/// of a large object with 200 before it knows the result, and an error is then in the body.
+/// Codes of temporary errors. They count more than the status: S3 starts to respond to the
+/// completion of a large object with 200 before it knows the result, and an error is then in the
+/// body.
 const PASSING: [&str; 6] = [
     "InternalError",
     "OperationAborted",
@@ -58,8 +59,8 @@ pub(crate) fn passes<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>)
     }
 }
 
-/// Returns whether S3 answered with this status and, if the answer has a code, with this code. An
-/// answer of 200 with this code in the body counts too.
+/// Returns whether S3 responded with this status and, if the response has a code, with this code. A
+/// response of 200 with this code in the body counts too.
 pub(crate) fn is<E: ProvideErrorMetadata>(
     error: &SdkError<E, HttpResponse>,
     status: u16,

@@ -1,6 +1,7 @@
 //! Lists the bucket. For background work only: each thousand names cost a request.
 //!
-//! A page may be short, or empty, in the middle of a listing. Only `IsTruncated` tells the end.
+//! A result page may be short, or empty, in the middle of a listing. Only `IsTruncated` tells the
+//! end.
 
 use std::ops::ControlFlow;
 
@@ -81,7 +82,7 @@ impl S3Bucket {
         Ok(found)
     }
 
-    /// Returns the next page of multipart uploads that has entries, or the end.
+    /// Returns the next result page of multipart uploads that has entries, or the end.
     pub(super) async fn uploads_page(
         &self,
         prefix: &str,

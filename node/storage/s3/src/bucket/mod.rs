@@ -103,7 +103,7 @@ impl S3Bucket {
     }
 
     /// Returns whether the object that S3 denies access to is absent. If a policy allows listing
-    /// below a prefix only, S3 answers "denied" for absent objects.
+    /// below a prefix only, S3 responds with "denied" for absent objects.
     async fn is_denied_for_absence(&self, key: &str) -> Result<bool> {
         match self.objects_page(key, None, 1).await {
             Ok(first) => Ok(first.first().is_none_or(|first| first.what != key)),
@@ -346,7 +346,7 @@ fn at(mut request: HttpRequest, endpoint: &str) -> std::result::Result<HttpReque
     Ok(request)
 }
 
-/// Returns the size of the whole object from an answer.
+/// Returns the size of the whole object from a response.
 fn found(key: &str, answer: &GetObjectOutput, range: Option<ByteRange>) -> Result<u64> {
     let size = match answer.content_range() {
         Some(range) => range.rsplit('/').next().and_then(|total| total.parse().ok()),

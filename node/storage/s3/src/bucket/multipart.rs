@@ -1,4 +1,4 @@
-//! Uploads of objects in parts.
+//! Multipart uploads.
 
 use aws_sdk_s3::{
     primitives::ByteStream,

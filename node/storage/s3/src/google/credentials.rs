@@ -28,7 +28,7 @@ use zot_bucket::{
 
 use super::external_account::{ExternalAccount, built};
 
-/// The right to read and write objects.
+/// The OAuth scope for reading and writing objects.
 const SCOPE: &str = "https://www.googleapis.com/auth/devstorage.read_write";
 
 /// How long a token that a key signs is valid.

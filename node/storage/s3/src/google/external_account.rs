@@ -15,7 +15,7 @@ use zot_bucket::{
 
 use super::link::encoded;
 
-/// The scope of tokens. What the account may do is decided by its roles.
+/// The scope of tokens. The account's roles determine its permissions.
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 
 /// The end of the URL at which Google gives tokens of a service account.
@@ -157,7 +157,7 @@ impl ProviderTokenSource {
     }
 }
 
-/// Reads the answer with a token of a service account.
+/// Reads the response with a token of a service account.
 fn impersonated(answer: &Value) -> Option<AccessToken> {
     let end = humantime::parse_rfc3339(answer.get("expireTime")?.as_str()?).ok()?;
     let left = end.duration_since(SystemTime::now()).ok()?;

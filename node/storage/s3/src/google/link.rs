@@ -1,4 +1,4 @@
-//! Links with which any client can read an object of Google Cloud Storage for a while.
+//! Presigned URLs for objects in Google Cloud Storage.
 
 use std::{
     fmt::Write as _,
@@ -18,10 +18,11 @@ use super::GoogleLogin;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const ESCAPED_IN_PATHS: &AsciiSet = &ESCAPED.remove(b'/');
 
-/// How long no links are signed after that failed. Clients get blobs from the registry meanwhile.
+/// How long no presigned URLs are signed after that failed. Clients get blobs from the registry
+/// meanwhile.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Signs links to the objects of a bucket. Only service accounts can.
+/// Signs presigned URLs to the objects of a bucket. Only service accounts can.
 #[derive(Debug, Clone)]
 pub(crate) struct GoogleLinks {
     login: Arc<GoogleLogin>,
@@ -56,7 +57,8 @@ impl GoogleLinks {
         Self { login, client, endpoint, bucket, failed: Arc::default() }
     }
 
-    /// Returns a link that is valid from `now` on. Returns `None` if the login cannot sign one.
+    /// Returns a presigned URL that is valid from `now` on. Returns `None` if the login cannot sign
+    /// one.
     pub(crate) async fn sign(
         &self,
         object: &str,

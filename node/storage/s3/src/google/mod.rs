@@ -1,8 +1,8 @@
 //! The driver of `storageDriver` with the name `gcs`: a bucket of Google Cloud Storage.
 //!
 //! Google's XML API takes the requests of S3, with its multipart uploads, ranges and lists. Only
-//! the login differs: requests have an access token in place of a signature, and no headers of
-//! Amazon. Signed links have a format of their own.
+//! authentication differs: requests have an access token in place of a signature, and no Amazon
+//! headers. Presigned URLs have a format of their own.
 //!
 //! # Limits
 //! - Parts have 5 MiB to 5 GiB; an upload has at most 10,000 of them. Google keeps the parts of an

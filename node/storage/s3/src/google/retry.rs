@@ -1,5 +1,4 @@
-//! Sends requests again that Google rejects because there were too many, after the time that it
-//! names.
+//! Retries requests that Google throttles, after the delay that it specifies.
 
 use std::time::Duration;
 

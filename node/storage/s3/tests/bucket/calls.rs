@@ -152,7 +152,7 @@ async fn an_image_of_ten_layers_takes_one_call_a_layer_and_one_to_pull() {
         );
 
         // The image's layout needs a pointer for each layer, and the config, manifest, index and
-        // marker. Before that, the registry looks for an index that is newer or of another program.
+        // marker. Before that, the registry looks for an index that is newer or of another tool.
         // There is none, so it also checks the bucket.
         engine.content.project().await.unwrap();
         assert_eq!(

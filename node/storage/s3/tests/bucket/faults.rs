@@ -19,7 +19,7 @@ use crate::{
 /// Longer than any correct timeout on any machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Returns limits with short timeouts, for a server that does not answer.
+/// Returns limits with short timeouts, for a server that does not respond.
 fn hasty() -> BucketLimits {
     BucketLimits {
         connect: Duration::from_millis(300),
@@ -106,7 +106,7 @@ async fn a_server_that_is_overloaded_is_tried_again_and_then_unavailable() {
 
     let (bytes, before) = (content(1000), store.calls());
     proxy.cuts.refuse(usize::MAX);
-    // The open connection ends with its next answer.
+    // The open connection ends with its next response.
     proxy.cuts.cut(1, 0);
     store.put(&key(&bytes), bytes.clone()).await.ok();
     let failed = store.put(&key(&bytes), bytes.clone()).await.unwrap_err();
@@ -199,7 +199,7 @@ async fn an_upload_whose_completion_failed_is_completed_later() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_that_is_gone_is_not_taken_for_a_blob() {
     needs_server!("faults::an_upload_that_is_gone_is_not_taken_for_a_blob");
-    // Another process has aborted the upload, before or after a request without an answer.
+    // Another process has aborted the upload, before or after a request without a response.
     for completions in [vec![Completion::Unknown], vec![Completion::Dropped, Completion::Unknown]] {
         let dropped = completed(completions).await.unwrap_err();
         assert!(error_chain(&dropped).contains("it is missing"), "{dropped:?}");

@@ -1,4 +1,4 @@
-//! Buckets of Google Cloud Storage, with a server that answers as its manual says.
+//! Google Cloud Storage buckets, with a mock server that follows Google's documentation.
 
 use std::{process::Command, time::Duration};
 

@@ -22,7 +22,7 @@ async fn open(rule: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static) 
         .unwrap()
 }
 
-/// A page with keys. `next` is the token of a truncated page; an empty one is left out.
+/// A result page with keys. `next` is the token of a truncated page; an empty one is left out.
 fn page(keys: &[String], next: Option<&str>) -> Reply {
     let keys: Vec<_> =
         keys.iter().map(|key| format!("<Contents><Key>{key}</Key></Contents>")).collect();

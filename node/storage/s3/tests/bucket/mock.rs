@@ -1,4 +1,4 @@
-//! A bucket whose answers a test chooses, for cases that the real server cannot produce.
+//! A bucket whose responses a test chooses, for cases that the real server cannot produce.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ pub(crate) struct Request {
     pub(crate) headers: String,
 }
 
-/// An answer.
+/// A response.
 #[derive(Clone, Default)]
 pub(crate) struct Reply {
     pub(crate) status: u16,
@@ -39,7 +39,7 @@ impl Reply {
         }
     }
 
-    /// Returns the answer of an S3 that accepts everything and has no objects.
+    /// Returns the response of an S3 that accepts everything and has no objects.
     fn to(request: &Request) -> Self {
         let ok = |body: &str| Self { status: 200, body: body.to_owned(), ..Self::default() };
         match request.line.split(' ').next().unwrap_or_default() {
@@ -58,7 +58,7 @@ impl Reply {
     }
 }
 
-/// Starts a bucket that answers by a rule, or like S3 if the rule returns `None`. Returns its
+/// Starts a bucket that responds by a rule, or like S3 if the rule returns `None`. Returns its
 /// endpoint.
 pub(crate) async fn bucket(
     rule: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'static,
@@ -76,7 +76,7 @@ pub(crate) async fn bucket(
     endpoint
 }
 
-/// Answers one request and closes the connection.
+/// Responds to one request and closes the connection.
 async fn serve(
     mut client: TcpStream,
     rule: &(dyn Fn(&Request) -> Option<Reply> + Send + Sync),

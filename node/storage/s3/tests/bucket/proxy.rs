@@ -1,4 +1,4 @@
-//! A proxy between the store and the server. It forwards bytes, cuts off answers, loses
+//! A proxy between the store and the server. It forwards bytes, cuts off responses, loses
 //! completions, or adds TLS.
 
 use std::{
@@ -33,7 +33,7 @@ pub(crate) struct Proxy {
 pub(crate) struct Cuts {
     /// The number of connections that will be refused.
     refusals: AtomicUsize,
-    /// The number of answers that will be cut off.
+    /// The number of responses that will be cut off.
     left: AtomicUsize,
     /// The number of bytes before the cut.
     after: AtomicU64,
@@ -43,20 +43,20 @@ pub(crate) struct Cuts {
 
 /// The result of a request to complete a multipart upload.
 pub(crate) enum Completion {
-    /// The server completes the upload, but the answer is lost.
+    /// The server completes the upload, but the response is lost.
     Lost,
-    /// The server does not get the request, and there is no answer.
+    /// The server does not get the request, and there is no response.
     Dropped,
     /// Like [`Self::Dropped`], but the test can act before: it meets the proxy twice at the
     /// barrier.
     Held(Arc<Barrier>),
-    /// The server does not get the request, and the answer says that the upload does not exist.
+    /// The server does not get the request, and the response says that the upload does not exist.
     /// Some servers forget completed uploads, others remember them for a while.
     Unknown,
 }
 
 impl Cuts {
-    /// Cuts off the next answers that are longer than `after` bytes.
+    /// Cuts off the next responses that are longer than `after` bytes.
     pub(crate) fn cut(&self, times: usize, after: u64) {
         self.after.store(after, Ordering::SeqCst);
         self.left.store(times, Ordering::SeqCst);
@@ -67,7 +67,8 @@ impl Cuts {
         self.completions.lock().unwrap().extend(completions);
     }
 
-    /// Answers the first request of the next new connections with `503 SlowDown`, and closes them.
+    /// Responds to the first request of the next new connections with `503 SlowDown`, and closes
+    /// them.
     pub(crate) fn refuse(&self, times: usize) {
         self.refusals.store(times, Ordering::SeqCst);
     }
@@ -146,7 +147,7 @@ const NO_SUCH_UPLOAD: &str = "<Error><Code>NoSuchUpload</Code><Message>The speci
 
 async fn refuse(mut client: TcpStream) {
     // Reads the whole request first. Otherwise, closing would reset the connection before the
-    // client reads the answer.
+    // client reads the response.
     let mut request = Vec::new();
     while !request.windows(4).any(|end| end == b"\r\n\r\n") {
         if !matches!(client.read_buf(&mut request).await, Ok(read) if read > 0) {
@@ -167,7 +168,7 @@ async fn answer(mut client: TcpStream, status: &str, body: &str) {
 }
 
 /// Forwards requests until one end closes or a request must not reach the server. Returns whether
-/// the answer is that the upload does not exist.
+/// the response is that the upload does not exist.
 async fn ask(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
@@ -177,7 +178,7 @@ async fn ask(
     let mut buffer = vec![0; 16 << 10];
     loop {
         let read = from.read(&mut buffer).await?;
-        // Each read starts with a request, because clients wait for an answer before they send the
+        // Each read starts with a request, because clients wait for a response before they send the
         // next one.
         let completes = buffer[..read].starts_with(b"POST ")
             && buffer[..read].windows(9).any(|word| word == b"uploadId=");
@@ -200,7 +201,7 @@ async fn ask(
     }
 }
 
-/// Forwards answers until one end closes or an answer is cut off.
+/// Forwards responses until one end closes or a response is cut off.
 async fn pass(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

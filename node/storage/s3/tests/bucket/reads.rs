@@ -113,7 +113,7 @@ async fn there_is_no_url_for_what_is_not_there_or_cut() {
     assert!(url().await.unwrap().is_some());
 }
 
-/// Returns the server's answer to a client that only has a URL.
+/// Returns the server's response to a client that only has a URL.
 async fn ask(url: &str) -> Vec<u8> {
     let (host, path) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
     let mut stream = TcpStream::connect(host).await.unwrap();

@@ -1,4 +1,4 @@
-//! Buckets with special rules, and proxies before them.
+//! Buckets with special rules, and proxies in front of them.
 
 use std::{
     process::Command,
@@ -58,7 +58,7 @@ async fn a_policy_that_allows_listing_below_the_root_directory_only_is_enough() 
     assert_eq!(store.size(&key(b"absent").into()).await.unwrap(), None);
 }
 
-/// Stores an object of two parts in a bucket that completes it with this answer.
+/// Stores an object of two parts in a bucket that completes it with this response.
 async fn complete(answer: Reply, limits: BucketLimits) -> zot_storage::Result<String> {
     let endpoint = bucket(move |request| request.is("POST", "uploadId=").then(|| answer.clone()));
     let store = open_s3_bucket(&config(&endpoint.await), limits).await.unwrap();

@@ -1,4 +1,4 @@
-//! Tests of backups: copies of a registry in a directory, and what comes back from them.
+//! Tests of backups to a directory, and of restores from them.
 
 mod formats;
 

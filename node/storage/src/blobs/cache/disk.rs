@@ -2,7 +2,7 @@
 //! the cluster's state.
 //!
 //! The cache leaves a part of the disk free. If others need that part, it removes blobs until as
-//! much is free again. It looks every few seconds and before each fetch, and at once when a write
+//! much is free again. It checks every few seconds and before each fetch, and at once when a write
 //! fails for lack of space.
 
 use std::{
@@ -26,7 +26,7 @@ const PARTS_OF_DISK: u64 = 8;
 /// content. The system may not count the space that is missing: a quota, for example.
 const PARTS_OF_CONTENT: u64 = 8;
 
-/// How often the cache looks how full its disk is.
+/// How often the cache checks how full its disk is.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// How often the log says that others need the disk.
@@ -89,7 +89,7 @@ impl BlobCache {
     }
 }
 
-/// Looks how full the disk is until the cache is dropped.
+/// Checks how full the disk is until the cache is dropped.
 pub(super) async fn look(cache: Weak<BlobCache>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;

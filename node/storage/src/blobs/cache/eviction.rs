@@ -1,4 +1,4 @@
-//! Decides what the cache holds. It only counts names and sizes and touches no files.
+//! The eviction policy of the blob cache. It only tracks names and sizes, and touches no files.
 //!
 //! - A new blob is *on trial*. When it is requested again, it is *settled*.
 //! - To make room, the blob on trial that was used least recently is evicted. Settled blobs are

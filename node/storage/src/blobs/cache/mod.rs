@@ -1,4 +1,4 @@
-//! A cache of hot blobs on the local disk, in front of a remote store.
+//! The blob cache: frequently pulled blobs on the local disk, in front of a remote store.
 //!
 //! - It keeps only blobs that are read as a whole. Once it is full, it only admits a blob that is
 //!   requested a second time, so that a client that reads everything once does not evict what is
@@ -7,7 +7,7 @@
 //!   serves them all.
 //! - It never has the only copy of anything and acknowledges nothing. If it fails, reads continue
 //!   from the remote store.
-//! - It leaves a part of its disk free, and gives room back when others need it (`disk`).
+//! - It leaves a part of its disk free, and evicts blobs when others need the space (`disk`).
 
 mod directory;
 mod disk;

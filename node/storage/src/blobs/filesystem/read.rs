@@ -54,7 +54,7 @@ pub(in crate::blobs) async fn read(path: PathBuf, size: u64, range: ByteRange) -
 pub(super) async fn read_aside(path: PathBuf, size: u64) -> Result<Opened> {
     let reading = blocking(move || {
         let file = File::open(&path).map_err(Error::stored_file("open", &path))?;
-        // Otherwise the system reads ahead, and it would look as if others had read the next bytes.
+        // Otherwise the kernel reads ahead, and it would look as if others had read the next bytes.
         fadvise(&file, 0, None, Advice::Random).ok();
         let whole = ByteRange::whole(size).ok_or_else(|| {
             Error::damaged(format!("file `{}`", path.display()), "it should have bytes")
@@ -109,7 +109,7 @@ fn memory(left: u64) -> Vec<u8> {
 }
 
 impl BlobFileReader {
-    /// Opens a file if the system has its name and the next piece in memory. Nothing means that it
+    /// Opens a file if the kernel has its name and the next piece in memory. Nothing means that it
     /// may have to read from disk.
     fn open_cached(path: &Path, size: u64, range: ByteRange) -> Option<Self> {
         let file = openat2(

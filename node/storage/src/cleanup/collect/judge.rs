@@ -1,5 +1,5 @@
-//! Decides about candidates. It changes nothing: a [collection](super::settle) carries the
-//! decisions out, and a [plan](super::plan) reports them.
+//! Evaluates candidates. It changes nothing: a [collection](super::settle) executes the decisions,
+//! and a [plan](super::plan) reports them.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
 /// Tags read at a time.
 const TAGS_AT_A_TIME: usize = 5000;
 
-/// The shortest time until a manifest that another site has yet to fetch is looked at again.
+/// The shortest time until a manifest that another site has yet to fetch is examined again.
 const AWAITED_MIN: Duration = Duration::from_secs(1);
 
 /// Candidates of a repository with their rows, and the manifests that tags point to.
@@ -197,7 +197,7 @@ impl GarbageCollector {
         Ok(Some(RemovalDecision { due: due.max(allowed).max(unneeded), reason }))
     }
 
-    /// When to look again at a manifest that another site has yet to fetch; zero for any other.
+    /// When to re-examine a manifest that another site has yet to fetch; zero for any other.
     async fn awaited_until(
         &self,
         name: &RepositoryName,
@@ -225,7 +225,7 @@ impl GarbageCollector {
 
     /// The time at which content that was last needed at `touched` may be removed.
     pub(super) fn due(&self, candidate: GarbageCandidate, touched: u64, kept_for: Duration) -> u64 {
-        // Collection looks at a candidate only after its own time.
+        // Collection examines a candidate only after its own time.
         after(touched.max(candidate.since), kept_for)
             .max(after(candidate.since, self.content.kept_for.unwrap_or_default()))
     }

@@ -1,7 +1,7 @@
 //! Garbage collection: removes the content of repositories that no tag needs any more.
 //!
 //! Every change that may leave something unneeded also writes a *candidate*: a row with the time,
-//! the repository and the digest. Collection looks at candidates that are old enough, so its cost
+//! the repository and the digest. Collection examines candidates that are old enough, so its cost
 //! depends on what was changed, not on what is stored. A new blob is a candidate until a manifest
 //! needs it. A slow [sweep](super::sweep) finds what has no candidate because a process died.
 //!
@@ -22,8 +22,8 @@
 //! reference, or its transaction conflicts. [`crate::engine::links`] describes the same for shared
 //! bytes.
 //!
-//! While a backup [holds](super::hold) it back, collection removes nothing. It looks before each
-//! part of its work, because it may take long.
+//! While a backup [holds](super::hold) it back, collection removes nothing. It checks for a hold
+//! before each step, because it may take long.
 
 mod bytes;
 mod freed;
@@ -58,8 +58,8 @@ pub use plan::{GarbageCollectionPlan, PlannedRemoval};
 /// Candidates read at a time.
 const PAGE: usize = 5000;
 
-/// Repositories collected at a time, and candidates of each judged at a time: a remote store
-/// answers many requests as fast as one.
+/// Repositories collected at a time, and candidates of each judged at a time: a remote store serves
+/// many requests as fast as one.
 const REPOSITORIES_AT_A_TIME: usize = 8;
 const CANDIDATES_AT_A_TIME: usize = 16;
 
@@ -116,7 +116,7 @@ pub(super) struct GarbageCandidate {
 
 impl GarbageCollector {
     /// Removes unneeded content of the repositories that this process `owns`. If a repository
-    /// fails, the others are still collected. Tells what was removed from each.
+    /// fails, the others are still collected. Reports what was removed from each.
     ///
     /// It does nothing without [`crate::Engine::with_collection`], and until a [sweep](Self::sweep)
     /// has completed a store of an older release.
@@ -277,14 +277,14 @@ impl GarbageCollector {
     }
 }
 
-/// Removed manifests often refer to the same content, which is looked at once.
+/// Removed manifests often refer to the same content, which is examined once.
 fn next_round(mut referred: Vec<GarbageCandidate>) -> Vec<GarbageCandidate> {
     referred.sort_unstable_by_key(|candidate| (candidate.digest, candidate.since));
     referred.dedup();
     referred
 }
 
-/// Replaces the row of a candidate that is looked at again `later`, and removes that of one that is
+/// Replaces the row of a candidate that is examined again `later`, and removes that of one that is
 /// settled.
 fn requeue(
     queue: &mut Transaction,

@@ -1,6 +1,6 @@
-//! Plans a garbage collection: names what it removes, and when, without changing anything.
+//! A dry run of garbage collection: lists what it would remove, and when.
 //!
-//! The decisions are those of a collection. A plan also looks at candidates that are not old enough
+//! The decisions are those of a collection. A plan also examines candidates that are not old enough
 //! yet, and at what they refer to, as if the manifests that go first were gone.
 
 use std::{

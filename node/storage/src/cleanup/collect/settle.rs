@@ -19,7 +19,7 @@ use crate::{
 /// A candidate after the decision about it was carried out.
 pub(super) struct GarbageCandidateOutcome {
     pub(super) candidate: GarbageCandidate,
-    /// When the candidate should count as unneeded since, if it has to be looked at again.
+    /// When the candidate should count as unneeded since, if it has to be examined again.
     pub(super) later: Option<u64>,
     /// Whether a push was using the name of its bytes, so that they are still there.
     pub(super) is_busy: bool,
@@ -48,7 +48,7 @@ impl GarbageCandidateOutcome {
 
 impl GarbageCollector {
     /// Removes a candidate if the repository no longer needs it. If that fails, the candidate is
-    /// looked at again later.
+    /// examined again later.
     pub(super) async fn settle_candidate(
         &self,
         facts: RepositoryFacts<'_>,

@@ -1,4 +1,5 @@
-//! Tells images from what belongs to other images, such as signatures under cosign's tags.
+//! Distinguishes images from artifacts that are attached to other images, such as signatures under
+//! cosign's tags.
 
 use zot_oci::{Digest, RepositoryName, Tag};
 

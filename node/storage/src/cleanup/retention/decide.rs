@@ -1,4 +1,4 @@
-//! Gathers what a policy has to know about a repository, and decides.
+//! Gathers the facts that a retention policy needs about a repository, and evaluates the policy.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -25,11 +25,11 @@ use crate::{
 const PAGE: usize = 1000;
 const MANIFESTS_AT_A_TIME: usize = 500;
 
-/// Manifests looked up at a time: a remote store answers many requests as fast as one.
+/// Manifests looked up at a time: a remote store serves many requests as fast as one.
 const LOOKUPS_AT_A_TIME: usize = 16;
 
 impl GarbageCollector {
-    /// Decides about the tags of a repository, about its manifests without tags, or about both.
+    /// Decides about the tags of a repository, about its untagged manifests, or about both.
     pub(super) async fn decide(
         &self,
         rules: &dyn RetentionRules,

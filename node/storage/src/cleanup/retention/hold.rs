@@ -1,18 +1,18 @@
-//! Holds runs back that a mistake in the rules may have caused.
+//! Retention holds: pauses runs that a mistake in the rules may have caused.
 //!
-//! A rule with a typing error mostly removes much more than the rule before it. So a run waits if
-//! it would remove
+//! A rule with a typo usually removes much more than the rule before it. So a run waits if it would
+//! remove
 //!
-//! - more than half of a repository's tags, or of its images without tags, by rules that are new to
-//!   the repository
+//! - more than half of a repository's tags, or of its untagged images, by rules that are new to the
+//!   repository
 //! - all of its tags, by rules that have never emptied a repository
 //!
 //! Until the time is over, people can correct the rules, or confirm them. Rules that were held for
 //! long enough may remove anything from then on, so a repository that is emptied every night is
 //! held once.
 //!
-//! The memory of held runs is in rows of its own. A release that does not know them removes tags at
-//! once, and does them no harm.
+//! Holds are stored in rows of their own. A release that does not know them removes tags at once,
+//! and does them no harm.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ use crate::{
     },
 };
 
-/// The rules for a repository, as far as they tell whether they are new to it.
+/// The rules for a repository, as far as they show whether they are new to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RulesInForce {
     /// Identifies the rules. Equal rules have the same number in every process.
@@ -53,7 +53,7 @@ pub struct RulesInForce {
 pub struct RetentionHold {
     /// The tags that it would remove, and all tags.
     pub tags: (usize, usize),
-    /// The images without tags that it would remove, and all of them.
+    /// The untagged images that it would remove, and all of them.
     pub untagged: (usize, usize),
     /// The reason for most of these removals, in zot's words.
     pub reason: String,
@@ -180,8 +180,8 @@ impl GarbageCollector {
         Ok(hold)
     }
 
-    /// Remembers that the rules for a repository keep images without tags, so that other rules
-    /// cannot remove them at once.
+    /// Remembers that the rules for a repository keep untagged images, so that other rules cannot
+    /// remove them at once.
     pub(super) async fn note_kept_untagged(&self, name: &RepositoryName) -> Result<()> {
         if !self.content.retention_row(name).await?.0.keeps_untagged {
             self.content
@@ -196,8 +196,8 @@ impl GarbageCollector {
         Ok(())
     }
 
-    /// Whether any repository has, or had, rules that keep images without tags. Mostly none has,
-    /// and no rows of repositories need to be read.
+    /// Whether any repository has, or had, rules that keep untagged images. Mostly none has, and no
+    /// rows of repositories need to be read.
     pub(in crate::cleanup) async fn has_kept_untagged(&self) -> Result<bool> {
         Ok(self.content.metadata.get(&kept_untagged_key()).await?.is_some())
     }
@@ -230,8 +230,8 @@ impl GarbageCollector {
 }
 
 impl ContentStore {
-    /// Notes that a user brings tags back that retention had removed. Returns the time until which
-    /// it leaves the repository alone, in milliseconds since the Unix epoch.
+    /// Notes that a user restores tags that retention had removed. Returns the time until which it
+    /// leaves the repository alone, in milliseconds since the Unix epoch.
     #[boxed]
     pub async fn note_restored(&self, name: &RepositoryName) -> Result<u64> {
         let restored_unix_ms = self.wall.unix_ms();
@@ -281,13 +281,13 @@ pub(super) fn confirmed(in_force: &RulesInForce, keeps_untagged: bool) -> Retent
     }
 }
 
-/// Whether the rules for a repository keep all images without tags.
+/// Whether the rules for a repository keep all untagged images.
 pub(super) fn keeps_untagged(rules: &dyn RetentionRules, name: &RepositoryName) -> bool {
     !rules.untagged(name).are_removed && !rules.limits_untagged(name)
 }
 
-/// Whether a run decides about images without tags. Otherwise garbage collection does, which
-/// removed them before too.
+/// Whether a run decides about untagged images. Otherwise garbage collection does, which removed
+/// them before too.
 pub(super) fn decides_untagged(
     rules: &dyn RetentionRules,
     name: &RepositoryName,

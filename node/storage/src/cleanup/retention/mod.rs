@@ -1,12 +1,12 @@
-//! Retention: removes tags, and manifests without tags, that the policy of their repository does
-//! not keep (`storage.retention`).
+//! Retention: removes tags, and untagged manifests, that the policy of their repository does not
+//! keep (`storage.retention`).
 //!
 //! A policy decides about all tags of a repository together, from the times at which they were
 //! pushed and pulled. A tag is removed like a client removes it, so users can restore it until
 //! [garbage collection](super::collect) removes its manifest.
 //!
-//! Collection also removes manifests without tags, as soon as they are old enough. Only if a policy
-//! has rules for them, retention decides.
+//! Collection also removes untagged manifests, as soon as they are old enough. Only if a policy has
+//! rules for them, retention decides.
 //!
 //! A run that a mistake in the rules may have caused is [held](hold) for a while.
 //!
@@ -74,7 +74,8 @@ pub trait RetentionRules: Debug + Send + Sync {
         false
     }
 
-    /// Returns what tells whether the rules are new to a repository. Without it, no run is held.
+    /// Returns the fingerprint that shows whether the rules are new to a repository. Without it, no
+    /// run is held.
     fn in_force(&self, _repository: &RepositoryName) -> Option<RulesInForce> {
         None
     }
@@ -84,7 +85,7 @@ pub trait RetentionRules: Debug + Send + Sync {
         false
     }
 
-    /// Whether there are rules that keep some manifests without tags. If not, [`Self::untagged`]
+    /// Whether there are rules that keep some untagged manifests. If not, [`Self::untagged`]
     /// decides about them.
     fn limits_untagged(&self, _repository: &RepositoryName) -> bool {
         false
@@ -137,7 +138,7 @@ pub struct KnownTimes {
     pub now_unix_ms: u64,
     /// The beginning of pull statistics. Earlier pulls are unknown.
     pub pulls_since_unix_ms: u64,
-    /// When the metadata were rebuilt. Before that, a tag may have been pushed later than it says.
+    /// When the metadata was rebuilt. Before that, a tag may have been pushed later than it says.
     pub tags_since_unix_ms: u64,
 }
 
@@ -203,7 +204,7 @@ struct RetentionScope {
 }
 
 impl GarbageCollector {
-    /// Decides about all tags of a repository, and its manifests without tags, and changes nothing.
+    /// Decides about all tags of a repository, and its untagged manifests, and changes nothing.
     #[boxed]
     pub async fn plan_retention(
         &self,
@@ -214,7 +215,7 @@ impl GarbageCollector {
     }
 
     /// Removes from the repositories that this process `owns` what their policies do not keep. If a
-    /// repository fails, the others are still looked at. In a dry run, logs what it would remove.
+    /// repository fails, the others are still examined. In a dry run, logs what it would remove.
     ///
     /// It does nothing without [`crate::Engine::with_collection`], and removes nothing until a
     /// [sweep](Self::sweep) has completed a store of an older release.

@@ -6,8 +6,7 @@ use std::{collections::HashMap, time::Duration};
 use super::{RetentionHold, RulesInForce, TagDecision};
 use crate::metadata::rows::{RetentionRow, RulesRow};
 
-/// How long retention leaves a repository alone after a user has brought tags back that it had
-/// removed.
+/// How long retention leaves a repository alone after a user has restored tags that it had removed.
 pub(super) const RESTORED_FOR: Duration = Duration::from_secs(72 * 60 * 60);
 
 /// How much a run would remove from a repository. Signatures and other attachments do not count.

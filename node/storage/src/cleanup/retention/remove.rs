@@ -79,8 +79,7 @@ impl GarbageCollector {
         Ok(is_removed)
     }
 
-    /// Removes manifests without tags, unless a client has pulled or needed them since the
-    /// decision.
+    /// Removes untagged manifests, unless a client has pulled or needed them since the decision.
     pub(super) async fn remove_untagged(
         &self,
         rules: UntaggedRules,

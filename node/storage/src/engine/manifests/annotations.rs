@@ -1,4 +1,4 @@
-//! Refuses images that lack annotations which every image must have (`extensions.lint`).
+//! Rejects images that lack mandatory annotations (`extensions.lint`).
 
 use serde_json::Value;
 use zot_contract::{Blobs as _, CallContext, ManifestPush, RegistryError, Result};

@@ -1,5 +1,5 @@
-//! Earlier values of tags, and deleted manifests: what users can bring back until garbage
-//! collection removes the content.
+//! Tag history and deleted manifests: what users can restore until garbage collection removes the
+//! content.
 
 use std::collections::HashSet;
 

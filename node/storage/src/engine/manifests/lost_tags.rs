@@ -1,4 +1,4 @@
-//! Brings back all tags that a repository has lost, or those that retention has removed since a
+//! Restores all deleted tags of a repository, or those that retention has removed since a given
 //! time.
 
 use std::{
@@ -22,7 +22,7 @@ use crate::{
 /// Rows read at a time.
 const PAGE: usize = 1000;
 
-/// Manifests restored at a time, so that they share syncs of the disk, or answers of a remote
+/// Manifests restored at a time, so that they share syncs of the disk, or responses of a remote
 /// store.
 const MANIFESTS_AT_A_TIME: usize = 32;
 
@@ -53,12 +53,12 @@ struct LostTags {
     by_retention: bool,
 }
 
-/// Lost tags by manifest, and by whether they were copied from another registry.
+/// Lost tags by manifest, and by whether they were copied from an upstream.
 type LostByManifest = BTreeMap<(Digest, bool), LostTags>;
 
 impl Engine {
     /// Points all deleted tags of a repository to their last manifests again, or only those that
-    /// retention has removed since a time. Leaves tags alone that exist. Tells how many manifests
+    /// retention has removed since a time. Leaves tags alone that exist. Reports how many manifests
     /// are done, of how many.
     ///
     /// Retention then leaves the repository alone for a while, so that its next run does not remove
@@ -80,7 +80,7 @@ impl Engine {
         let (done, all) = (AtomicUsize::new(0), lost.len());
         let restoring = lost.into_iter().map(|((digest, is_copy), LostTags { tags, .. })| {
             let done = &done;
-            // A copy from another registry stays one, so that later copies may move it.
+            // A copy from an upstream stays one, so that later copies may move it.
             let cx = CallContext { is_internal: is_copy, ..cx.clone() };
             async move {
                 let restored = self.restore_lost(&cx, name, digest, &tags).await;

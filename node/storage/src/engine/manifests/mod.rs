@@ -173,7 +173,7 @@ impl Engine {
             (BytesLocation::Own, Bytes::new(), place)
         };
         let now = self.content.wall.unix_ms();
-        // Copies of other registries' images come all at once.
+        // Copies of upstream images come all at once.
         let waits_for_index = push.tags.is_empty() && manifest.subject.is_none() && !cx.is_internal;
         Ok(ManifestRow {
             media_type: push.media_type.to_string(),

@@ -25,22 +25,23 @@
 //! itself, and the deletion then finds the manifest. For this to be complete, the push has to note
 //! the mark's version *before* it writes the first reference.
 //!
-//! *A tag may only be created, or only be moved*, depending on the client's rights. The push reads
-//! such tags first, to give the client a clear answer, and their presence or absence is also a
-//! condition of the transaction that writes them. If that fails, the push starts over and reads
-//! them again. Such tags are written before others, so that they are in the manifest's transaction
-//! if there is room. A tag that was written before the push had to start over is not checked again.
+//! *A tag may only be created, or only be moved*, depending on the client's permissions. The push
+//! reads such tags first, to give the client a clear response, and their presence or absence is
+//! also a condition of the transaction that writes them. If that fails, the push starts over and
+//! reads them again. Such tags are written before others, so that they are in the manifest's
+//! transaction if there is room. A tag that was written before the push had to start over is not
+//! checked again.
 //!
-//! *Other systems are told* about each change of a tag. So that the order of events is that of the
+//! *Sinks get an event* for each change of a tag. So that the order of events is that of the
 //! changes, the push then needs each tag to be as it has read it. Without events, the last of
 //! several pushes at the same time wins, and none of them starts over.
 //!
-//! *An image of another registry is copied while a client pushes one of its tags.* The client's
-//! push stays. So a copy needs its tags to be as it has read them too.
+//! *An upstream image is copied while a client pushes one of its tags.* The client's push stays. So
+//! a copy needs its tags to be as it has read them too.
 //!
-//! *Another member of the cluster gets the same push*, because this one did not answer: see
+//! *Another member of the cluster gets the same push*, because this one did not respond: see
 //! [`crate::engine::operations`]. From step 3 on, no transaction succeeds after the push was
-//! answered. References that are written late do no harm.
+//! acknowledged. References that are written late do no harm.
 //!
 //! *A client deletes the same manifest* while it is pushed again, or garbage collection removes it.
 //! Each transaction that removes its row or its references writes the mark too. So step 3
@@ -86,7 +87,7 @@ impl Engine {
         }
         check_tags(repository, push, &found)?;
         let home = RowKey::Repository(repository.clone());
-        // Pulls of other registries' images always work.
+        // Pulls of upstream images always work.
         if let Some(limit) = self
             .repository_limit
             .as_ref()
@@ -211,8 +212,8 @@ impl Engine {
                     None => return Err(RegistryError::ManifestBlobUnknown { repository, digest }),
                 },
             };
-            // Clients have to state the size of each blob correctly. Images of other registries are
-            // stored as they are.
+            // Clients have to state the size of each blob correctly. Upstream images are stored as
+            // they are.
             if size != blob.size && origin == ManifestOrigin::Client {
                 return Err(RegistryError::wrong_size(blob, size));
             }

@@ -24,7 +24,7 @@ pub struct ReceivedChange<'a> {
     pub change: &'a StampedChange,
     /// The manifest of a push, without tags. The repository has everything that it needs.
     pub manifest: Option<&'a ManifestPush>,
-    /// The queue for the site that it comes from, which need not be told about it.
+    /// The queue for the site that it comes from, which need not be notified of it.
     pub from: u64,
     /// Whether it may point a tag that exists to another manifest.
     pub may_move: bool,

@@ -10,8 +10,8 @@ use crate::{
     metadata::{Row, RowKey},
 };
 
-/// The most bytes of an entry in a row. DynamoDB accepts rows of 400 KB, and a page of the list
-/// reads many rows; annotations can be as large as a whole manifest.
+/// The most bytes of an entry in a row. DynamoDB accepts rows of 400 KB, and a result page of the
+/// list reads many rows; annotations can be as large as a whole manifest.
 const ROW_BYTES_MAX: usize = 64 << 10;
 
 /// An entry in the list of referrers, as it is stored.

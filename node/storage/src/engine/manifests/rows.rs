@@ -107,7 +107,7 @@ impl PushRows {
         }
     }
 
-    /// Adds changes that remember the earlier value of a tag, or tell of the new one.
+    /// Adds changes that remember the earlier value of a tag, or that report the new one.
     pub(super) fn remember(&mut self, tag: &Tag, changes: impl IntoIterator<Item = RowChange>) {
         self.tags.entry(tag.clone()).or_default().changes.extend(changes);
     }

@@ -1,4 +1,4 @@
-//! Closing an engine whose stores do not answer.
+//! Closing an engine whose stores do not respond.
 
 use std::time::Duration;
 

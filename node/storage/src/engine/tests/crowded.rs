@@ -1,4 +1,4 @@
-//! More uploads than there is room for, and abandoned ones.
+//! More uploads than the limit allows, and abandoned ones.
 
 use std::time::Duration;
 

@@ -23,7 +23,7 @@ pub(crate) struct UploadContent {
     staging: StagingProperties,
     /// The last operation that wrote to it.
     pub(super) written: Option<LastUploadWrite>,
-    /// The announced length of the last body, if it should have brought the whole blob;
+    /// The announced length of the last body, if it should have contained the whole blob;
     /// otherwise 0.
     pub(super) whole: u64,
     /// Whether the stored bytes may differ from the hashed ones, because a failed write could not
@@ -70,8 +70,8 @@ fn hasher(algorithm: DigestAlgorithm, staging: StagingProperties) -> DigestHashe
 }
 
 /// The hash state for the session. If an upload resumes without reading its bytes again, this is
-/// the hasher's state. Otherwise it is the digest, which tells on any processor whether the bytes
-/// are the same.
+/// the hasher's state. Otherwise it is the digest, which shows on any CPU whether the bytes are the
+/// same.
 fn hash_state(hasher: &DigestHasher, staging: StagingProperties) -> Vec<u8> {
     if staging.durable_when_flushed {
         hasher.state()

@@ -1,4 +1,4 @@
-//! Ends uploads whose clients are gone.
+//! Expires abandoned uploads.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
     sessions::UploadSessionStore,
 };
 
-/// Uploads ended at a time to make room: a remote store answers many requests as fast as one.
+/// Uploads ended at a time to make room: a remote store serves many requests as fast as one.
 const ENDED_AT_A_TIME: usize = 32;
 
 impl Engine {

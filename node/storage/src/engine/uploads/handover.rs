@@ -80,7 +80,7 @@ impl Engine {
             return Ok(None);
         };
         // Another process may be turning the upload into a blob. Wait for it, unless this is
-        // another attempt at the same operation because that process did not answer. A wrong clock
+        // another attempt at the same operation because that process did not respond. A wrong clock
         // neither protects an upload nor blocks it for long.
         let is_same = operation.is_some_and(|operation| {
             operation.again && saved.operation == operation.id.as_bytes()[..]
@@ -168,8 +168,8 @@ impl Engine {
         if outcome == CommitOutcome::Committed || (attempted.is_none() && replaced.is_none()) {
             return Ok(outcome);
         }
-        // An earlier save may have succeeded without an answer, or the store may have lost the last
-        // save, or all sessions.
+        // An earlier save may have succeeded without a response, or the store may have lost the
+        // last save, or all sessions.
         let found = match self.sessions.load(upload.id).await {
             Err(_) if attempted.is_none() => return Ok(CommitOutcome::Conflict),
             found => found?.map(|saved| saved.revision),

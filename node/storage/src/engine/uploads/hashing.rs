@@ -1,8 +1,8 @@
 //! Hashes uploads while their bytes are written.
 //!
-//! Some processors hash several streams in little more time than one. There, threads hash what
-//! several uploads have gathered, together. No upload waits for others to have data: the busier the
-//! threads are, the more they find for the next run.
+//! Some CPUs hash several streams in little more time than one. There, threads hash what several
+//! uploads have gathered, together. No upload waits for others to have data: the busier the threads
+//! are, the more they find for the next run.
 
 use std::{
     collections::VecDeque,
@@ -118,7 +118,7 @@ struct UploadBatchesState {
     /// after a panic.
     hasher: Option<DigestHasher>,
     batches: VecDeque<HashingBatch>,
-    /// Whether the line is in the queue of the threads, or being hashed.
+    /// Whether the stream is in the queue of the threads, or being hashed.
     queued: bool,
 }
 
@@ -136,8 +136,8 @@ struct HashingTask {
 }
 
 impl UploadBatches {
-    /// Adds a batch. `begin` is the hasher for the first batch. Returns whether the line has to be
-    /// queued.
+    /// Adds a batch. `begin` is the hasher for the first batch. Returns whether the stream has to
+    /// be queued.
     fn add(&self, begin: Option<DigestHasher>, batch: HashingBatch) -> bool {
         let mut waiting = self.0.lock();
         if begin.is_some() {
@@ -147,7 +147,7 @@ impl UploadBatches {
         !std::mem::replace(&mut waiting.queued, true)
     }
 
-    /// Takes the next batch. After a panic, drops all batches, which tells the uploads that wait
+    /// Takes the next batch. After a panic, drops all batches, which notifies the uploads that wait
     /// for them.
     fn take(self: Arc<Self>) -> Option<HashingTask> {
         let mut waiting = self.0.lock();
@@ -162,7 +162,8 @@ impl UploadBatches {
 }
 
 impl HashingTask {
-    /// Sends the hasher to the upload that waits for it. Returns the line if it has another batch.
+    /// Sends the hasher to the upload that waits for it. Returns the stream if it has another
+    /// batch.
     fn finish(self) -> Option<Arc<UploadBatches>> {
         let mut waiting = self.line.0.lock();
         waiting.hasher = Some(self.hasher.clone());
@@ -178,7 +179,7 @@ impl HashingTask {
 /// The threads that hash for all uploads of the process. They end with it.
 struct HashingThreads(Arc<HashingQueue>);
 
-/// The lines with a waiting batch and none being hashed.
+/// The streams with a waiting batch and none being hashed.
 #[derive(Default)]
 struct HashingQueue {
     lines: Mutex<VecDeque<Arc<UploadBatches>>>,
@@ -204,7 +205,7 @@ impl HashingThreads {
         (started > 0).then_some(Self(queue))
     }
 
-    /// Queues a batch. `begin` is the hasher for the first one of its line.
+    /// Queues a batch. `begin` is the hasher for the first one of its stream.
     fn hand_over(
         &self,
         line: &Arc<UploadBatches>,
@@ -226,8 +227,8 @@ impl HashingQueue {
         }
     }
 
-    /// Waits for a line, and takes all that are there by then, up to the number that can be hashed
-    /// together.
+    /// Waits for a stream, and takes all that are there by then, up to the number that can be
+    /// hashed together.
     fn next(&self) -> Vec<Arc<UploadBatches>> {
         let mut lines = self.lines.lock();
         self.came.wait_while(&mut lines, |lines| lines.is_empty());
@@ -242,7 +243,7 @@ impl HashingQueue {
             if catch_unwind(AssertUnwindSafe(|| hash(&mut works))).is_ok() {
                 self.push(works.into_iter().filter_map(HashingTask::finish));
             } else {
-                // Dropping the batches tells the uploads that wait for them.
+                // Dropping the batches notifies the uploads that wait for them.
                 for work in works {
                     *work.line.0.lock() = UploadBatchesState::default();
                 }

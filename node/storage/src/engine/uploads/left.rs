@@ -1,4 +1,4 @@
-//! Uploads that left the memory of this process and continue from their saved sessions.
+//! Uploads that were evicted from the memory of this process and resume from their saved sessions.
 
 use std::collections::VecDeque;
 

@@ -4,8 +4,8 @@
 //! | file | does |
 //! |---|---|
 //! | `open.rs` | holds the uploads in memory, up to a limit |
-//! | `left.rs` | remembers the uploads that had to leave the memory |
-//! | `expiry.rs` | ends uploads whose clients are gone |
+//! | `left.rs` | tracks the uploads that were evicted from memory |
+//! | `expiry.rs` | expires abandoned uploads |
 //! | `handover.rs` | saves and resumes sessions, so that another process can continue |
 //! | `body.rs` | reads the body of a request |
 //! | `content.rs`, `hashing.rs` | store and hash the bytes |

@@ -90,8 +90,8 @@ pub(crate) struct KnownSession {
     /// The revision before that. It is stored again if the store loses its latest writes, as Redis
     /// does when a replica takes over.
     pub(super) replaced: Option<u64>,
-    /// A later revision whose save failed or was not answered. Anything newer than `revision` may
-    /// be in the memory of this process alone.
+    /// A later revision whose save failed or got no response. Anything newer than `revision` may be
+    /// in the memory of this process alone.
     pub(super) attempted: Option<u64>,
 }
 
@@ -210,7 +210,7 @@ impl OpenUploads {
         self.resuming.get(hasher.finish() as usize % RESUMING_MAX).unwrap_or(first).lock().await
     }
 
-    /// Remembers whether the sessions store answered, and logs it when that changes.
+    /// Remembers whether the sessions store responded, and logs it when that changes.
     pub(crate) fn sessions_reached(&self, failure: Option<&crate::Error>) {
         match (self.sessions_lost.swap(failure.is_some(), Ordering::AcqRel), failure) {
             (false, Some(error)) => {

@@ -18,8 +18,8 @@ use crate::{
     },
 };
 
-/// How much longer than others a blob from another registry waits for its manifest, in
-/// milliseconds: a day, because the other blobs of a large image come one after the other.
+/// How much longer than others a blob from an upstream waits for its manifest, in milliseconds: a
+/// day, because the other blobs of a large image come one after the other.
 const COPIED_LONGER_MS: u64 = 24 * 60 * 60 * 1000;
 
 impl Engine {

@@ -1,5 +1,5 @@
-//! Removes all rows that a rebuild reads from image layouts. The records of users stay, because
-//! they exist only here.
+//! Removes all rows that a rebuild reads from image layouts. User records stay, because they exist
+//! only here.
 
 use std::{fs, io, panic::AssertUnwindSafe, path::Path};
 

@@ -1,4 +1,4 @@
-//! Space that is kept for deletions.
+//! Disk space that is reserved for deletions.
 //!
 //! A store on a full disk could not free any space: redb needs some to write that a row is gone,
 //! and so does the image layout without the deleted image. So a file beside the database takes up a

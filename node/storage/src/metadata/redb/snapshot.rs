@@ -1,4 +1,4 @@
-//! The rows of one moment, for reading many of them while others change.
+//! A consistent snapshot of the rows, for long reads during concurrent changes.
 
 use std::{fmt, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Rows of events.
+//! Event rows.
 
 use prost::Message;
 

@@ -49,10 +49,10 @@ pub(crate) struct RepositoryRow {
 }
 
 /// An `index.json` whose content is in the rows. If the file on the disk is another one, another
-/// program wrote it.
+/// tool wrote it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct AgreedIndex {
-    /// The seal that this registry wrote into the file; empty if another program wrote the file.
+    /// The seal that this registry wrote into the file; empty if another tool wrote the file.
     #[prost(string, tag = "1")]
     pub(crate) seal: String,
     /// The file's size in bytes and its modification time; zeros if the store of layouts does not
@@ -101,7 +101,7 @@ pub(crate) enum ImageOrigin {
     Unknown = 0,
     /// A client pushed it.
     Pushed = 1,
-    /// It was copied from another registry.
+    /// It was copied from an upstream.
     Copied = 2,
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct ManifestRow {
     /// The place that the blob store chose for the bytes; empty if they are stored under their key.
     #[prost(string, tag = "8")]
     pub(crate) place: String,
-    /// The last time that a client was told that the repository has the manifest, as far as that
+    /// The last time that a client learned that the repository has the manifest, as far as that
     /// keeps it from being removed.
     #[prost(uint64, tag = "9")]
     pub(crate) touched_unix_ms: u64,
@@ -283,7 +283,7 @@ pub(crate) struct RetentionRow {
     /// long enough.
     #[prost(bool, tag = "2")]
     pub(crate) is_confirmed: bool,
-    /// Whether they keep images without tags.
+    /// Whether they keep untagged images.
     #[prost(bool, tag = "3")]
     pub(crate) keeps_untagged: bool,
     /// The rules whose run is held, and since when.
@@ -291,7 +291,7 @@ pub(crate) struct RetentionRow {
     pub(crate) held: u64,
     #[prost(uint64, tag = "5")]
     pub(crate) held_since_unix_ms: u64,
-    /// When a user brought tags back that retention had removed.
+    /// When a user restored tags that retention had removed.
     #[prost(uint64, tag = "6")]
     pub(crate) restored_unix_ms: u64,
 }

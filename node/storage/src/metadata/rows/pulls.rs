@@ -1,4 +1,4 @@
-//! The row with the pulls of a tag or a manifest.
+//! The row with the pull statistics of a tag or a manifest.
 
 use prost::Message;
 

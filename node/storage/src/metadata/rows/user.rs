@@ -1,4 +1,4 @@
-//! Rows of users.
+//! User rows.
 
 use prost::Message;
 use uuid::Uuid;

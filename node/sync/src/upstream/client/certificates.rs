@@ -1,4 +1,4 @@
-//! TLS towards a registry, from `tlsVerify` and `certDir`.
+//! TLS for connections to an upstream, from `tlsVerify` and `certDir`.
 
 use std::{
     fs, io,

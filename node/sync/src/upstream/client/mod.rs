@@ -1,5 +1,5 @@
-//! HTTP clients for one registry and for the hosts that it names: token services, stores of blobs,
-//! registries that it has moved to.
+//! HTTP clients for one upstream and for the hosts that it names: token services, blob stores, and
+//! registries that it redirects to.
 
 mod certificates;
 mod resolver;
@@ -154,7 +154,7 @@ fn builder(config: &SyncRegistry, tls: ClientConfig) -> ClientBuilder {
     }
 }
 
-/// Reads a whole answer. Fails if it has more than `most` bytes.
+/// Reads a whole response. Fails if it has more than `most` bytes.
 pub(super) async fn read_whole(
     mut answer: Response,
     most: usize,

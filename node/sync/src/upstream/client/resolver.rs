@@ -1,5 +1,5 @@
-//! Keeps a registry on the internet from sending requests to addresses inside this network, such as
-//! the metadata service of a cloud.
+//! Protects against server-side request forgery (SSRF): keeps a public upstream from directing
+//! requests to internal addresses, such as a cloud's metadata service.
 //!
 //! Only the target counts, not the proxy on the way there. A proxy finds the addresses of names
 //! itself, and its own rules say what it may reach.

@@ -1,4 +1,4 @@
-//! Usernames and passwords for other registries, from `credentialsFile` or a helper.
+//! Upstream usernames and passwords, from `credentialsFile` or a credential helper.
 
 use std::{
     collections::HashMap,
@@ -33,7 +33,7 @@ pub(in crate::upstream) enum UpstreamCredentials {
     Issued(UpstreamCredentialHelper),
 }
 
-/// A user of another registry.
+/// A user of an upstream.
 #[derive(Debug, Clone)]
 pub(super) struct UpstreamAccount {
     pub(super) name: String,

@@ -1,4 +1,4 @@
-//! Finds logins of Docker that zot would use. They are not used here: with them, all clients of
+//! Finds Docker credentials that zot would use. They are not used here: with them, all clients of
 //! this registry could pull the private images of the user who runs it.
 
 use std::{fs, path::Path};

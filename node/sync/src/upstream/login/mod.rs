@@ -1,4 +1,5 @@
-//! Logs in to hosts as they require: with a password, or with a token from their token service.
+//! Authenticates to hosts as they require: with a password, or with a token from their token
+//! service.
 
 mod authorization;
 mod challenge;
@@ -117,8 +118,8 @@ impl HostLogin {
         }
     }
 
-    /// Returns whether a status may mean that the credentials have expired. Not all hosts answer
-    /// 401 then: ECR answers 403, and its public registry 400.
+    /// Returns whether a status may mean that the credentials have expired. Not all hosts respond
+    /// with 401 then: ECR responds with 403, and its public registry 400.
     pub(super) fn may_renew(
         &self,
         status: StatusCode,
@@ -147,7 +148,7 @@ impl HostLogin {
         // refuse that too.
         let follows_token =
             !repository.is_empty() && refused.is_some_and(|refused| !refused.is_password);
-        // Only an answer of 401 has a challenge.
+        // Only a response of 401 has a challenge.
         let found = UpstreamChallenge::among(headers)
             .filter(|challenge| !(follows_token && *challenge == UpstreamChallenge::Basic));
         let Some(challenge) = found.or_else(|| before.clone()) else { return Ok(None) };
@@ -166,9 +167,9 @@ impl HostLogin {
         Ok(shown.filter(|shown| refused.is_none_or(|refused| refused.header != shown.header)))
     }
 
-    /// Learns from the answer to a request with credentials. A refused password says nothing about
-    /// the requested image, so it is an error. A refused token mostly means that the repository
-    /// does not exist.
+    /// Learns from the response to a request with credentials. A refused password says nothing
+    /// about the requested image, so it is an error. A refused token mostly means that the
+    /// repository does not exist.
     pub(super) fn judge(
         &self,
         status: StatusCode,

@@ -26,10 +26,10 @@ use crate::{
 const TOKEN_VALID_FOR: Duration = Duration::from_secs(60);
 /// A token is replaced this long before it expires.
 const TOKEN_SPARE: Duration = Duration::from_secs(10);
-/// The largest answer of a token service, in bytes.
+/// The largest response of a token service, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// The answer of a token service.
+/// The response of a token service.
 #[derive(Deserialize)]
 pub(in crate::upstream) struct RegistryTokenResponse {
     token: Option<String>,

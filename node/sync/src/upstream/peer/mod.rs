@@ -58,7 +58,7 @@ pub enum PeerError {
 }
 
 impl PeerError {
-    /// Creates the error for a registry that does not answer.
+    /// Creates the error for a registry that does not respond.
     pub fn unreachable(reason: impl Into<String>) -> Self {
         Self::Unreachable { reason: reason.into(), pause: UNREACHABLE_PAUSE }
     }
@@ -169,7 +169,7 @@ impl PeerRequests {
         })
     }
 
-    /// Returns a successful answer, and the error for any other.
+    /// Returns a successful response, and the error for any other.
     async fn succeeded(&self, answer: Response, repository: &str) -> Result<Response, PeerError> {
         let (status, host) = (answer.status(), self.host());
         if status.is_success() {

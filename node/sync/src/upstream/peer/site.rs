@@ -29,13 +29,13 @@ const DOWNLOADS_MAX: u32 = 32;
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(500));
 /// How long a manifest or a list of referrers may take.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The longest answer to a message, in bytes.
+/// The longest response to a message, in bytes.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// The line to another site.
+/// The connection to another site.
 #[async_trait::async_trait]
 pub trait SiteLink: fmt::Debug + Send + Sync {
-    /// Sends a message about a repository, and returns the answer.
+    /// Sends a message about a repository, and returns the response.
     async fn exchange(
         &self,
         repository: &RepositoryName,
@@ -101,7 +101,7 @@ impl fmt::Debug for SiteDownloads {
     }
 }
 
-/// The line to another site over HTTP.
+/// The connection to another site over HTTP.
 #[derive(Debug)]
 pub struct SiteClient {
     requests: PeerRequests,

@@ -34,9 +34,9 @@ use crate::upstream::{
     request::MANIFESTS,
 };
 
-/// How long an answer may take.
+/// How long a response may take.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long an upload may take no bytes. Registries check a large blob before they answer.
+/// How long an upload may take no bytes. Registries check a large blob before they respond.
 const STALLED_MAX: Duration = Duration::from_secs(5 * 60);
 /// The longest upload of one blob.
 const UPLOAD_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -190,7 +190,7 @@ impl TargetClient {
         }
     }
 
-    /// Returns the successful answer to a request, or nothing after a 404.
+    /// Returns the successful response to a request, or nothing after a 404.
     async fn find(
         &self,
         method: Method,
@@ -213,7 +213,7 @@ impl TargetClient {
         describe: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
     ) -> Result<Response, PeerError> {
         let url = self.0.url(repository.as_str(), path)?;
-        // The limit of a request includes the body of its answer.
+        // The limit of a request includes the body of its response.
         let describe = |request| describe(request).timeout(PATIENCE);
         let sending = self.0.send((method, &url), repository.as_str(), describe);
         timeout(PATIENCE * 2, sending).await.unwrap_or_else(|_| Err(self.silent()))

@@ -1,4 +1,4 @@
-//! Passwords for Amazon's registry, which are valid for 12 hours.
+//! Passwords for Amazon ECR, which are valid for 12 hours.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -27,7 +27,7 @@ const WITH_IPV6: [&str; 7] = [
     "on.aws.hci.ic.gov",
     "on.cloud-aws.adc-e.uk",
 ];
-/// The largest answer, in bytes.
+/// The largest response, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// Asks for passwords in the region of a registry.

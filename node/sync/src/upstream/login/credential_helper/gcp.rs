@@ -1,4 +1,4 @@
-//! Passwords for Google's registries: access tokens of the default credentials
+//! Passwords for Google's registries: access tokens from Application Default Credentials
 //! (`GOOGLE_APPLICATION_CREDENTIALS`, `gcloud`, or the machine's own).
 
 use std::{fmt, sync::Arc, time::Duration};

@@ -1,4 +1,5 @@
-//! Passwords that a cloud or a token service issues for a while (`credentialHelper`).
+//! Credential helpers: short-lived passwords that a cloud or a token service issues
+//! (`credentialHelper`).
 
 mod ecr;
 mod gcp;

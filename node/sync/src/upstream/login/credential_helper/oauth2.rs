@@ -1,5 +1,5 @@
-//! Passwords from a token service (`oauth2CredentialHelper`): it exchanges a signed statement of
-//! who we are for an access token.
+//! Passwords from a token service (`oauth2CredentialHelper`), which exchanges a signed assertion
+//! for an access token.
 
 use std::{
     path::Path,
@@ -31,7 +31,7 @@ const CLIENT_ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-
 const VALID_FOR: Duration = Duration::from_secs(300);
 /// The lifetime of our statement. It is used once, at once.
 const STATEMENT_VALID_FOR: Duration = Duration::from_secs(300);
-/// The largest answer of the service, in bytes.
+/// The largest response of the service, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// Asks a token service for access tokens.

@@ -1,4 +1,4 @@
-//! Signed statements of who this registry is (`signingFile`), as JSON Web Tokens.
+//! Signed assertions of this registry's identity (`signingFile`), as JSON Web Tokens.
 
 use std::path::{Path, PathBuf};
 
