@@ -13,7 +13,7 @@ use crate::{StorageNode, routed_registry::RoutedRegistry};
 
 /// The pause between two checks whether a tag has to be looked up. A node takes over those of a lost
 /// one within this time.
-const LOOK_EVERY: Duration = Duration::from_secs(300);
+const POLL_EVERY: Duration = Duration::from_secs(300);
 
 /// The longest that one run may take. The next one continues.
 const RUN_MAX: Duration = Duration::from_secs(60 * 60);
@@ -22,7 +22,7 @@ const RUN_MAX: Duration = Duration::from_secs(60 * 60);
 pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
     for copying in node.copies().iter().filter(|copying| copying.has_cooldown()) {
         let job = WatchNewImages { node: Arc::clone(node), copying: Arc::clone(copying) };
-        scheduler.start(job, JobTiming { period: LOOK_EVERY, run_max: RUN_MAX });
+        scheduler.start(job, JobTiming { period: POLL_EVERY, run_max: RUN_MAX });
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{StorageNode, routed_registry::RoutedRegistry};
 
 /// The longest pause between two checks whether a repository is due. A node takes over those of a
 /// lost one within this time.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_secs(30);
 
 /// The longest that one run may take. The next one continues.
 const RUN_MAX: Duration = Duration::from_secs(24 * 60 * 60);
@@ -31,7 +31,7 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
     }
     for copying in node.copies() {
         if let Some(interval) = copying.interval() {
-            let every = JobTiming { period: interval.min(LOOK_EVERY), run_max: RUN_MAX };
+            let every = JobTiming { period: interval.min(POLL_EVERY), run_max: RUN_MAX };
             scheduler
                 .start(CopyImages { node: Arc::clone(node), copying: Arc::clone(copying) }, every);
         }

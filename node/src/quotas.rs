@@ -19,7 +19,7 @@ use crate::StorageNode;
 const COUNT_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The longest pause between two checks whether a count is due or was interrupted.
-const LOOK_EVERY: Duration = Duration::from_secs(60 * 60);
+const POLL_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// The longest that one count may take.
 const COUNT_MAX: Duration = Duration::from_secs(12 * 60 * 60);
@@ -80,7 +80,7 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
         scheduler
             .start(
                 CountQuotas { node: Arc::clone(node) },
-                JobTiming { period: LOOK_EVERY, run_max: COUNT_MAX },
+                JobTiming { period: POLL_EVERY, run_max: COUNT_MAX },
             )
             .now();
     }

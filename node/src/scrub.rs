@@ -10,7 +10,7 @@ use zot_storage::ScrubResult;
 use crate::StorageNode;
 
 /// How often to check whether a round is due, and to continue the current one.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_secs(10);
 
 /// How long a run reads. The next one continues. A run takes longer if it reads a large blob at its
 /// end.
@@ -29,7 +29,7 @@ pub(crate) fn start(node: &Arc<StorageNode>, config: &Config, scheduler: &Schedu
         JobTiming { period: SETTLE_EVERY, run_max: SETTLE_MAX },
     );
     let Some(scrub) = config.extensions.scrub.as_ref().filter(|scrub| scrub.enable) else { return };
-    let every = JobTiming { period: LOOK_EVERY, run_max: RUN_MAX };
+    let every = JobTiming { period: POLL_EVERY, run_max: RUN_MAX };
     // The stores of a cluster are either all shared or all local.
     if config.storage.default.storage_driver.is_some() {
         scheduler

@@ -41,7 +41,7 @@ mod v1;
 
 pub use client::{
     ClusterClient, DEADLINE, LostNodes, PeerError, PeerTransport, READ_IDLE_MAX, RemoteRegistry,
-    ask_for_views,
+    fetch_views,
 };
 pub use plane::{ClusterPlane, PlaneError, updates, views_of};
 pub use serve::{PlaneServices, ServeError, ServeOutcome, serve, serve_connections};

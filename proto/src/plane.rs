@@ -97,10 +97,10 @@ pub fn updates<T: Clone + Send + Sync + 'static>(
 pub fn views_of(
     views: watch::Receiver<Option<Arc<ClusterView>>>,
 ) -> BoxStream<'static, ClusterView> {
-    let told = updates(views)
+    let changes = updates(views)
         .skip_while(|view| future::ready(view.is_none()))
         .take_while(|view| future::ready(view.is_some()));
-    told.filter_map(|view| future::ready(view.map(|view| ClusterView::clone(&view)))).boxed()
+    changes.filter_map(|view| future::ready(view.map(|view| ClusterView::clone(&view)))).boxed()
 }
 
 #[cfg(test)]

@@ -134,7 +134,7 @@ fn ask(
     let _audit = logs.filter(|_| is_change(request)).map(|logs| audit(config, logs)).transpose()?;
     let mut items = Vec::new();
     watch(
-        async |take| zot_node::control::ask(config, request, take).await,
+        async |take| zot_node::control::send_request(config, request, take).await,
         |item| items.push(item),
     )??;
     Ok(items)

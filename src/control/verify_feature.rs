@@ -78,7 +78,7 @@ async fn verify(config: &Config, interval: Duration, timeout: Duration) -> anyho
                 ControlResponse::Remark(remark) => tracing::info!("{remark}"),
                 ControlResponse::Progress(_) => {}
             };
-            zot_node::control::ask(
+            zot_node::control::send_request(
                 config,
                 &ControlRequest::PlanRetention { repository: None },
                 &mut take,

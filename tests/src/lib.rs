@@ -11,9 +11,9 @@ pub mod client;
 pub mod cluster;
 pub mod content;
 pub mod front;
+mod print_note;
 pub mod sandbox;
 pub mod shapes;
-mod tell;
 pub mod transfers;
 
 pub use zot_services::{skip, stall, wait};
@@ -23,9 +23,9 @@ pub use crate::{
     cluster::Cluster,
     content::{Image, Manifest, digest_of},
     front::Front,
+    print_note::print_note,
     sandbox::Sandbox,
     shapes::Registry,
-    tell::tell,
 };
 
 /// A file for `http.auth.htpasswd` with the users `root`, `alice` and `bob`, whose password is

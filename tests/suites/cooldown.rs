@@ -177,14 +177,14 @@ async fn administrators_learn_of_an_image_that_waits_and_accept_it(shape: Shape)
     let test = |registry: Registry| async move {
         let client = registry.client();
         images.replace(&client).await;
-        let told = || {
+        let event_received = || {
             hook.received().into_iter().find(|event| {
                 event.headers["ce-type"] == "zotregistry.image.waiting"
                     && event.body["name"] == "there/team/app"
             })
         };
-        wait::until("the event comes", async || told().is_some()).await;
-        let event = told().unwrap().body;
+        wait::until("the event comes", async || event_received().is_some()).await;
+        let event = event_received().unwrap().body;
         assert!(event["digest"] == images.new.digest() && event["until"].is_string(), "{event}");
 
         let path = format!("/v2/there/team/app/_zot/accepted/{}", images.new.digest());

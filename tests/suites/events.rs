@@ -27,16 +27,16 @@ fn settings(sinks: Value) -> Settings {
 }
 
 /// The events of a repository: the last word of each one's type, and the image's reference.
-fn told(events: &[(String, Value)], repository: &str) -> Vec<String> {
+fn summaries(events: &[(String, Value)], repository: &str) -> Vec<String> {
     let of = events.iter().filter(|(_, data)| data["name"] == repository);
-    let told = of.map(|(kind, data)| {
+    let summaries = of.map(|(kind, data)| {
         format!(
             "{} {}",
             kind.rsplit('.').next().unwrap(),
             data["reference"].as_str().unwrap_or_default()
         )
     });
-    told.map(|text| text.trim_end().to_owned()).collect()
+    summaries.map(|text| text.trim_end().to_owned()).collect()
 }
 
 /// The types and data of events that came over HTTP, in the order in which each came first.
@@ -88,10 +88,10 @@ async fn a_receiver_that_was_down_gets_everything_in_order(shape: Shape) {
     let events = events(&hook);
     let deleted = format!("deleted {}", image.digest());
     assert_eq!(
-        told(&events, "app"),
+        summaries(&events, "app"),
         ["created", "updated v1", "updated v1", "deleted v1", &deleted]
     );
-    assert_eq!(told(&events, "other/app"), ["created", "updated v1"]);
+    assert_eq!(summaries(&events, "other/app"), ["created", "updated v1"]);
     let requests = hook.received();
     let first = requests
         .iter()
@@ -143,7 +143,10 @@ async fn killing_the_registry_between_push_and_delivery_loses_no_event() {
     push(&sandbox.client(), "app", "v3", 3).await;
     hook.answer_with(200);
     wait::until("all events came", async || events(&hook).len() == 4).await;
-    assert_eq!(told(&events(&hook), "app"), ["created", "updated v1", "updated v2", "updated v3"]);
+    assert_eq!(
+        summaries(&events(&hook), "app"),
+        ["created", "updated v1", "updated v2", "updated v3"]
+    );
 }
 
 #[tokio::test]
@@ -170,7 +173,7 @@ async fn the_next_owner_sends_the_events_of_a_node_that_died() {
     let hook = Webhook::start(port);
     wait::until("all events came", async || events(&hook).len() == 24).await;
     for repository in repositories {
-        assert_eq!(told(&events(&hook), &repository), ["created", "updated v1"]);
+        assert_eq!(summaries(&events(&hook), &repository), ["created", "updated v1"]);
     }
 }
 
@@ -187,7 +190,7 @@ async fn a_copy_from_another_registry_is_told_without_a_user() {
         .await;
     sandbox.client().get_manifest("app", "v1").await.expect(200);
     wait::until("the events came", async || events(&hook).len() == 2).await;
-    assert_eq!(told(&events(&hook), "app"), ["created", "updated v1"]);
+    assert_eq!(summaries(&events(&hook), "app"), ["created", "updated v1"]);
     assert!(
         events(&hook)
             .iter()
@@ -233,7 +236,7 @@ async fn garbage_collection_tells_of_what_it_removes(shape: Shape) {
     wait::until("all events came", async || events(&hook).len() == 5).await;
     let deleted = format!("deleted {}", Image::small(1).digest());
     assert_eq!(
-        told(&events(&hook), "app"),
+        summaries(&events(&hook), "app"),
         ["created", "updated v1", "updated v2", "deleted v1", &deleted]
     );
     assert!(
@@ -290,10 +293,10 @@ async fn a_server_of_nats_gets_everything_though_it_was_down(shape: Shape) {
     let others = ["updated v2", "updated v3"].map(str::to_owned);
     // What the server got just before it died comes again.
     wait::until("the other events came", async || {
-        told(&messages(&after, "images.changed"), "app").ends_with(&others)
+        summaries(&messages(&after, "images.changed"), "app").ends_with(&others)
     })
     .await;
-    assert_eq!(told(&messages(&before, "images.changed"), "app"), ["created", "updated v1"]);
+    assert_eq!(summaries(&messages(&before, "images.changed"), "app"), ["created", "updated v1"]);
 }
 
 in_each_shape!(nats, a_server_of_nats_gets_everything_though_it_was_down);
@@ -317,5 +320,5 @@ async fn the_published_example_of_zot_does_what_it_says() {
     let sandbox = Sandbox::builder().with(published).root(directory.path()).start().await;
     push(&sandbox.client(), "app", "v1", 1).await;
     wait::until("the events came", async || messages(&subscription, "alerts").len() == 2).await;
-    assert_eq!(told(&messages(&subscription, "alerts"), "app"), ["created", "updated v1"]);
+    assert_eq!(summaries(&messages(&subscription, "alerts"), "app"), ["created", "updated v1"]);
 }

@@ -5,8 +5,8 @@ use std::{io, time::Duration};
 use bytes::Bytes;
 use futures::{Stream, future::join_all, stream};
 use zot_tests::{
-    Image, Sandbox, cluster::Services, content, digest_of, in_both_shapes, shapes::Shape,
-    skip::skip, stall::unless_stalled, tell, transfers, wait,
+    Image, Sandbox, cluster::Services, content, digest_of, in_both_shapes, print_note,
+    shapes::Shape, skip::skip, stall::unless_stalled, transfers, wait,
 };
 
 use crate::wire::{Wire, status};
@@ -91,7 +91,7 @@ in_both_shapes!(
             join_all(digests.iter().map(|digest| transfers::pull(&client, "a", digest))).await;
         assert!(lengths.into_iter().all(|length| length == PIECES * transfers::PIECE_BYTES as u64));
         let peak = registry.memory_peak_bytes();
-        tell(&format!(
+        print_note(&format!(
             "{TRANSFERS} pushes and as many pulls in {:?}: {} MiB at the peak",
             registry.shape(),
             peak / MIB
@@ -143,7 +143,7 @@ async fn two_hundred_transfers_with_s3_take_bounded_memory() {
         with_uploads / MIB,
         with_both / MIB
     );
-    tell(&format!("two hundred transfers with S3: {peaks}"));
+    print_note(&format!("two hundred transfers with S3: {peaks}"));
     assert!(with_uploads < UPLOADS_BYTES_MAX && with_both < ALL_BYTES_MAX, "{peaks}");
 }
 

@@ -147,13 +147,13 @@ async fn redis_that_restarts_from_an_old_snapshot_loses_no_image_of_the_bucket()
         .await;
     let client = cluster.gateways()[0].client();
     push_older(&client).await;
-    assert_eq!(redis.ask(&["SAVE"]).trim(), "OK");
+    assert_eq!(redis.query(&["SAVE"]).trim(), "OK");
     push_newer(&client).await;
     // Rows of this kind mark what image layouts do not show yet.
     let marks = "local marks = 0 for _, key in ipairs(redis.call('KEYS', 'zot:order:*')) do \
                  marks = marks + redis.call('ZLEXCOUNT', key, '[\\8', '(\\9') end return marks";
     wait::until("the bucket has all images", async || {
-        redis.ask(&["EVAL", marks, "0"]).trim() == "0"
+        redis.query(&["EVAL", marks, "0"]).trim() == "0"
     })
     .await;
     redis.restart().await;

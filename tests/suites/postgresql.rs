@@ -63,7 +63,7 @@ async fn images_are_kept(shape: Shape) {
         assert!(client.get_blob("apps/api", &digest_of(&layer)).await.expect(200).body == layer);
     }
     let schema = store["cacheDriver"]["schema"].as_str().unwrap();
-    assert_ne!(server.ask(&format!("SELECT count(*) FROM {schema}.metadata")), "0");
+    assert_ne!(server.query(&format!("SELECT count(*) FROM {schema}.metadata")), "0");
 }
 
 in_each_shape!(images_are_kept_in_a_bucket_and_a_database, images_are_kept);
@@ -103,7 +103,7 @@ async fn a_changed_password_is_reported_until_the_file_has_it() {
     let test = "a_changed_password_is_reported_until_the_file_has_it";
     let Some(services) = services(test).await else { return };
     let server = Postgres::start().await;
-    server.ask(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
+    server.query(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
     let (socket, port) = (server.directory().display(), server.port());
     let url = format!("postgresql://{CAREFUL_USER}@/postgres?host={socket}&port={port}");
     let endpoints = Endpoints { postgresql: Some(url), ..services.endpoints() };
@@ -117,11 +117,11 @@ async fn a_changed_password_is_reported_until_the_file_has_it() {
     let client = cluster.gateways()[0].client().patient();
     client.push_image("app", "v1", &Image::small(1)).await;
 
-    server.ask(&format!("ALTER ROLE {CAREFUL_USER} PASSWORD 'new'"));
+    server.query(&format!("ALTER ROLE {CAREFUL_USER} PASSWORD 'new'"));
     let verified = cluster.nodes()[0].verify();
     assert!(verified.code == Some(1) && verified.stderr.contains(refusal), "{verified:?}");
     let sessions = format!("FROM pg_stat_activity WHERE usename = '{CAREFUL_USER}'");
-    server.ask(&format!("SELECT pg_terminate_backend(pid) {sessions}"));
+    server.query(&format!("SELECT pg_terminate_backend(pid) {sessions}"));
     wait::until("the status shows the failure of both nodes", async || {
         let status = cluster.shows("status").await;
         status.split_once("UNAVAILABLE STORE").is_some_and(|(_, after)| {

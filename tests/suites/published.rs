@@ -127,7 +127,7 @@ fn every_published_file_is_accepted() {
             }));
         }
     }
-    zot_tests::tell(&format!("accepted of zot's published files: {accepted:?}"));
+    zot_tests::print_note(&format!("accepted of zot's published files: {accepted:?}"));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(ACCEPTED.iter().all(|(date, least)| accepted[date] >= *least), "{accepted:?}");
 }

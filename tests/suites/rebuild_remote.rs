@@ -207,10 +207,10 @@ async fn an_image_that_redis_has_lost_is_found_in_the_bucket() {
         client.push_image("app", tag, &Image::small(seed)).await;
     }
     // A replica that takes over may have only these rows. The layout does not show all of them yet.
-    redis.ask(&["EVAL", "for _, key in ipairs(redis.call('KEYS', 'zot:*')) do redis.call('COPY', key, 'old:' .. key) end", "0"]);
+    redis.query(&["EVAL", "for _, key in ipairs(redis.call('KEYS', 'zot:*')) do redis.call('COPY', key, 'old:' .. key) end", "0"]);
     client.push_image("app", "v4", &Image::small(4)).await;
     assert!(sandbox.terminate().await.success());
-    redis.ask(&["EVAL", "for _, key in ipairs(redis.call('KEYS', 'old:*')) do redis.call('RENAME', key, string.sub(key, 5)) end", "0"]);
+    redis.query(&["EVAL", "for _, key in ipairs(redis.call('KEYS', 'old:*')) do redis.call('RENAME', key, string.sub(key, 5)) end", "0"]);
     rebuild(&sandbox);
     sandbox.restart().await;
     assert_eq!(sandbox.client().tags("app").await, ["v1", "v2", "v3", "v4"]);

@@ -88,7 +88,7 @@ impl Trivy {
 }
 
 /// The data of the events about scans.
-fn told(hook: &Webhook) -> Vec<Value> {
+fn scan_events(hook: &Webhook) -> Vec<Value> {
     let events = hook
         .received()
         .into_iter()
@@ -203,8 +203,8 @@ async fn a_scan_can_be_asked_for_and_others_are_told_of_it() {
     let mut sandbox =
         Sandbox::builder().set("/extensions", trivy.extensions_with_events(&hook)).start().await;
     sandbox.client().push_image("app", "v1", &image(1, WEAK)).await;
-    wait::until("the event came", async || !told(&hook).is_empty()).await;
-    let event = told(&hook).remove(0);
+    wait::until("the event came", async || !scan_events(&hook).is_empty()).await;
+    let event = scan_events(&hook).remove(0);
     let summary = json!({
         "count": 1, "fixableCount": 1, "unknownCount": 0, "lowCount": 0, "mediumCount": 0, "highCount": 1, "criticalCount": 0, "maxSeverity": "HIGH",
     });
@@ -294,7 +294,7 @@ async fn a_failed_scan_hides_no_known_vulnerability_and_causes_no_event() {
     // order.
     sandbox.client().push_image("app", "new", &image(2, "openssl 3.0.2")).await;
     let about = |tag: &str| {
-        told(&hook).into_iter().filter(|event| event["reference"] == tag).collect::<Vec<_>>()
+        scan_events(&hook).into_iter().filter(|event| event["reference"] == tag).collect::<Vec<_>>()
     };
     wait::until("the event about the new image came", async || !about("new").is_empty()).await;
     assert!(about("old").iter().all(|event| event["summary"]["count"] == 1), "{:?}", about("old"));
@@ -383,8 +383,8 @@ async fn a_stored_image_without_a_tag_is_scanned_and_its_event_names_the_digest(
     assert!(sandbox.terminate().await.success());
     sandbox.set("/extensions", trivy.extensions_with_events(&hook));
     sandbox.restart().await;
-    wait::until("the event came", async || !told(&hook).is_empty()).await;
-    let event = told(&hook).remove(0);
+    wait::until("the event came", async || !scan_events(&hook).is_empty()).await;
+    let event = scan_events(&hook).remove(0);
     assert_eq!(
         (&event["reference"], &event["summary"]["count"]),
         (&json!(pinned.digest()), &json!(1))

@@ -223,11 +223,11 @@ impl ConsensusNode {
             tokio::time::sleep(self.timings().heartbeat * 3).await;
             self.end_as(ClusterParticipation::Removed).await;
         } else {
-            let told = self
+            let notified = self
                 .outbound
-                .ask_node(&member, ConsensusRequest::Removed, self.timings().presence)
+                .call_node(&member, ConsensusRequest::Removed, self.timings().presence)
                 .await;
-            tracing::debug!(node = %member.id, reached = told.is_ok(), "notified a node of its removal");
+            tracing::debug!(node = %member.id, reached = notified.is_ok(), "notified a node of its removal");
         }
     }
 }

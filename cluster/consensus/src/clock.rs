@@ -89,7 +89,7 @@ impl MemberLiveness {
     /// Checks the members as the leader of a term. A leader that is new, or was itself paused,
     /// cannot know yet who is silent: every member gets a full interval. Only the previous leader
     /// counts from when it was last heard as leader.
-    pub(crate) fn look(
+    pub(crate) fn check_members(
         &mut self,
         now: Instant,
         term: u64,
@@ -99,7 +99,7 @@ impl MemberLiveness {
     ) {
         let goes_on = self
             .leading
-            .is_some_and(|(led, looked)| led == term && now - looked <= patience.silence / 2);
+            .is_some_and(|(led, checked)| led == term && now - checked <= patience.silence / 2);
         let is_new = self.leading.is_none_or(|(led, _)| led != term);
         self.leading = Some((term, now));
         if goes_on {

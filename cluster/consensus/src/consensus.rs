@@ -159,7 +159,7 @@ impl Consensus {
             && let Ok(ConsensusResponse::Status(status)) = self
                 .0
                 .outbound
-                .ask_node(&leader, ConsensusRequest::Lead(LeaderRequest::Status), within)
+                .call_node(&leader, ConsensusRequest::Lead(LeaderRequest::Status), within)
                 .await
         {
             return Ok(ClusterState { node: self.0.id, ..*status });
@@ -196,7 +196,7 @@ impl Consensus {
             ConsensusResponse::Hello(self.0.own_hello())
         } else {
             let within = self.0.timings().operation;
-            self.0.outbound.ask_node(&leader, ConsensusRequest::Hello, within).await?
+            self.0.outbound.call_node(&leader, ConsensusRequest::Hello, within).await?
         };
         match response {
             ConsensusResponse::Hello(hello) => Ok((hello.name, hello.heartbeats)),
@@ -249,7 +249,7 @@ impl Consensus {
         self.0.outbound.cluster().ok_or(ConsensusError::NoCluster)?;
         self.0
             .outbound
-            .ask(address, None, ConsensusRequest::Invite, self.0.options.timings.operation)
+            .call(address, None, ConsensusRequest::Invite, self.0.options.timings.operation)
             .await
             .map(drop)
     }

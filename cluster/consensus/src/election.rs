@@ -110,7 +110,7 @@ impl ConsensusNode {
                 async move {
                     let answer = self
                         .outbound
-                        .ask_node(
+                        .call_node(
                             &voter,
                             ConsensusRequest::MayLead { last },
                             self.timings().heartbeat * 2,

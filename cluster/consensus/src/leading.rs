@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// How often the leader checks the members within the silence that it allows.
-const LOOKS_PER_SILENCE: u32 = 8;
+const CHECKS_PER_SILENCE: u32 = 8;
 
 pub(crate) type WriteResult = Result<
     openraft::raft::ClientWriteResponse<Types>,
@@ -131,7 +131,7 @@ impl ConsensusNode {
     pub(crate) fn silent_among(&self, members: &[NodeId]) -> Vec<String> {
         let term = self.raft.metrics().borrow().current_term;
         if self.leads() {
-            self.look_around(term);
+            self.check_liveness(term);
         }
         let (membership, now, silence) =
             (self.membership(), Instant::now(), self.timings().silence);
@@ -174,7 +174,7 @@ impl ConsensusNode {
     /// Takes care of the members whenever this node leads.
     pub(crate) async fn lead_cluster(self: Arc<Self>) {
         while !self.is_removed() {
-            sleep(self.timings().silence / LOOKS_PER_SILENCE).await;
+            sleep(self.timings().silence / CHECKS_PER_SILENCE).await;
             let (leading, term, since_ack) = {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow();
@@ -188,7 +188,7 @@ impl ConsensusNode {
                 self.attendance.lock().rest();
                 continue;
             }
-            self.look_around(term);
+            self.check_liveness(term);
             if !self.has_majority(since_ack) {
                 continue;
             }
@@ -224,7 +224,7 @@ impl ConsensusNode {
         self.raft.runtime_config().heartbeat(true);
     }
 
-    fn look_around(&self, term: u64) {
+    fn check_liveness(&self, term: u64) {
         let (members, timings) = (self.membership(), self.timings());
         let members: Vec<NodeId> = members.nodes().map(|(id, _)| *id).collect();
         let patience =
@@ -232,7 +232,7 @@ impl ConsensusNode {
         let now = Instant::now();
         let mut attendance = self.attendance.lock();
         let before = self.leader_contact.lock().last();
-        attendance.look(now, term, before, &members, patience);
+        attendance.check_members(now, term, before, &members, patience);
         if self.aside.load(Ordering::Relaxed) {
             attendance.forget(self.id);
         } else {

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How long a node waits before it looks for the leader again.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The state that the tasks of a node share.
 pub(crate) struct ConsensusNode {
@@ -137,7 +137,7 @@ impl ConsensusNode {
                 Some(leader) if leader.id == self.id => self.lead(request.clone()).await,
                 Some(leader) => {
                     self.outbound
-                        .ask_node(&leader, ConsensusRequest::Lead(request.clone()), within)
+                        .call_node(&leader, ConsensusRequest::Lead(request.clone()), within)
                         .await
                 }
                 None => Err(if self.outbound.cluster().is_none() {
@@ -157,7 +157,7 @@ impl ConsensusNode {
                 ) => {}
                 _ => return result,
             }
-            if Instant::now() + LOOK_AGAIN >= deadline {
+            if Instant::now() + RETRY_AFTER >= deadline {
                 return result.map_err(|error| {
                     if matches!(error, ConsensusError::NotLeader { .. }) {
                         ConsensusError::NoLeader
@@ -166,7 +166,7 @@ impl ConsensusNode {
                     }
                 });
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(RETRY_AFTER).await;
         }
     }
 

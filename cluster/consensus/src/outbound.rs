@@ -81,7 +81,7 @@ impl ConsensusSender {
     }
 
     /// Sends a request to the node at an address. With `to`, only that node responds to it.
-    pub(crate) async fn ask(
+    pub(crate) async fn call(
         &self,
         address: &str,
         to: Option<NodeId>,
@@ -120,13 +120,13 @@ impl ConsensusSender {
     }
 
     /// Sends a request to a member.
-    pub(crate) async fn ask_node(
+    pub(crate) async fn call_node(
         &self,
         node: &NodeContact,
         question: ConsensusRequest,
         within: Duration,
     ) -> Result<ConsensusResponse, ConsensusError> {
-        self.ask(&self.address_of(node), Some(node.id), question, within).await
+        self.call(&self.address_of(node), Some(node.id), question, within).await
     }
 
     /// Returns the last known address of a node.
@@ -142,11 +142,11 @@ impl ConsensusSender {
         to: Option<NodeId>,
         within: Duration,
     ) -> Result<bool, ConsensusError> {
-        let mut answer = self.ask(address, to, ConsensusRequest::Present, within).await;
+        let mut answer = self.call(address, to, ConsensusRequest::Present, within).await;
         if let Err(ConsensusError::NotLeader { leader: Some(leader) }) = &answer
             && leader.id != self.me.id
         {
-            answer = self.ask_node(leader, ConsensusRequest::Present, within).await;
+            answer = self.call_node(leader, ConsensusRequest::Present, within).await;
         }
         match answer? {
             ConsensusResponse::Present(is_member) => Ok(is_member),
@@ -191,12 +191,12 @@ impl RaftNetworkFactory<Types> for RaftConnector {
 type RpcError = RPCError<NodeId, RaftPeer, RaftError<NodeId>>;
 
 impl RaftConnection {
-    async fn ask(
+    async fn call(
         &self,
         question: ConsensusRequest,
         within: Duration,
     ) -> Result<ConsensusResponse, RpcError> {
-        self.outbound.ask_node(&self.node, question, within).await.map_err(|error| match error {
+        self.outbound.call_node(&self.node, question, within).await.map_err(|error| match error {
             // No node is there, or another one: openraft pauses before it tries again.
             ConsensusError::Unreachable { .. }
             | ConsensusError::OtherNode
@@ -217,7 +217,7 @@ impl RaftNetwork<Types> for RaftConnection {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
-        match self.ask(ConsensusRequest::Append(request), option.hard_ttl()).await? {
+        match self.call(ConsensusRequest::Append(request), option.hard_ttl()).await? {
             ConsensusResponse::Append(response) => Ok(response),
             _ => Err(RPCError::Network(NetworkError::from(misfit()))),
         }
@@ -228,7 +228,7 @@ impl RaftNetwork<Types> for RaftConnection {
         request: VoteRequest<NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, RpcError> {
-        match self.ask(ConsensusRequest::Vote(request), option.hard_ttl()).await? {
+        match self.call(ConsensusRequest::Vote(request), option.hard_ttl()).await? {
             ConsensusResponse::Vote(response) => Ok(response),
             _ => Err(RPCError::Network(NetworkError::from(misfit()))),
         }
@@ -244,7 +244,7 @@ impl RaftNetwork<Types> for RaftConnection {
         let question =
             ConsensusRequest::Snapshot { vote, meta: snapshot.meta, state: *snapshot.snapshot };
         let answer = tokio::select! {
-            answer = self.outbound.ask_node(&self.node, question, option.hard_ttl()) => answer,
+            answer = self.outbound.call_node(&self.node, question, option.hard_ttl()) => answer,
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         match answer {

@@ -44,7 +44,7 @@ impl ConsensusNode {
                 && self.leader_id() == known
             {
                 // The members may have other addresses by now: the configuration has them.
-                self.unless_another_leads(self.ask_around()).await;
+                self.unless_another_leads(self.query_seeds()).await;
             }
         }
     }
@@ -53,12 +53,12 @@ impl ConsensusNode {
     /// notices the silence.
     pub(crate) async fn take_leave(&self) {
         if let Some(leader) = self.leader().filter(|leader| leader.id != self.id) {
-            let told = self
+            let notified = self
                 .outbound
-                .ask_node(&leader, ConsensusRequest::Leave, self.timings().presence)
+                .call_node(&leader, ConsensusRequest::Leave, self.timings().presence)
                 .await;
             tracing::debug!(
-                reached = told.is_ok(),
+                reached = notified.is_ok(),
                 "notified the leader that this node is about to stop"
             );
         }

@@ -55,7 +55,7 @@ async fn was_removed(outbound: &ConsensusSender, options: &ConsensusOptions) -> 
     let others = options.seeds.iter().filter(|address| **address != options.address);
     let mut asked: FuturesUnordered<_> =
         others.map(|address| outbound.say_present(address, None, within)).collect();
-    let told = async {
+    let reported = async {
         while let Some(answer) = asked.next().await {
             if let Ok(is_member) = answer {
                 return !is_member;
@@ -63,5 +63,5 @@ async fn was_removed(outbound: &ConsensusSender, options: &ConsensusOptions) -> 
         }
         false
     };
-    timeout(within, told).await.unwrap_or(false)
+    timeout(within, reported).await.unwrap_or(false)
 }

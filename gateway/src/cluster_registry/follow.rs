@@ -9,7 +9,7 @@ use futures::{
 };
 use tokio::time::sleep;
 use zot_cluster::{ClusterId, ClusterView, MemberState};
-use zot_proto::{ClusterClient, NodeDialer, PlaneError, ask_for_views};
+use zot_proto::{ClusterClient, NodeDialer, PlaneError, fetch_views};
 use zot_runtime::telemetry::chain;
 
 use super::{
@@ -168,7 +168,7 @@ async fn look_for_successor(
     strangers: &mut BTreeSet<String>,
 ) -> bool {
     let Ok(known) = directory.placement() else { return false };
-    let census = ask_for_views(dialer, sources).await;
+    let census = fetch_views(dialer, sources).await;
     let successor = if *settled { census::successor } else { census::of_most };
     if let Some(successor) = successor(known.view(), &census, seeds) {
         let (before, after) = (name(known.view()), name(successor));

@@ -6,7 +6,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use zot_cluster::ClusterView;
-use zot_proto::{LostNodes, NodeDialer, ask_for_views};
+use zot_proto::{LostNodes, NodeDialer, fetch_views};
 
 use super::{ClusterRegistry, memory::ViewMemory, owner_directory::OwnerDirectory};
 
@@ -94,7 +94,7 @@ pub(super) async fn find_remembered(
     let remembered = memory.recall().await?;
     let addresses: Vec<String> =
         remembered.members.iter().map(|member| member.address.clone()).collect();
-    let told = ask_for_views(dialer, &addresses).await.into_values();
+    let told = fetch_views(dialer, &addresses).await.into_values();
     told.filter(|view| view.cluster.is_some() && view.cluster == remembered.cluster)
         .max_by_key(|view| view.number)
 }
@@ -107,7 +107,7 @@ impl ClusterRegistry {
         seeds: &[String],
         memory: Option<&dyn ViewMemory>,
     ) -> Option<LostNodes> {
-        let told = ask_for_views(dialer, seeds).await.into_values().max_by_key(|view| view.number);
+        let told = fetch_views(dialer, seeds).await.into_values().max_by_key(|view| view.number);
         let view = match (told, memory) {
             (Some(view), _) => view,
             (None, Some(memory)) => find_remembered(dialer, memory).await?,

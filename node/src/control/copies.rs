@@ -125,7 +125,7 @@ impl ControlExecutor {
         answers: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let copies = self.copies()?;
-        let tell = |CopyProgress { repository, done, all, bytes }: CopyProgress<'_>| {
+        let on_progress = |CopyProgress { repository, done, all, bytes }: CopyProgress<'_>| {
             let megabytes = bytes / 1_000_000;
             answers.progress(ControlProgress {
                 doing: format!("copying {repository}, {megabytes} MB so far"),
@@ -149,7 +149,7 @@ impl ControlExecutor {
                         &repository.0,
                         tag.as_ref().map(|tag| &tag.0),
                         &image.to_string(),
-                        &tell,
+                        &on_progress,
                     )
                     .await,
                 )
@@ -162,7 +162,7 @@ impl ControlExecutor {
             return Err("no upstream in `extensions.sync` has a `pollInterval` with `content`: name the images to copy".into());
         }
         for copying in copies {
-            for (repository, outcome) in copying.copy_all(&*self.owns, &tell).await {
+            for (repository, outcome) in copying.copy_all(&*self.owns, &on_progress).await {
                 answers.item(&result(repository.to_string(), copying, &outcome)).await?;
             }
             // The list of repositories may have failed.
@@ -252,11 +252,11 @@ async fn copy(
     repository: &RepositoryName,
     tag: Option<&Tag>,
     image: &str,
-    tell: zot_sync::Tell<'_>,
+    on_progress: zot_sync::OnCopyProgress<'_>,
 ) -> CopyResult {
     let mut failed = None;
     for copying in copies {
-        let Some(outcome) = copying.copy_now(repository, tag, tell).await else { continue };
+        let Some(outcome) = copying.copy_now(repository, tag, on_progress).await else { continue };
         let is_absent = matches!(outcome.failure, Some(RegistryError::NameUnknown { .. }))
             || (tag.is_some() && outcome.copied.absent > 0);
         if !is_absent {

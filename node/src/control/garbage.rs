@@ -117,13 +117,13 @@ impl ControlExecutor {
             store.collector.sweep(SWEEP_EVERY, (self.format)()).await?;
         }
         let collected = Mutex::new(BTreeMap::<RepositoryName, GarbageCollectionResult>::new());
-        let tell = |name: &RepositoryName, some: GarbageCollectionResult| {
+        let on_progress = |name: &RepositoryName, some: GarbageCollectionResult| {
             let mut collected = collected.lock();
             *collected.entry(name.clone()).or_default() += some;
             let count = collected.len();
             answers.progress(progress(format!("collecting garbage, repositories done: {count}")));
         };
-        let outcome = settings.collect(&store.collector, &|_| true, &tell).await;
+        let outcome = settings.collect(&store.collector, &|_| true, &on_progress).await;
         for (repository, result) in collected.into_inner() {
             let GarbageCollectionResult { manifests, blobs, bytes } = result;
             if manifests + blobs > 0 || bytes > 0 {

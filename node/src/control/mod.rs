@@ -7,8 +7,8 @@
 //! A new command is a variant of [`ControlRequest`] and an arm of `ControlExecutor::execute`. Its
 //! responses can have any type that serializes.
 
-mod ask;
 mod backup;
+mod client;
 mod copies;
 mod execute;
 mod garbage;
@@ -32,11 +32,11 @@ use serde::{Deserialize, Serialize};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
 pub use crate::text_value::TextValue;
-pub use ask::{ControlError, ask};
 pub use backup::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RegistryOrigin, RestoreRequest,
     RestoredRepository, back_up, list_backups, verify_backups,
 };
+pub use client::{ControlError, send_request};
 pub use copies::{CopiedRepository, CopyResult, WaitingTag};
 pub(crate) use execute::ControlExecutor;
 pub use garbage::{CollectedRepository, PlannedContent};

@@ -17,7 +17,7 @@ use zot_proto::{
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
 use super::{
-    ControlError, ControlRequest, ControlResponse, ask, here, socket,
+    ControlError, ControlRequest, ControlResponse, client, here, socket,
     wire::{self, LINE_BYTES_MAX, SocketResponse},
 };
 
@@ -97,7 +97,7 @@ pub async fn with_registry<T>(
     take: &mut (dyn FnMut(ControlResponse) + Send),
     work: impl AsyncFnOnce(Arc<dyn Registry>) -> T,
 ) -> Result<T, ControlError> {
-    let Some((directory, _)) = ask::connect(config).await? else {
+    let Some((directory, _)) = client::connect(config).await? else {
         return here::with_registry(config, take, work).await;
     };
     let dialer = NodeDialer::over(Arc::new(ControlNetwork { directory }));

@@ -58,19 +58,19 @@ impl ControlExecutor {
                 &ManifestReference::Tag(tag.clone()),
             )
             .await?;
-        let tell = |doing: &str| {
+        let on_progress = |doing: &str| {
             answers
                 .progress(ControlProgress { doing: doing.to_owned(), ..ControlProgress::default() })
         };
         let database = match scans.scanner.database().await {
             Some(database) => database,
             None => {
-                tell("downloading the vulnerability database");
+                on_progress("downloading the vulnerability database");
                 scans.update().await?;
                 scans.scanner.database().await.ok_or("the scanner has no vulnerability database")?
             }
         };
-        tell("scanning");
+        on_progress("scanning");
         let digests =
             scan_all(scans, engine, repository, info.digest, tag.as_str(), &database).await?;
         if digests.is_empty() {

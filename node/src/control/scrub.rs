@@ -40,10 +40,10 @@ impl ControlExecutor {
                 doing: "measuring the content".to_owned(),
                 ..ControlProgress::default()
             });
-            let told = AtomicUsize::new(usize::MAX);
-            let tell = |done: usize, all: usize| {
+            let last_step = AtomicUsize::new(usize::MAX);
+            let on_progress = |done: usize, all: usize| {
                 let step = done / (all / STEPS).max(1);
-                if told.swap(step, Ordering::Relaxed) != step {
+                if last_step.swap(step, Ordering::Relaxed) != step {
                     answers.progress(if done < all {
                         ControlProgress {
                             doing: "checking content".to_owned(),
@@ -58,7 +58,7 @@ impl ControlExecutor {
                     });
                 }
             };
-            let (_, images) = store.engine.content.scrub_now(&tell).await?;
+            let (_, images) = store.engine.content.scrub_now(&on_progress).await?;
             for image in images {
                 answers.item(&CheckedImage::from(image)).await?;
             }

@@ -125,7 +125,7 @@ impl ControlExecutor {
     ) -> Result<(), BoxError> {
         for store in self.node.stores() {
             for name in self.repositories_in(store, only.as_ref()).await? {
-                let tell = |done: usize, all: usize| {
+                let on_progress = |done: usize, all: usize| {
                     answers.progress(ControlProgress {
                         doing: format!("restoring {name}"),
                         done: done as u64,
@@ -134,7 +134,7 @@ impl ControlExecutor {
                 };
                 let restored = store
                     .engine
-                    .restore_tags(&command_line(), &name, removed_since_unix_ms, &tell)
+                    .restore_tags(&command_line(), &name, removed_since_unix_ms, &on_progress)
                     .await?;
                 let RestoredTags { tags, present, lost, refused, held_until_unix_ms } = restored;
                 if only.is_none() && restored == RestoredTags::default() {

@@ -18,7 +18,7 @@ use zot_contract::suite::SuiteClient;
 use zot_runtime::{schedule::StandaloneRoles, tasks::BackgroundTasks};
 
 use super::{
-    ask::ask_process,
+    client::call_process,
     socket::{self, ControlSocket},
     wire::{self, LINE_BYTES_MAX, SocketResponse},
     *,
@@ -106,9 +106,9 @@ impl Serving {
         self.config.storage.default.root_directory.join("_zot/control.sock")
     }
 
-    async fn ask(&self, request: &ControlRequest) -> Result<Vec<Value>, ControlError> {
+    async fn send_request(&self, request: &ControlRequest) -> Result<Vec<Value>, ControlError> {
         let mut items = Vec::new();
-        ask(&self.config, request, &mut |answer| {
+        send_request(&self.config, request, &mut |answer| {
             if let ControlResponse::Item(item) = answer {
                 items.push(item);
             }
@@ -151,7 +151,10 @@ async fn a_tag_comes_back_through_the_running_process_and_without_it() {
         client.delete("v1").await.unwrap();
         let (repository, tag) = (TextValue("a".parse().unwrap()), TextValue("v1".parse().unwrap()));
         let earlier = serving
-            .ask(&ControlRequest::ListEarlierTags { repository: repository.clone(), tag: None })
+            .send_request(&ControlRequest::ListEarlierTags {
+                repository: repository.clone(),
+                tag: None,
+            })
             .await
             .unwrap();
         let earlier: Vec<EarlierTag> =
@@ -161,7 +164,10 @@ async fn a_tag_comes_back_through_the_running_process_and_without_it() {
             (pushed.to_string(), true, 1)
         );
         let restore = ControlRequest::RestoreTag { repository, tag, digest: None };
-        assert_eq!(serving.ask(&restore).await.unwrap(), [json!({"digest": pushed.to_string()})]);
+        assert_eq!(
+            serving.send_request(&restore).await.unwrap(),
+            [json!({"digest": pushed.to_string()})]
+        );
         assert_eq!(client.resolve("v1").await, Some(pushed));
         client.delete("v1").await.unwrap();
         assert!(serving.socket().exists());
@@ -170,7 +176,7 @@ async fn a_tag_comes_back_through_the_running_process_and_without_it() {
         let Serving { config, directory, node, .. } = serving;
         drop((node, client));
         let mut items = 0;
-        ask(&config, &restore, &mut |_| items += 1).await.unwrap();
+        send_request(&config, &restore, &mut |_| items += 1).await.unwrap();
         assert_eq!(items, 1);
         drop(directory);
     }
@@ -208,7 +214,7 @@ async fn a_process_refuses_what_it_does_not_know_and_goes_on() {
     flood.write_all(&vec![b' '; 2 * LINE_BYTES_MAX]).ok();
     let stream = UnixStream::connect(serving.socket()).await.unwrap();
     assert_eq!(
-        ask_process(stream, &ControlRequest::CollectGarbage, &mut |_| {}).await.unwrap(),
+        call_process(stream, &ControlRequest::CollectGarbage, &mut |_| {}).await.unwrap(),
         Ok(())
     );
     serving.stop().await;
@@ -219,13 +225,13 @@ async fn a_store_whose_process_does_not_listen_is_busy_and_one_that_does_not_exi
     let serving = Serving::start("root").await;
     fs::remove_file(serving.socket()).unwrap();
     assert!(matches!(
-        serving.ask(&ControlRequest::CollectGarbage).await,
+        serving.send_request(&ControlRequest::CollectGarbage).await,
         Err(ControlError::Busy { .. })
     ));
     serving.stop().await;
     let mut config = serving.config.clone();
     config.storage.default.root_directory = serving.directory.path().join("absent");
-    let asked = ask(&config, &ControlRequest::CollectGarbage, &mut |_| {}).await;
+    let asked = send_request(&config, &ControlRequest::CollectGarbage, &mut |_| {}).await;
     assert!(
         matches!(asked, Err(ControlError::NoStore { .. }))
             && !config.storage.default.root_directory.exists()
@@ -243,7 +249,8 @@ async fn metadata_of_a_remote_store_are_not_made_where_its_registry_does_not_run
             .to_string();
     let config = Config::parse(Path::new("c.json"), &text).unwrap().config;
     let refused = async || {
-        let error = ask(&config, &ControlRequest::CollectGarbage, &mut |_| {}).await.unwrap_err();
+        let error =
+            send_request(&config, &ControlRequest::CollectGarbage, &mut |_| {}).await.unwrap_err();
         assert!(
             matches!(error, ControlError::NoMetadata { .. })
                 && error.to_string().contains(root.to_str().unwrap()),

@@ -39,7 +39,7 @@ const PAUSE_TO_GATHER: Duration = Duration::from_millis(200);
 const FORGET_WITHIN: Duration = Duration::from_secs(1);
 
 /// How often to poll for events that other processes have written.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_secs(10);
 
 /// Repositories whose events are sent at a time. If as many fail in a row, the round ends.
 const REPOSITORIES_AT_A_TIME: usize = 8;
@@ -102,7 +102,7 @@ impl EventDelivery {
                     }
                     // Another process may have written events for a repository of this one. A
                     // closed signal means that this process ends.
-                    timeout(LOOK_EVERY, written.changed()).await.ok();
+                    timeout(POLL_EVERY, written.changed()).await.ok();
                 }
                 Err(_) if self.receiver.is_gone() => {}
                 Err(error) => {
@@ -111,7 +111,7 @@ impl EventDelivery {
                         let retry_in = pause.max(self.receiver.pause());
                         tracing::warn!(sink, %error, ?retry_in, "could not send events; they wait for the next attempt");
                     }
-                    let least = pause.min(LOOK_EVERY);
+                    let least = pause.min(POLL_EVERY);
                     sleep(least).await;
                     let rest = pause.saturating_sub(least);
                     if self.ended_at.lock().is_some() {
@@ -223,7 +223,7 @@ impl EventDelivery {
     ) -> Result<(), Option<BoxError>> {
         let mut forgotten = Instant::now();
         for event in events {
-            if self.is_over(round) || !self.content.looks_after(&event.repository) {
+            if self.is_over(round) || !self.content.is_responsible_for(&event.repository) {
                 return Err(None);
             }
             let outcome = self.send(event).await;

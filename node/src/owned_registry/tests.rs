@@ -42,7 +42,7 @@ fn routed(view: u64, failover: bool) -> CallContext {
     CallContext::internal().routed(CallRouting { view, failover })
 }
 
-async fn look(
+async fn stat_error(
     owned: &OwnedRegistry,
     cx: &CallContext,
     repository: &RepositoryName,
@@ -70,7 +70,7 @@ async fn what_is_ours_is_served_whatever_the_caller_goes_by() {
     for storage in [MemberStorage::Shared, MemberStorage::Local] {
         let (owned, _sender) = owned(placement(5, storage, &[1, 2]));
         for cx in [CallContext::internal(), routed(4, false), routed(5, false), routed(6, true)] {
-            assert!(is_served(&look(&owned, &cx, &repository(true)).await));
+            assert!(is_served(&stat_error(&owned, &cx, &repository(true)).await));
         }
     }
 }
@@ -80,11 +80,11 @@ async fn callers_of_an_older_view_are_sent_to_the_owner_once() {
     let (owned, _sender) = owned(placement(5, MemberStorage::Shared, &[1, 2]));
     let theirs = repository(false);
     assert!(matches!(
-        look(&owned, &routed(4, false), &theirs).await,
+        stat_error(&owned, &routed(4, false), &theirs).await,
         RegistryError::Moved { view: 5 }
     ));
     for cx in [CallContext::internal(), routed(4, true), routed(5, false), routed(6, false)] {
-        assert!(is_served(&look(&owned, &cx, &theirs).await), "{cx:?}");
+        assert!(is_served(&stat_error(&owned, &cx, &theirs).await), "{cx:?}");
     }
 }
 
@@ -110,12 +110,12 @@ async fn what_is_on_another_disk_is_never_told_as_absent() {
     let theirs = repository(false);
     for cx in [routed(4, false), routed(6, false), routed(6, true)] {
         assert!(
-            matches!(look(&owned, &cx, &theirs).await, RegistryError::Moved { view: 5 }),
+            matches!(stat_error(&owned, &cx, &theirs).await, RegistryError::Moved { view: 5 }),
             "{cx:?}"
         );
     }
     for cx in [CallContext::internal(), routed(5, false)] {
-        let refused = look(&owned, &cx, &theirs).await;
+        let refused = stat_error(&owned, &cx, &theirs).await;
         assert!(
             matches!(refused, RegistryError::Unavailable { what: "repository", .. }),
             "{refused:?}"
@@ -131,10 +131,10 @@ async fn what_is_on_another_disk_is_never_told_as_absent() {
 async fn a_new_placement_counts_at_once() {
     let (owned, sender) = owned(placement(1, MemberStorage::Local, &[1]));
     let theirs = repository(false);
-    assert!(is_served(&look(&owned, &routed(1, false), &theirs).await));
+    assert!(is_served(&stat_error(&owned, &routed(1, false), &theirs).await));
     sender.send_replace(placement(2, MemberStorage::Local, &[1, 2]));
     assert!(matches!(
-        look(&owned, &routed(1, false), &theirs).await,
+        stat_error(&owned, &routed(1, false), &theirs).await,
         RegistryError::Moved { view: 2 }
     ));
 }

@@ -92,7 +92,7 @@ impl ConsensusPlane {
 
     /// Reports the changes in this node's stores to gateways.
     #[must_use]
-    pub fn telling(
+    pub fn with_changes(
         self,
         changes: impl Fn() -> BoxStream<'static, RegistryChanges> + Send + Sync + 'static,
     ) -> Self {

@@ -133,7 +133,7 @@ impl ClusteredNode {
         let (described, probed) = (Arc::clone(node), Arc::clone(node));
         let activity = move || Arc::clone(&described).activity().boxed();
         let agreement = ConsensusPlane::new(consensus.clone(), claims)
-            .telling(node.changes())
+            .with_changes(node.changes())
             .probing(move || Arc::clone(&probed).probe_stores().boxed())
             .describing(activity);
         let services =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zot_config::{Config, cluster::ClusterConfig};
 use zot_macros::boxed;
 use zot_process::ConfigFindings;
-use zot_proto::{LostNodes, NodeDialer, ask_for_views};
+use zot_proto::{LostNodes, NodeDialer, fetch_views};
 use zot_runtime::tls::TlsSource;
 
 use super::address::NodeEndpoint;
@@ -24,7 +24,7 @@ pub async fn check_nodes(config: &Config, offline: bool) -> ConfigFindings {
     let own = NodeEndpoint::find(config, cluster).ok().map(|place| place.advertised);
     let asked: Vec<String> = named.iter().cloned().chain(own).collect();
     let Some(view) =
-        ask_for_views(&dialer, &asked).await.into_values().max_by_key(|view| view.number)
+        fetch_views(&dialer, &asked).await.into_values().max_by_key(|view| view.number)
     else {
         return ConfigFindings::default();
     };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zot_cluster::{ClaimKeys, ClusterView};
 use zot_config::cluster::ClusterConfig;
-use zot_proto::{NodeDialer, ask_for_views};
+use zot_proto::{NodeDialer, fetch_views};
 use zot_redis::RedisConnection;
 use zot_runtime::telemetry::chain;
 
@@ -54,7 +54,12 @@ pub(super) async fn find(
         .map(|member| member.address.clone())
         .filter(|address| address != own)
         .collect();
-    let told = ask_for_views(dialer, &others).await;
-    let is_ours = |told: &ClusterView| told.cluster.is_some() && told.cluster == view.cluster;
-    told.into_iter().filter(|(_, told)| is_ours(told)).map(|(address, _)| address).collect()
+    let reported = fetch_views(dialer, &others).await;
+    let is_ours =
+        |reported: &ClusterView| reported.cluster.is_some() && reported.cluster == view.cluster;
+    reported
+        .into_iter()
+        .filter(|(_, reported)| is_ours(reported))
+        .map(|(address, _)| address)
+        .collect()
 }

@@ -86,14 +86,14 @@ impl RepositoryOwnership {
         stop: CancellationToken,
     ) -> impl Future<Output = ()> + use<> {
         // There is no view before the first one arrives, and none after the node was removed.
-        let told = Arc::clone(&self.placement);
+        let sender = Arc::clone(&self.placement);
         let apply = move |view: Option<Arc<ClusterView>>| {
             let placement = Arc::new(view.map_or_else(
                 || nobody(storage),
                 |view| RepositoryPlacement::new(ClusterView::clone(&view), key),
             ));
             // First, because requests by the new view may be on their way.
-            told.send_replace(Arc::clone(&placement));
+            sender.send_replace(Arc::clone(&placement));
             metrics::placed(&placement, node);
         };
         let first = views.borrow_and_update().clone();

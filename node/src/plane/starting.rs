@@ -31,11 +31,11 @@ impl StartingPlane {
         let listener = Arc::new(listening::bind(&place.listen).await?.listen(listening::BACKLOG)?);
         let (doing, stop) =
             (Arc::new(Mutex::new(Cow::Borrowed("opening the storage"))), CancellationToken::new());
-        let told = Arc::clone(&doing);
+        let shared = Arc::clone(&doing);
         let answering = serve_start(
             Arc::clone(&listener),
             tls,
-            Arc::new(move || told.lock().to_string()),
+            Arc::new(move || shared.lock().to_string()),
             stop.clone(),
         );
         Ok(Self { place, listener, doing, answering: tokio::spawn(answering), stop })

@@ -11,10 +11,10 @@ use zot_storage::blobs::BlobCache;
 const FREE_BYTES_MIN: u64 = 4 << 20;
 
 /// How often a node that waits for space looks for it.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// How often it says that it waits.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+const LOG_EVERY: Duration = Duration::from_secs(60);
 
 /// The disk with this node's part of the state.
 #[derive(Debug, Clone)]
@@ -41,21 +41,21 @@ impl StateDisk {
     /// Waits until there is space. If the process ended instead, its supervisor would restart it
     /// without end.
     pub(super) async fn wait_for_space(&self) {
-        let mut told: Option<Instant> = None;
+        let mut logged: Option<Instant> = None;
         loop {
             let disk = self.clone();
             // If the disk cannot be measured, the error of the first write says more.
             if tokio::task::spawn_blocking(move || disk.has_space()).await.unwrap_or(true) {
                 return;
             }
-            if told.is_none_or(|told| told.elapsed() > TOLD_EVERY) {
-                told = Some(Instant::now());
+            if logged.is_none_or(|logged| logged.elapsed() > LOG_EVERY) {
+                logged = Some(Instant::now());
                 let (directory, needed) = (self.directory.display(), FREE_BYTES_MIN >> 20);
                 tracing::warn!(
                     "the disk of `{directory}` is full: this node waits until {needed} MiB are free, then takes part in its cluster"
                 );
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
     }
 

@@ -76,7 +76,7 @@ impl<'a> ChangeFetch<'a> {
     async fn blob(self, blob: Descriptor) -> Result<(), PeerError> {
         let (engine, digest) = (self.replicator.engine(self.repository), blob.digest);
         engine.check_room(self.repository, &blob).await.map_err(PeerError::failed)?;
-        let stored = self.replicator.bring_blob(self.site, self.repository, &digest).await;
+        let stored = self.replicator.ensure_blob(self.site, self.repository, &digest).await;
         stored.map_err(|error| {
             PeerError::Failed(format!("could not fetch the blob {digest}: {error}"))
         })
@@ -139,7 +139,7 @@ impl Replicator {
     }
 
     /// Makes sure that a repository has a blob of a site.
-    pub(super) async fn bring_blob(
+    pub(super) async fn ensure_blob(
         &self,
         site: &OtherSite,
         repository: &RepositoryName,

@@ -200,7 +200,7 @@ impl Replicator {
                 let (this, other) = (Arc::clone(self), Arc::clone(site));
                 spawn(tasks, "compare-with-site", async move { this.keep_comparing(&other).await });
                 let (this, other) = (Arc::clone(self), Arc::clone(site));
-                spawn(tasks, "look-for-site", async move { this.keep_looking_for(&other).await });
+                spawn(tasks, "look-for-site", async move { this.keep_probing(&other).await });
             }
         }
         for target in &self.targets {

@@ -22,9 +22,9 @@ use super::{Replicator, message::FailedChange, metrics, peer::ReplicationPeer, s
 /// The most repositories whose changes are sent at a time.
 const REPOSITORIES_AT_A_TIME: usize = 32;
 /// The shortest time between two polls of the queue, in which changes accumulate.
-const LOOK_AT_MOST_EVERY: Duration = Duration::from_millis(50);
+const POLL_AT_MOST_EVERY: Duration = Duration::from_millis(50);
 /// How often to poll for changes that other processes have queued.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const POLL_EVERY: Duration = Duration::from_secs(3);
 /// The pause after a repository failed. It doubles with each further failure, up to the longest.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -106,24 +106,24 @@ impl QueueSender<'_> {
     async fn run(&self) {
         let Some(mut queued) = self.content.queued_change_signal() else { return };
         let (mut plan, mut sending) = (SendingPlan::default(), FuturesUnordered::new());
-        let (mut looked, mut look_at) = (Instant::now(), Instant::now());
+        let (mut polled, mut poll_at) = (Instant::now(), Instant::now());
         loop {
             // One repository may stay unreachable while others get changes.
-            if (if plan.due.is_empty() { look_at } else { looked + LOOK_EVERY }) <= Instant::now() {
+            if (if plan.due.is_empty() { poll_at } else { polled + POLL_EVERY }) <= Instant::now() {
                 queued.mark_unchanged();
-                self.look(&mut plan).await;
-                looked = Instant::now();
+                self.poll_queue(&mut plan).await;
+                polled = Instant::now();
                 let rests = plan.resting.values().map(|resting| resting.until);
-                look_at =
-                    rests.filter(|until| *until > looked).fold(looked + LOOK_EVERY, Instant::min);
+                poll_at =
+                    rests.filter(|until| *until > polled).fold(polled + POLL_EVERY, Instant::min);
             }
             while let Some(repository) = plan.next() {
                 sending.push(self.send(repository));
             }
             let wake_at = match plan.unreachable_until {
-                _ if plan.due.is_empty() => look_at,
+                _ if plan.due.is_empty() => poll_at,
                 Some(until) if plan.running.is_empty() => until,
-                _ => Instant::now() + LOOK_EVERY,
+                _ => Instant::now() + POLL_EVERY,
             };
             tokio::select! {
                 biased;
@@ -135,12 +135,12 @@ impl QueueSender<'_> {
                 }
                 () = sleep_until(wake_at) => continue,
             }
-            look_at = look_at.min(looked + LOOK_AT_MOST_EVERY);
+            poll_at = poll_at.min(polled + POLL_AT_MOST_EVERY);
         }
     }
 
     /// Finds the repositories whose changes are due.
-    async fn look(&self, plan: &mut SendingPlan) {
+    async fn poll_queue(&self, plan: &mut SendingPlan) {
         let peer = self.recipient.peer();
         let waiting = match self.content.waiting_repositories(peer.queue).await {
             Ok(waiting) => waiting,
@@ -192,7 +192,7 @@ impl QueueSender<'_> {
         failed: &mut Vec<FailedChange>,
     ) -> Result<u64, PeerError> {
         let (peer, mut after) = (self.recipient.peer(), 0);
-        while self.content.looks_after(repository) {
+        while self.content.is_responsible_for(repository) {
             let waiting = self.content.waiting_changes(peer.queue, repository, after).await;
             let waiting = waiting.map_err(PeerError::failed)?;
             let Some((last, _)) = waiting.last() else { break };

@@ -161,7 +161,7 @@ impl Replicator {
 
     /// Asks a site that did not respond until it does, so that clients get its images at once
     /// again.
-    pub(super) async fn keep_looking_for(&self, site: &OtherSite) {
+    pub(super) async fn keep_probing(&self, site: &OtherSite) {
         let mut unanswered = site.unanswered.subscribe();
         loop {
             let found = unanswered.wait_for(Option::is_some).await.map(|found| found.clone());

@@ -220,7 +220,7 @@ impl RepositoryTaking<'_> {
             let is_collected =
                 image.is_some_and(|it| it.change.digest.is_some() && it.stored_as.is_none());
             if last.is_some_and(|last| !change.is_later_than(&last.change)) {
-                if is_collected && let Err(error) = self.bring_back(&known).await {
+                if is_collected && let Err(error) = self.refetch_referrer(&known).await {
                     self.fail(change, &error);
                 }
                 continue;
@@ -244,7 +244,7 @@ impl RepositoryTaking<'_> {
     }
 
     /// Fetches a referrer again that garbage collection has removed here, if its subject is back.
-    async fn bring_back(&self, known: &KnownChange) -> Result<(), PeerError> {
+    async fn refetch_referrer(&self, known: &KnownChange) -> Result<(), PeerError> {
         let Self { replicator, site, repository, .. } = *self;
         let Some(subject) = &known.change.subject else { return Ok(()) };
         if !replicator.may_make(site, &known.change, None)

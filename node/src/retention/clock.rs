@@ -27,12 +27,12 @@ impl ClockWatch {
     }
 
     fn jumped_until(&self, wall: SystemTime, now: Instant) -> Option<Duration> {
-        let mut look = self.0.lock();
-        let (last_wall, last, had_jumped) = *look;
+        let mut sample = self.0.lock();
+        let (last_wall, last, had_jumped) = *sample;
         let passed = wall.duration_since(last_wall).unwrap_or_default();
         let ahead = passed.saturating_sub(now.saturating_duration_since(last));
         let has_jumped = ahead > STEADY_MAX && !had_jumped;
-        *look = (wall, now, has_jumped);
+        *sample = (wall, now, has_jumped);
         has_jumped.then_some(ahead)
     }
 }

@@ -33,7 +33,7 @@ const WAIT: Duration = Duration::from_millis(15);
 const NAMED_TAGS: usize = 5;
 
 /// How long repositories may be examined for one forecast.
-const LOOK_MAX: Duration = Duration::from_secs(10);
+const FORECAST_MAX: Duration = Duration::from_secs(10);
 
 /// The last forecast, and the one that is being made.
 pub(crate) struct ForecastCache {
@@ -157,7 +157,7 @@ impl ForecastInProgress<'_> {
                 self.apply(policy);
                 continue;
             }
-            if begun.elapsed() > LOOK_MAX {
+            if begun.elapsed() > FORECAST_MAX {
                 self.forecast.is_whole = false;
                 return Ok(());
             }

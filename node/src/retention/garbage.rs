@@ -18,13 +18,13 @@ use crate::{StorageNode, activity::unix_ms, metrics};
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The longest pause between two checks whether a sweep is due or was interrupted.
-const SWEEP_LOOK_EVERY: Duration = Duration::from_secs(60 * 60);
+const SWEEP_POLL_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// The pause after the only run, if `gcInterval` is zero.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// How often to check whether `gcTimeWindow` is open.
-const WINDOW_LOOK_EVERY: Duration = Duration::from_secs(60);
+const WINDOW_POLL_EVERY: Duration = Duration::from_secs(60);
 
 /// The time within which the next run is foreseen, in minutes.
 const PLANNED_MINUTES: u64 = 40 * 24 * 60;
@@ -60,14 +60,14 @@ impl GarbageSettings {
 
     /// The pause after a run; with a window, after a check of the clock.
     fn period(&self) -> Duration {
-        if self.window.is_some() { self.interval.min(WINDOW_LOOK_EVERY) } else { self.interval }
+        if self.window.is_some() { self.interval.min(WINDOW_POLL_EVERY) } else { self.interval }
     }
 
     /// Whether a run may begin at a minute of the day, so long after the last one. Without a
     /// window, the pauses between runs are enough.
     fn may_begin(&self, minute: u16, since_last: Option<Duration>) -> bool {
         let has_waited =
-            || since_last.is_none_or(|since| since + WINDOW_LOOK_EVERY >= self.interval);
+            || since_last.is_none_or(|since| since + WINDOW_POLL_EVERY >= self.interval);
         self.window.is_none_or(|window| window.contains(minute) && has_waited())
     }
 
@@ -89,14 +89,14 @@ impl GarbageSettings {
         &self,
         collector: &GarbageCollector,
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
-        tell: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
+        on_progress: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
     ) -> zot_storage::Result<RetentionResult> {
         let retained = collector.retain(&self.policies, owns).await;
         if self.policies.is_dry_run() {
             return retained;
         }
         // If a policy cannot be applied, what clients deleted still goes.
-        let collected = collector.collect(&self.policies, owns, tell).await?;
+        let collected = collector.collect(&self.policies, owns, on_progress).await?;
         let mut retained = retained?;
         retained.collected += collected;
         Ok(retained)
@@ -105,19 +105,19 @@ impl GarbageSettings {
 
 /// Starts the jobs of every store that collects garbage, and upgrades those that only have quotas.
 pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
-    let mut look_every = None;
+    let mut poll_every = None;
     for (index, store) in node.stores().iter().enumerate() {
         if store.engine.content.has_quotas() {
-            look_every = look_every.or(Some(SWEEP_LOOK_EVERY));
+            poll_every = poll_every.or(Some(SWEEP_POLL_EVERY));
         }
         let Some(settings) = &store.garbage else { continue };
-        look_every = Some(settings.interval.min(look_every.unwrap_or(SWEEP_LOOK_EVERY)));
+        poll_every = Some(settings.interval.min(poll_every.unwrap_or(SWEEP_POLL_EVERY)));
         scheduler.start(
             CollectGarbage { node: Arc::clone(node), index },
             JobTiming { period: settings.period(), run_max: RUN_MAX },
         );
     }
-    if let Some(period) = look_every {
+    if let Some(period) = poll_every {
         // At once, because nothing is collected or counted before an upgraded store was swept.
         scheduler
             .start(SweepStores { node: Arc::clone(node) }, JobTiming { period, run_max: RUN_MAX })
@@ -128,10 +128,10 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
 /// When the next run begins, in milliseconds since the Unix epoch; zero if that is not known.
 pub(crate) fn next_run(node: &StorageNode) -> u64 {
     let runs = node.journal().runs();
-    let looks = runs.get(CollectGarbage::NAME).and_then(|runs| runs.next);
+    let next_poll = runs.get(CollectGarbage::NAME).and_then(|runs| runs.next);
     let stores = node.stores().iter().filter_map(|store| store.garbage.as_ref());
     let closed = stores.filter_map(GarbageSettings::closed_for).min();
-    looks.zip(closed).map_or(0, |(looks, closed)| unix_ms(looks + closed))
+    next_poll.zip(closed).map_or(0, |(next_poll, closed)| unix_ms(next_poll + closed))
 }
 
 /// Removes what the repositories of one store no longer need.
@@ -243,9 +243,9 @@ mod tests {
         let written = serde_json::json!({ "storage": { "rootDirectory": "/", "gcInterval": interval, "gcTimeWindow": window } });
         let config = Config::parse("c.json".as_ref(), &written.to_string()).unwrap().config;
         let settings = GarbageSettings::of(&config.storage.default).unwrap().unwrap();
-        let looks_every = settings.period().as_secs() / 60;
+        let poll_period = settings.period().as_secs() / 60;
         let (mut runs, mut last) = (Vec::new(), None);
-        for minute in (15 * 60..(15 + 240) * 60).step_by(usize::try_from(looks_every).unwrap()) {
+        for minute in (15 * 60..(15 + 240) * 60).step_by(usize::try_from(poll_period).unwrap()) {
             let since_last = last.map(|last| Duration::from_secs(60 * (minute - last)));
             if settings.may_begin(u16::try_from(minute % (24 * 60)).unwrap(), since_last) {
                 last = Some(minute);

@@ -45,7 +45,7 @@ const SCAN_LEFT_AFTER: Duration = Duration::from_secs(30);
 const SCAN_AGAIN: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// How often a process checks whether another one has finished with the scanner's directory.
-const LOOK_FOR_TURN_EVERY: Duration = Duration::from_millis(100);
+const LOCK_RETRY_EVERY: Duration = Duration::from_millis(100);
 
 /// The scanner, and how it is used.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl ImageScanner {
     async fn lock(&self, file: &str) -> Result<DirectoryLock, zot_storage::Error> {
         loop {
             match DirectoryLock::take(&self.directory.join(file), &self.directory) {
-                Err(zot_storage::Error::InUse { .. }) => sleep(LOOK_FOR_TURN_EVERY).await,
+                Err(zot_storage::Error::InUse { .. }) => sleep(LOCK_RETRY_EVERY).await,
                 taken => return taken,
             }
         }
@@ -328,7 +328,7 @@ fn stored(image: &PendingScan<'_>, report: &ScanReport) -> ScannedImage {
     ScannedImage {
         database: report.database.clone(),
         brief: brief.pack().into(),
-        whole: report.pack().into(),
+        full: report.pack().into(),
         reference: image.reference.clone(),
         media_type: image.described.media_type.to_string(),
         ..ScannedImage::default()
@@ -360,7 +360,7 @@ mod tests {
         let (busy, other) = (process(root.path()), process(root.path()));
         let turn = busy.turn().await.unwrap();
         assert!(
-            timeout(LOOK_FOR_TURN_EVERY, other.update()).await.is_err(),
+            timeout(LOCK_RETRY_EVERY, other.update()).await.is_err(),
             "two scanners use the directory"
         );
         let mut waiting = pin!(other.turn());

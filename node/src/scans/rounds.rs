@@ -23,7 +23,7 @@ use crate::{StorageNode, activity::unix_ms};
 
 /// How often all repositories are examined, because another node may have been lost that had some
 /// of them.
-const LOOK_EVERY: Duration = Duration::from_secs(15 * 60);
+const POLL_EVERY: Duration = Duration::from_secs(15 * 60);
 
 /// How often the results of all images are read again. A failed scan may be due by then, and
 /// garbage collection may have removed the result of an image that another repository still has.
@@ -64,7 +64,7 @@ struct ScanRounds<'n> {
     database: VulnerabilityDatabase,
     due: ScanQueue,
     is_all_due: bool,
-    next_look: Instant,
+    next_poll: Instant,
     waiting: WaitingImages,
     /// Images with a result, and those that wait, by store.
     known: HashMap<&'n str, HashSet<PushedImage>>,
@@ -97,7 +97,7 @@ impl<'n> ScanRounds<'n> {
             database: VulnerabilityDatabase::find(scans).await,
             due: ScanQueue::default(),
             is_all_due: true,
-            next_look: now + LOOK_EVERY,
+            next_poll: now + POLL_EVERY,
             waiting: WaitingImages::default(),
             known: HashMap::new(),
             read_again_at: now + READ_AGAIN_EVERY,
@@ -117,20 +117,20 @@ impl<'n> ScanRounds<'n> {
                 ScanStep::UpdateDatabase => self.update_database().await,
                 ScanStep::WaitForDatabase => sleep_until(self.database.next_update).await,
                 ScanStep::ListRepositories => self.list().await,
-                ScanStep::FindImages(name, database) => self.look_at(&name, &database).await,
+                ScanStep::FindImages(name, database) => self.find_images(&name, &database).await,
                 ScanStep::Scan(image, database) => {
-                    self.tell(Some(&image));
+                    self.report_activity(Some(&image));
                     self.scan(&image, &database).await;
                 }
                 ScanStep::Wait => {
-                    self.tell(None);
+                    self.report_activity(None);
                     let delayed_until = self.delayed.front().map(|(until, _)| *until);
                     tokio::select! {
                         Some(changed) = changes.next() => self.hear(changed),
                         () = sleep_until(self.database.next_update) => {}
-                        () = sleep_until(delayed_until.unwrap_or(self.next_look)), if delayed_until.is_some() => {}
-                        () = sleep_until(self.next_look) => {
-                            (self.next_look, self.is_all_due) = (Instant::now() + LOOK_EVERY, true);
+                        () = sleep_until(delayed_until.unwrap_or(self.next_poll)), if delayed_until.is_some() => {}
+                        () = sleep_until(self.next_poll) => {
+                            (self.next_poll, self.is_all_due) = (Instant::now() + POLL_EVERY, true);
                         }
                     }
                 }
@@ -172,7 +172,7 @@ impl<'n> ScanRounds<'n> {
     }
 
     /// Reports to administrators how many images wait.
-    fn tell(&self, next: Option<&WaitingImage>) {
+    fn report_activity(&self, next: Option<&WaitingImage>) {
         let state = match next.map(WaitingImage::name) {
             None => "no image waits".to_owned(),
             Some(image) => match self.waiting.count() {
@@ -213,7 +213,7 @@ impl<'n> ScanRounds<'n> {
         }
     }
 
-    async fn look_at(&mut self, name: &RepositoryName, database: &str) {
+    async fn find_images(&mut self, name: &RepositoryName, database: &str) {
         let (pushed, is_listed) = (self.pushed.remove(name), self.listed.remove(name));
         if !self.node.owns(name) {
             return;

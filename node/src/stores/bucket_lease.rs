@@ -41,7 +41,7 @@ const SILENT_MAX: Duration = Duration::from_secs(45);
 const OLD: Duration = Duration::from_secs(60 * 60);
 
 /// How often a process that waits polls for a new heartbeat.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// The file with the identifier of the last process that used a directory.
 const FILE: &str = "holder";
@@ -200,7 +200,7 @@ async fn expect_free(bucket: &dyn ImageBucket, own: Option<&PathBuf>) -> Result<
                 first = Some((sign, Instant::now()));
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }
 

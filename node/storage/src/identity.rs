@@ -37,7 +37,7 @@ const FORMAT: u32 = 1;
 
 /// How many repositories are looked for in a bucket before it counts as one without the images of
 /// the metadata.
-const LOOKED_FOR: usize = 8;
+const SAMPLED_REPOSITORIES: usize = 8;
 
 /// The beginning of settings that say where the images are, and where the metadata is.
 const IMAGES: &str = "storageDriver.";
@@ -227,7 +227,7 @@ pub async fn missing_images(
     layouts: &dyn LayoutStore,
 ) -> Result<Option<StoreMisfit>> {
     let mut missing = None;
-    for (key, row) in metadata.scan(&RowRange::Repositories(None), LOOKED_FOR).await? {
+    for (key, row) in metadata.scan(&RowRange::Repositories(None), SAMPLED_REPOSITORIES).await? {
         let row: RepositoryRow = row.read(&key)?;
         let RowKey::Repository(name) = key else { continue };
         // The layout of a new repository may not be written yet.

@@ -30,7 +30,7 @@ use crate::{
 const FILLER_SILENT_MAX: Duration = Duration::from_secs(60);
 
 /// How often to check whether another process has filled the store.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// The stores that processes share.
 #[derive(Clone)]
@@ -101,7 +101,7 @@ async fn claim(metadata: &dyn MetadataStore) -> Result<Option<RebuildClaim>> {
                     RowCondition::Version(version)
                 }
                 Some(_) => {
-                    tokio::time::sleep(LOOK_EVERY).await;
+                    tokio::time::sleep(POLL_EVERY).await;
                     continue;
                 }
                 None => {

@@ -48,7 +48,7 @@ impl UpstreamFailure {
     }
 
     /// The error for this registry's client; `absent` if the upstream registry does not have it.
-    pub(crate) fn told(self, absent: impl FnOnce() -> RegistryError) -> RegistryError {
+    pub(crate) fn into_error(self, absent: impl FnOnce() -> RegistryError) -> RegistryError {
         match self {
             Self::Absent => absent(),
             Self::TooNew { repository, reference, until_unix_ms } => {

@@ -206,7 +206,7 @@ impl UpstreamImages {
         let StoredManifest { info, bytes } = manifest;
         let parsed = Manifest::parse_served(&info.media_type, &bytes)
             .map_err(|reason| RegistryError::ManifestInvalid { reason })?;
-        self.bring_all(repository, &parsed, sources).await?;
+        self.ensure_blobs(repository, &parsed, sources).await?;
         let tags = self.tags.of(repository, &info.digest).into_iter().map(Into::into).collect();
         let push = ManifestPush {
             digest: info.digest,
@@ -222,7 +222,7 @@ impl UpstreamImages {
     }
 
     /// Fetches the blobs of an image that are not here, when it is its turn.
-    async fn bring_all(
+    async fn ensure_blobs(
         &self,
         repository: &RepositoryName,
         manifest: &Manifest,
@@ -232,13 +232,13 @@ impl UpstreamImages {
         let Some(first) = sources.first() else { return Ok(()) };
         let _turn = first.upstream.copies.acquire().await.map_err(RegistryError::internal)?;
         for blob in &manifest.blobs {
-            self.bring(repository, &blob.digest, sources).await?;
+            self.ensure_blob(repository, &blob.digest, sources).await?;
         }
         Ok(())
     }
 
     /// Fetches a blob, unless it is here.
-    pub(crate) async fn bring(
+    pub(crate) async fn ensure_blob(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -246,7 +246,7 @@ impl UpstreamImages {
     ) -> Result<(), RegistryError> {
         let flight = self.flights.begin(repository, digest, sources);
         flight.land().await.map_err(|failure| {
-            failure.told(|| RegistryError::BlobUnknown {
+            failure.into_error(|| RegistryError::BlobUnknown {
                 repository: repository.clone(),
                 digest: *digest,
             })
@@ -266,7 +266,8 @@ impl UpstreamImages {
         let question = (repository.clone(), reference.clone(), registries(&sources));
         let key = question.clone();
         let asked = async move {
-            let answer = images.ask(&question.0, &question.1, &sources, is_needed).await;
+            let answer =
+                images.query_upstreams(&question.0, &question.1, &sources, is_needed).await;
             images.note(question, &answer);
             answer
         };
@@ -276,7 +277,7 @@ impl UpstreamImages {
 
     /// Returns the manifest of the first registry that has it. Each gets the full time: one that is
     /// silent does not use up that of the next.
-    async fn ask(
+    async fn query_upstreams(
         self: &Arc<Self>,
         repository: &RepositoryName,
         reference: &ManifestReference,
@@ -290,7 +291,7 @@ impl UpstreamImages {
         let mut failure = UpstreamFailure::Absent;
         for source in sources.iter() {
             match self
-                .ask_one(
+                .query_upstream(
                     source,
                     repository,
                     reference,
@@ -326,7 +327,7 @@ impl UpstreamImages {
     }
 
     /// Returns the manifest that a registry has, unless it only copied a tag that was deleted here.
-    async fn ask_one(
+    async fn query_upstream(
         self: &Arc<Self>,
         source: &UpstreamRepository,
         repository: &RepositoryName,

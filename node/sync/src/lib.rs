@@ -33,7 +33,9 @@ mod tests;
 mod upstream;
 
 pub use cooldown::{AcceptedImage, CooldownRecords, HeldBackImages, HeldTag, StoredCooldown, date};
-pub use copying::{CopyCounts, CopyOutcome, CopyProgress, CopyState, Owns, RegistryCopier, Tell};
+pub use copying::{
+    CopyCounts, CopyOutcome, CopyProgress, CopyState, OnCopyProgress, Owns, RegistryCopier,
+};
 pub use deleted_images::DeletedImages;
 pub use pull_through::{OpenPullThroughError, PullThrough, is_absence, unusable};
 pub use referrers::merged as merged_referrers;

@@ -209,7 +209,7 @@ impl PullThrough {
                 reference: reference.clone(),
             })
         };
-        let mut manifest = found.map_err(|failure| failure.told(unknown))?;
+        let mut manifest = found.map_err(|failure| failure.into_error(unknown))?;
         if let ManifestReference::Tag(tag) = reference {
             let digest = &manifest.info.digest;
             manifest.info.warning = self.images.cooldowns.warning(repository, tag, digest);
@@ -248,7 +248,8 @@ impl PullThrough {
         for blob in &manifest.blobs {
             if let Err(error) = self.registry.stat_blob(cx, repository, &blob.digest).await
                 && is_absence(&error)
-                && let Err(error) = self.images.bring(repository, &blob.digest, &sources).await
+                && let Err(error) =
+                    self.images.ensure_blob(repository, &blob.digest, &sources).await
                 && !is_absence(&error)
             {
                 return Err(error);
@@ -396,7 +397,7 @@ impl Catalog for PullThrough {
             }
         }
         if let Some(failure) = failed.filter(|_| here.entries.is_empty() && there.is_empty()) {
-            return Err(failure.told(|| RegistryError::internal("never")));
+            return Err(failure.into_error(|| RegistryError::internal("never")));
         }
         Ok(merged(here, there, page))
     }

@@ -32,7 +32,7 @@ impl PullThrough {
         match flight.read(range).await {
             Ok(Some(body)) => Ok(body),
             Ok(None) => self.registry.read_blob(cx, repository, digest, range).await,
-            Err(failure) => Err(failure.told(|| refusal)),
+            Err(failure) => Err(failure.into_error(|| refusal)),
         }
     }
 }

@@ -84,10 +84,10 @@ impl UpstreamTagCache {
         registry: &str,
         digest: Digest,
     ) {
-        for (looked_up, told) in self.0.lock().iter_mut() {
+        for (looked_up, cached) in self.0.lock().iter_mut() {
             let is_there = || looked_up.registries.0.iter().any(|host| host == registry);
             if looked_up.tag == *tag && looked_up.repository == *repository && is_there() {
-                *told = CachedTagLookup { digest: Some(digest), at: Instant::now() };
+                *cached = CachedTagLookup { digest: Some(digest), at: Instant::now() };
             }
         }
     }
@@ -99,25 +99,25 @@ impl UpstreamTagCache {
         looked_up: &LookedUp,
         TagCacheTtl { present, absent }: TagCacheTtl,
     ) -> Option<Option<Digest>> {
-        let told = *self.0.lock().get(looked_up)?;
-        let limit = if told.digest.is_some() { present } else { absent };
-        (told.at.elapsed() < limit).then_some(told.digest)
+        let cached = *self.0.lock().get(looked_up)?;
+        let limit = if cached.digest.is_some() { present } else { absent };
+        (cached.at.elapsed() < limit).then_some(cached.digest)
     }
 
     /// Returns the tags that pointed to a manifest at their last lookup.
     pub(crate) fn of(&self, repository: &RepositoryName, digest: &Digest) -> Vec<Tag> {
         let tags = self.0.lock();
         let mut last: HashMap<&Tag, &CachedTagLookup> = HashMap::new();
-        for (looked_up, told) in
+        for (looked_up, cached) in
             tags.iter().filter(|(looked_up, _)| looked_up.repository == *repository)
         {
-            let newest = last.entry(&looked_up.tag).or_insert(told);
-            if newest.at < told.at {
-                *newest = told;
+            let newest = last.entry(&looked_up.tag).or_insert(cached);
+            if newest.at < cached.at {
+                *newest = cached;
             }
         }
         last.into_iter()
-            .filter(|(_, told)| told.digest == Some(*digest))
+            .filter(|(_, cached)| cached.digest == Some(*digest))
             .map(|(tag, _)| tag.clone())
             .collect()
     }
@@ -127,10 +127,10 @@ impl UpstreamTagCache {
     pub(crate) fn is_of_others(&self, looked_up: &LookedUp, digest: &Digest) -> bool {
         let tags = self.0.lock();
         // If several were asked, any of them may have responded.
-        let has_it = |(other, told): &(&LookedUp, &CachedTagLookup)| {
+        let has_it = |(other, cached): &(&LookedUp, &CachedTagLookup)| {
             let is_same_tag =
                 || other.tag == looked_up.tag && other.repository == looked_up.repository;
-            told.digest == Some(*digest) && other.registries.0.len() == 1 && is_same_tag()
+            cached.digest == Some(*digest) && other.registries.0.len() == 1 && is_same_tag()
         };
         let mut found = tags
             .iter()

@@ -18,7 +18,7 @@ impl ByteRange {
     }
 
     /// Creates the range of all bytes of content. Returns `None` if the content is empty.
-    pub fn whole(size: u64) -> Option<Self> {
+    pub fn full(size: u64) -> Option<Self> {
         size.checked_sub(1).map(|last| Self { first: 0, last })
     }
 

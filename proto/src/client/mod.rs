@@ -39,7 +39,7 @@ use crate::{
 };
 
 pub use cluster::ClusterClient;
-pub use named_nodes::{LostNodes, ask_for_views};
+pub use named_nodes::{LostNodes, fetch_views};
 pub use peers::{PeerError, PeerTransport};
 
 /// How long a call without a stream may take. [`RemoteRegistry::with_deadline`] changes it.

@@ -11,24 +11,25 @@ use zot_macros::boxed;
 use crate::{ClusterClient, NodeDialer};
 
 /// How long a node may take to name its view.
-const TELLS_WITHIN: Duration = Duration::from_secs(1);
+const RESPONDS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Asks nodes for their views. Returns them by address, without nodes that do not respond.
 #[boxed]
-pub async fn ask_for_views(
+pub async fn fetch_views(
     dialer: &NodeDialer,
     addresses: &[String],
 ) -> BTreeMap<String, ClusterView> {
-    let asked: FuturesUnordered<_> = addresses.iter().map(|address| ask(dialer, address)).collect();
+    let asked: FuturesUnordered<_> =
+        addresses.iter().map(|address| fetch_view(dialer, address)).collect();
     asked.filter_map(future::ready).collect().await
 }
 
-async fn ask(dialer: &NodeDialer, address: &str) -> Option<(String, ClusterView)> {
-    let telling = async {
+async fn fetch_view(dialer: &NodeDialer, address: &str) -> Option<(String, ClusterView)> {
+    let fetching = async {
         let mut views = ClusterClient::dial(dialer, address).ok()?.watch_views().await.ok()?;
         views.try_next().await.ok()?
     };
-    let view = timeout(TELLS_WITHIN, telling).await.ok()??;
+    let view = timeout(RESPONDS_WITHIN, fetching).await.ok()??;
     Some((address.to_owned(), view))
 }
 
@@ -58,8 +59,10 @@ impl LostNodes {
             return None;
         }
         // A name may be another one of a member, or of all of them together.
-        let told = ask_for_views(dialer, &lost).await;
-        lost.retain(|node| told.get(node).is_none_or(|told| told.is_of_another_cluster(view)));
+        let reported = fetch_views(dialer, &lost).await;
+        lost.retain(|node| {
+            reported.get(node).is_none_or(|reported| reported.is_of_another_cluster(view))
+        });
         is_serious(&lost).then_some(Self { lost, members })
     }
 }

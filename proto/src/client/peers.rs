@@ -85,7 +85,7 @@ impl PeerTransport {
         let request = self.dialer.prover().request(PeerMessage { content: message });
         match timeout(within, client.peer(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner().content),
-            Ok(Err(refusal)) => Err(told(address, &refusal)),
+            Ok(Err(refusal)) => Err(peer_error(address, &refusal)),
             Err(_) => {
                 Err(unreachable(format!("no response within {} ms", within.as_millis()).into()))
             }
@@ -120,7 +120,7 @@ impl PeerChannels {
     }
 }
 
-fn told(address: &str, refusal: &Refusal) -> PeerError {
+fn peer_error(address: &str, refusal: &Refusal) -> PeerError {
     let address = address.to_owned();
     match plane_error(refusal) {
         PlaneError::Disbelieved(why) => PeerError::Disbelieved { address, why },

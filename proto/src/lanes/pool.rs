@@ -74,7 +74,7 @@ impl LanePool {
         &self,
         asked: &v1::ReadBlobRequest,
     ) -> Option<Result<FetchedBlob>> {
-        match self.ask(Question::ReadBlob(asked.clone())).await? {
+        match self.request(Question::ReadBlob(asked.clone())).await? {
             Ok(answer) => Some(answer.blob(asked.range).await),
             Err(error) => Some(Err(error)),
         }
@@ -86,14 +86,14 @@ impl LanePool {
         &self,
         question: Question,
     ) -> Option<Result<M>> {
-        match self.ask(question).await? {
+        match self.request(question).await? {
             Ok(answer) => Some(answer.message().await),
             Err(error) => Some(Err(error)),
         }
     }
 
     /// Sends a request, and waits until the response begins.
-    async fn ask(&self, question: Question) -> Option<Result<LaneResponse>> {
+    async fn request(&self, question: Question) -> Option<Result<LaneResponse>> {
         if self.is_avoided() {
             return None;
         }

@@ -64,7 +64,7 @@ impl LaneResponse {
                 self.missing = range.map_or(size, ByteRange::length);
                 Ok(FetchedBlob::Here(BlobBody {
                     size,
-                    stream: stream::try_unfold(self.unless_whole(), piece).boxed(),
+                    stream: stream::try_unfold(self.unless_complete(), piece).boxed(),
                 }))
             }
             FrameHeader { kind: FrameKind::Elsewhere, length } => {
@@ -99,11 +99,11 @@ impl LaneResponse {
         // The piece is never longer than `left`, so its length fits.
         self.left -= piece.length() as usize;
         self.missing -= piece.length();
-        Ok((piece, self.unless_whole()))
+        Ok((piece, self.unless_complete()))
     }
 
     /// Returns the reader if bytes are missing. Otherwise the lane becomes idle.
-    fn unless_whole(self) -> Option<Self> {
+    fn unless_complete(self) -> Option<Self> {
         if self.missing > 0 {
             return Some(self);
         }
@@ -128,7 +128,7 @@ impl LaneResponse {
         }
         let refused = async {
             let bytes = self.lane.inbound.message(header.length).await.map_err(failed)?;
-            decoded(bytes).map(status::told)
+            decoded(bytes).map(status::from_details)
         };
         match refused.await {
             Ok(refusal) => {

@@ -99,7 +99,7 @@ pub(crate) fn details(status: &Refusal) -> v1::Details {
 }
 
 /// Returns the status in a message.
-pub(crate) fn told(details: v1::Details) -> Refusal {
+pub(crate) fn from_details(details: v1::Details) -> Refusal {
     let bytes = details.encode_to_vec();
     Status::with_details(details.code.into(), details.message, bytes.into())
 }

@@ -10,7 +10,9 @@ use zot_cluster::UntrustedCaller;
 use zot_contract::{BoxError, RegistryError, UploadId};
 use zot_oci::{Digest, InvalidManifest};
 
-use super::{ERROR_TYPE, RETRY_AFTER, UnreachablePeer, details, error, overdue, refusal, told};
+use super::{
+    ERROR_TYPE, RETRY_AFTER, UnreachablePeer, details, error, from_details, overdue, refusal,
+};
 use crate::{convert::MalformedMessage, v1};
 
 /// The status as the other end gets it: through headers.
@@ -236,14 +238,16 @@ fn a_node_that_does_not_recognise_this_process_counts_as_one_that_does_not_answe
         let told = error(&sent(&refusal(&RegistryError::internal(why))));
         assert_eq!(UnreachablePeer::disbelief(&told), Some(why));
         assert!(UnreachablePeer::caused(&told));
-        assert_eq!(told_by_lane(why), Some(why));
+        assert_eq!(reason_over_lane(why), Some(why));
     }
     assert_eq!(UnreachablePeer::disbelief(&overdue(RETRY_AFTER)), None);
 }
 
 /// Why a refusal came, after it went over a lane.
-fn told_by_lane(why: UntrustedCaller) -> Option<UntrustedCaller> {
-    UnreachablePeer::disbelief(&error(&told(details(&refusal(&RegistryError::internal(why))))))
+fn reason_over_lane(why: UntrustedCaller) -> Option<UntrustedCaller> {
+    UnreachablePeer::disbelief(&error(&from_details(details(&refusal(&RegistryError::internal(
+        why,
+    ))))))
 }
 
 #[test]

@@ -102,7 +102,7 @@ impl NodeDialer {
                 if let Some(failed) =
                     failed.lock().as_ref().filter(|failed| failed.at.elapsed() < REST)
                 {
-                    return Err(io::Error::new(failed.kind, failed.told.clone()));
+                    return Err(io::Error::new(failed.kind, failed.message.clone()));
                 }
                 let connected = destination.connect_for_calls().await;
                 *failed.lock() = connected.as_ref().err().map(FailedDial::now);
@@ -132,12 +132,12 @@ impl NodeDialer {
 struct FailedDial {
     at: Instant,
     kind: io::ErrorKind,
-    told: String,
+    message: String,
 }
 
 impl FailedDial {
     fn now(error: &io::Error) -> Self {
-        Self { at: Instant::now(), kind: error.kind(), told: error.to_string() }
+        Self { at: Instant::now(), kind: error.kind(), message: error.to_string() }
     }
 }
 

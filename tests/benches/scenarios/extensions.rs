@@ -31,7 +31,7 @@ const TURNS: u32 = 5;
 const TAGS: u64 = 10;
 /// The people who look at pages, and how long each looks at one.
 const PEOPLE: usize = 16;
-const LOOKS_FOR: Duration = Duration::from_secs(1);
+const THINK_TIME: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(1800);
 
 /// The repository with thousands of tags.
@@ -182,7 +182,7 @@ fn library(bench: &mut Bench, side: &Side) -> anyhow::Result<()> {
     show(bench, side, "pulls while nobody looks", &quiet, f64::NAN)?;
     let (is_over, mut busy) = (AtomicBool::new(false), Measured::default());
     let look = |person: usize| {
-        thread::sleep(LOOKS_FOR.mul_f64(person as f64 / PEOPLE as f64));
+        thread::sleep(THINK_TIME.mul_f64(person as f64 / PEOPLE as f64));
         let mut session = server.session();
         for page in 0.. {
             if is_over.load(Ordering::Relaxed) {
@@ -190,7 +190,7 @@ fn library(bench: &mut Bench, side: &Side) -> anyhow::Result<()> {
             }
             // A failure shows in the measurement of the page.
             session.get(&REQUESTS[page % 4].1.replace('#', &(page % 100).to_string())).ok();
-            thread::sleep(LOOKS_FOR);
+            thread::sleep(THINK_TIME);
         }
     };
     thread::scope(|scope| {

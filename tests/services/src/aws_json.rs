@@ -20,7 +20,7 @@ pub(crate) struct Service {
 impl Service {
     /// Returns the answer of the service at a port of this machine, with its headers, if there is
     /// one.
-    pub(crate) fn ask(&self, port: u16, operation: &str, body: &Value) -> Option<String> {
+    pub(crate) fn try_call(&self, port: u16, operation: &str, body: &Value) -> Option<String> {
         let Self { name, prefix, protocol } = self;
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
         let body = body.to_string();
@@ -36,9 +36,9 @@ impl Service {
         answer.starts_with("HTTP/").then_some(answer)
     }
 
-    /// Like [`Self::ask`], but fails the test if the service refuses.
+    /// Like [`Self::try_call`], but fails the test if the service refuses.
     pub(crate) fn done(&self, port: u16, operation: &str, body: &Value) -> String {
-        let answer = self.ask(port, operation, body).unwrap_or_default();
+        let answer = self.try_call(port, operation, body).unwrap_or_default();
         assert!(answer.starts_with("HTTP/1.1 200"), "{operation}: {answer}");
         answer
     }

@@ -29,20 +29,20 @@ static GUARDIAN: OnceLock<Mutex<Child>> = OnceLock::new();
 
 /// Kills the process `pid` when this process ends.
 pub(crate) fn kill(pid: u32) {
-    tell("kill", pid);
+    send("kill", pid);
 }
 
 /// Forgets the process `pid` after it has ended, because another process may get the same number.
 pub(crate) fn spare(pid: u32) {
-    tell("spare", pid);
+    send("spare", pid);
 }
 
 /// Removes `path` when this process ends. For files of statics, which are never dropped.
 pub fn remove(path: &Path) {
-    tell("remove", path.display());
+    send("remove", path.display());
 }
 
-fn tell(what: &str, value: impl Display) {
+fn send(what: &str, value: impl Display) {
     let guardian = GUARDIAN.get_or_init(|| Mutex::new(start()));
     let mut guardian = guardian.lock().expect("nobody panics while telling");
     let pipe = guardian.stdin.as_mut().expect("a pipe");

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::{
     port,
-    postgres::{Postgres, USER, as_account, own_directory, programs, try_ask},
+    postgres::{Postgres, USER, as_account, own_directory, programs, try_query},
     process::Process,
     skip::find_program,
     wait,
@@ -52,7 +52,7 @@ impl Patroni {
         wait::until("Patroni has a primary with a synchronous standby", async || {
             let standby = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
             let primary = patroni.primary();
-            primary.is_some_and(|member| member.ask(standby).as_deref() == Some("1"))
+            primary.is_some_and(|member| member.query(standby).as_deref() == Some("1"))
         })
         .await;
         patroni
@@ -76,7 +76,7 @@ impl Patroni {
 
     fn primary(&self) -> Option<&PatroniMember> {
         let is_primary = |member: &&PatroniMember| {
-            member.ask("SELECT pg_is_in_recovery()").as_deref() == Some("f")
+            member.query("SELECT pg_is_in_recovery()").as_deref() == Some("f")
         };
         self.members.iter().find(is_primary)
     }
@@ -93,8 +93,8 @@ impl PatroniMember {
         Self { process, port, directory }
     }
 
-    fn ask(&self, sql: &str) -> Option<String> {
-        try_ask(&format!("postgresql://{USER}@127.0.0.1:{}/postgres", self.port), sql)
+    fn query(&self, sql: &str) -> Option<String> {
+        try_query(&format!("postgresql://{USER}@127.0.0.1:{}/postgres", self.port), sql)
     }
 
     /// Kills the server, which Patroni then finds dead.

@@ -70,7 +70,7 @@ impl Postgres {
         run(initdb);
         fs::write(directory.path().join(DATA).join("pg_hba.conf"), LOGINS).expect("a file");
         let server = Self::serve(directory).await;
-        server.ask(&format!("CREATE ROLE {CAREFUL_USER} LOGIN PASSWORD '{PASSWORD}'"));
+        server.query(&format!("CREATE ROLE {CAREFUL_USER} LOGIN PASSWORD '{PASSWORD}'"));
         server
     }
 
@@ -95,7 +95,7 @@ impl Postgres {
         run(copy);
         let standby = Self::serve(directory).await;
         wait::until("the standby follows", async || {
-            self.ask("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") != "0"
+            self.query("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") != "0"
         })
         .await;
         standby
@@ -111,13 +111,13 @@ impl Postgres {
 
     /// Makes every commit wait for the standbys.
     pub fn wait_for_standbys(&self) {
-        self.ask("ALTER SYSTEM SET synchronous_standby_names = '*'");
-        self.ask("SELECT pg_reload_conf()");
+        self.query("ALTER SYSTEM SET synchronous_standby_names = '*'");
+        self.query("SELECT pg_reload_conf()");
     }
 
     /// Promotes a standby.
     pub fn promote(&self) {
-        self.ask("SELECT pg_promote()");
+        self.query("SELECT pg_promote()");
     }
 
     /// Returns its port of 127.0.0.1.
@@ -132,7 +132,7 @@ impl Postgres {
 
     /// Creates an empty database, and returns its URL.
     pub fn database(&self, name: &str) -> String {
-        self.ask(&format!("CREATE DATABASE {name}"));
+        self.query(&format!("CREATE DATABASE {name}"));
         self.url(name)
     }
 
@@ -169,8 +169,8 @@ impl Postgres {
     }
 
     /// Returns the result of a query in the database `postgres`, without decoration.
-    pub fn ask(&self, sql: &str) -> String {
-        ask(&self.url("postgres"), sql)
+    pub fn query(&self, sql: &str) -> String {
+        query(&self.url("postgres"), sql)
     }
 
     /// Sends a signal to all its processes.
@@ -204,7 +204,7 @@ impl Postgres {
             if !self.process.is_running() {
                 self.process = spawn(&self.directory, self.port);
             }
-            try_ask(&self.url("postgres"), "SELECT 1").is_some()
+            try_query(&self.url("postgres"), "SELECT 1").is_some()
         })
         .await;
     }
@@ -236,7 +236,7 @@ impl PgBouncer {
         let process = Process::spawn(command, &directory.path().join("output.log"));
         let bouncer = Self { _process: process, port, _directory: directory };
         wait::until("pgbouncer answers", async || {
-            try_ask(&bouncer.url("postgres"), "SELECT 1").is_some()
+            try_query(&bouncer.url("postgres"), "SELECT 1").is_some()
         })
         .await;
         bouncer
@@ -249,11 +249,11 @@ impl PgBouncer {
 }
 
 /// Returns the result of a query, without decoration.
-pub fn ask(url: &str, sql: &str) -> String {
-    try_ask(url, sql).unwrap_or_else(|| panic!("{sql} fails"))
+pub fn query(url: &str, sql: &str) -> String {
+    try_query(url, sql).unwrap_or_else(|| panic!("{sql} fails"))
 }
 
-pub(crate) fn try_ask(url: &str, sql: &str) -> Option<String> {
+pub(crate) fn try_query(url: &str, sql: &str) -> Option<String> {
     let output = command("psql")
         .args([url, "--no-psqlrc", "-v", "ON_ERROR_STOP=1", "-Atc", sql])
         .output()

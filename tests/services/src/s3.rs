@@ -61,14 +61,14 @@ impl S3 {
 
     /// Creates a bucket through the file interface, which needs no signature.
     pub fn create_bucket(&self, name: &str) {
-        let answer = ask(self.ports[FILER], &format!("POST /buckets/{name}/")).unwrap_or_default();
+        let answer = send(self.ports[FILER], &format!("POST /buckets/{name}/")).unwrap_or_default();
         assert!(answer.starts_with("HTTP/1.1 201"), "cannot create the bucket {name}: {answer}");
     }
 
     /// Deletes an object, without the registry's knowledge.
     pub fn delete(&self, bucket: &str, key: &str) {
         let answer =
-            ask(self.ports[FILER], &format!("DELETE /buckets/{bucket}/{key}")).unwrap_or_default();
+            send(self.ports[FILER], &format!("DELETE /buckets/{bucket}/{key}")).unwrap_or_default();
         assert!(answer.starts_with("HTTP/1.1 204"), "cannot delete {key}: {answer}");
     }
 
@@ -79,7 +79,7 @@ impl S3 {
 
     /// Returns whether an object exists.
     pub fn has(&self, bucket: &str, key: &str) -> bool {
-        let response = ask(self.ports[FILER], &format!("HEAD /buckets/{bucket}/{key}"));
+        let response = send(self.ports[FILER], &format!("HEAD /buckets/{bucket}/{key}"));
         response.is_some_and(|response| response.starts_with("HTTP/1.1 200"))
     }
 
@@ -145,21 +145,21 @@ fn spawn(directory: &TempDir, ports: &[u16; PORTS]) -> Process {
 
 /// Returns whether the server can store an object on a volume.
 fn stores(port: u16) -> bool {
-    ask_with(port, "PUT /probe", &"x".repeat(PROBE_BYTES))
+    send_with_body(port, "PUT /probe", &"x".repeat(PROBE_BYTES))
         .is_some_and(|answer| answer.starts_with("HTTP/1.1 201"))
 }
 
 /// Returns whether the server rejects an unsigned request, as it does once it serves any.
 fn refuses(port: u16) -> bool {
-    ask(port, "GET /").is_some_and(|answer| answer.starts_with("HTTP/1.1 403"))
+    send(port, "GET /").is_some_and(|answer| answer.starts_with("HTTP/1.1 403"))
 }
 
 /// Returns the answer to a request without headers or body.
-fn ask(port: u16, request: &str) -> Option<String> {
-    ask_with(port, request, "")
+fn send(port: u16, request: &str) -> Option<String> {
+    send_with_body(port, request, "")
 }
 
-fn ask_with(port: u16, request: &str, body: &str) -> Option<String> {
+fn send_with_body(port: u16, request: &str, body: &str) -> Option<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
     let length = body.len();
     let request = format!(

@@ -37,7 +37,7 @@ impl SecretsManager {
             _directory: directory,
         };
         wait::until("the Secrets Manager answers", async || {
-            SERVICE.ask(port, "ListSecrets", &json!({})).is_some()
+            SERVICE.try_call(port, "ListSecrets", &json!({})).is_some()
         })
         .await;
         server

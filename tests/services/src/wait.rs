@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// The pause between checks of a condition.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_EVERY: Duration = Duration::from_millis(10);
 /// The default time limit. It is much longer than necessary, for machines under load.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -19,7 +19,7 @@ pub async fn within(time: Duration, mut condition: impl AsyncFnMut() -> bool) ->
         if begun.elapsed() > time {
             return false;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
     true
 }

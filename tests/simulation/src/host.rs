@@ -38,7 +38,7 @@ impl Host {
 
     /// Runs until the process's clock has reached the simulation's time `now`, then looks at
     /// something.
-    pub(crate) fn run<T>(&mut self, now: Duration, look: impl FnOnce() -> T) -> T {
+    pub(crate) fn run<T>(&mut self, now: Duration, inspect: impl FnOnce() -> T) -> T {
         let until = self.started.0 + (now - self.started.1).mul_f64(self.speed);
         let stopped = std::mem::take(&mut self.stopped);
         self.runtime.block_on(async move {
@@ -47,7 +47,7 @@ impl Host {
                 advance(until.saturating_duration_since(Instant::now())).await;
             }
             sleep_until(until).await;
-            look()
+            inspect()
         })
     }
 }

@@ -56,7 +56,10 @@ fn what_is_promised_holds_whatever_happens() {
     }
     assert!(run >= rounds.least(), "only {run} seeds were run");
     assert!(run == 1 || harms.iter().sum::<usize>() > 0, "the members never changed");
-    rounds::tell(&format!("{run} seeds were run, {:?}: {harms:?}", nemesis::CHANGES_OF_MEMBERS));
+    rounds::print_note(&format!(
+        "{run} seeds were run, {:?}: {harms:?}",
+        nemesis::CHANGES_OF_MEMBERS
+    ));
 }
 
 /// Only on Linux: elsewhere libraries ask for random numbers and the time in other ways.

@@ -56,7 +56,7 @@ pub(crate) fn command(seed: u64) -> String {
 }
 
 /// Prints a message even if the test passes, which the test harness would otherwise hide.
-pub(crate) fn tell(text: &str) {
+pub(crate) fn print_note(text: &str) {
     writeln!(io::stderr().lock(), "{text}").ok();
 }
 

@@ -332,16 +332,16 @@ impl Simulation {
             let epoch = host.run(self.now, || inside.lock().epoch());
             held.extend(epoch.map(|epoch| ((number, machine.runs), epoch)));
             if let Some(view) = inside.lock().view() {
-                self.views.look((&format!("n{number}"), machine.runs), &view, &self.history);
+                self.views.check((&format!("n{number}"), machine.runs), &view, &self.history);
             }
         }
-        self.leases.look(&held, &self.history);
+        self.leases.check(&held, &self.history);
         for (number, front) in self.fronts.iter_mut().enumerate() {
             let Some(host) = &mut front.host else { continue };
             host.run(self.now, || ());
             if let Some(view) = self.gateways.registry(number).and_then(|registry| registry.view())
             {
-                self.views.look((&format!("g{number}"), front.runs), &view, &self.history);
+                self.views.check((&format!("g{number}"), front.runs), &view, &self.history);
             }
         }
         self.clients.run(self.now, || ());

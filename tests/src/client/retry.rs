@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 
 use super::{Call, Client, Reply};
-use crate::{tell, wait};
+use crate::{print_note, wait};
 
 /// The pause between two attempts. Real clients take longer ones; this client measures.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -40,7 +40,7 @@ impl Patience {
         }
         // Without a `Retry-After` header, a 503 is an ordinary failure.
         let Ok(seconds) = reply.header("retry-after").parse() else { return false };
-        tell(&format!("sent again in {seconds} s after a 503: {}", reply.text()));
+        print_note(&format!("sent again in {seconds} s after a 503: {}", reply.text()));
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         true
     }

@@ -108,12 +108,12 @@ impl Cluster {
 
     /// Drains the node called `name`: its repositories go to the others.
     pub async fn drain(&self, name: &str) {
-        self.tell("drain", &[name]).await;
+        self.run_command("drain", &[name]).await;
     }
 
     /// Removes the node called `name` from the cluster.
     pub async fn remove(&self, name: &str) {
-        self.tell("remove", &[name]).await;
+        self.run_command("remove", &[name]).await;
     }
 
     /// Has the nodes write an entry to their logs that changes nothing.
@@ -122,7 +122,7 @@ impl Cluster {
     }
 
     /// Runs `zot cluster COMMAND` with these arguments. Fails the test if it fails.
-    pub async fn tell(&self, command: &str, arguments: &[&str]) {
+    pub async fn run_command(&self, command: &str, arguments: &[&str]) {
         let output = self.administer(command, arguments).await;
         assert_eq!(output.code, Some(0), "{output:?}");
     }

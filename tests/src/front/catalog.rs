@@ -7,7 +7,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
-use super::exchange::{Body, Exchange, retargeted, told, whole};
+use super::exchange::{Body, Exchange, error_response, retargeted, text_body};
 
 /// A page of the list.
 struct Page {
@@ -43,7 +43,11 @@ impl Exchange {
         head.headers.insert(header::CONTENT_LENGTH, body.len().into());
         Response::from_parts(
             head,
-            if request.method() == Method::HEAD { whole(String::new()) } else { whole(body) },
+            if request.method() == Method::HEAD {
+                text_body(String::new())
+            } else {
+                text_body(body)
+            },
         )
     }
 
@@ -55,7 +59,9 @@ impl Exchange {
         *asked.headers_mut() = request.headers().clone();
         *asked.version_mut() = request.version();
         *asked.uri_mut() = retargeted(request.uri(), &format!("/v2/_catalog?{query}"));
-        let gone = || told(http::StatusCode::BAD_GATEWAY, "no gateway is there, or it went away");
+        let gone = || {
+            error_response(http::StatusCode::BAD_GATEWAY, "no gateway is there, or it went away")
+        };
         let response = self.send(asked).await.ok_or_else(gone)?;
         if response.status() != http::StatusCode::OK {
             return Err(response);
@@ -63,7 +69,7 @@ impl Exchange {
         let (response, body) = response.into_parts();
         let body = body.collect().await.map_err(|_| gone())?.to_bytes();
         let list: Value = serde_json::from_slice(&body)
-            .map_err(|_| told(http::StatusCode::BAD_GATEWAY, "the catalog is no JSON"))?;
+            .map_err(|_| error_response(http::StatusCode::BAD_GATEWAY, "the catalog is no JSON"))?;
         let names = list["repositories"]
             .as_array()
             .into_iter()

@@ -30,7 +30,7 @@ impl Exchange {
         }
         *request.uri_mut() = retargeted(request.uri(), &self.names.outward(&path));
         let Some(mut response) = self.send(request).await else {
-            return told(StatusCode::BAD_GATEWAY, "no gateway is there, or it went away");
+            return error_response(StatusCode::BAD_GATEWAY, "no gateway is there, or it went away");
         };
         self.rename_headers(response.headers_mut());
         if self.names.stand_in(&path, response.status(), response.headers()) {
@@ -72,14 +72,14 @@ impl Exchange {
     async fn rename_body(&self, response: Response<Body>) -> Response<Body> {
         let (mut head, body) = response.into_parts();
         let Ok(body) = body.collect().await else {
-            return told(StatusCode::BAD_GATEWAY, "the gateway broke off");
+            return error_response(StatusCode::BAD_GATEWAY, "the gateway broke off");
         };
         let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
         let renamed = self.names.inward(&text);
         if renamed.len() != text.len() {
             head.headers.insert(header::CONTENT_LENGTH, renamed.len().into());
         }
-        Response::from_parts(head, whole(renamed))
+        Response::from_parts(head, text_body(renamed))
     }
 }
 
@@ -91,13 +91,13 @@ pub(super) fn retargeted(uri: &Uri, path: &str) -> Uri {
 }
 
 /// Creates a body from text.
-pub(super) fn whole(text: String) -> Body {
+pub(super) fn text_body(text: String) -> Body {
     Full::from(text).map_err(|never| match never {}).boxed_unsync()
 }
 
 /// Creates an answer of the front itself.
-pub(super) fn told(status: StatusCode, text: &str) -> Response<Body> {
-    let mut response = Response::new(whole(format!("front: {text}")));
+pub(super) fn error_response(status: StatusCode, text: &str) -> Response<Body> {
+    let mut response = Response::new(text_body(format!("front: {text}")));
     *response.status_mut() = status;
     response
 }

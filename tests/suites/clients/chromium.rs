@@ -66,7 +66,7 @@ impl Chromium {
         Some(Self { driver: client, port, session, _process: process, _program: driver })
     }
 
-    async fn tell(&self, command: &str, content: &Value) -> Result<Value, String> {
+    async fn send_command(&self, command: &str, content: &Value) -> Result<Value, String> {
         let reply =
             self.driver.post(&format!("{}{command}", self.session)).body(content.to_string()).await;
         let value = reply.json()["value"].clone();
@@ -75,22 +75,26 @@ impl Chromium {
 
     /// Opens a page.
     pub(crate) async fn open(&self, url: &str) {
-        self.tell("/url", &json!({ "url": url })).await.unwrap();
+        self.send_command("/url", &json!({ "url": url })).await.unwrap();
     }
 
     /// Returns the value of a JavaScript expression on the page.
     pub(crate) async fn value(&self, expression: &str) -> Value {
-        self.tell("/execute/sync", &json!({ "script": format!("return {expression}"), "args": [] }))
-            .await
-            .unwrap()
+        self.send_command(
+            "/execute/sync",
+            &json!({ "script": format!("return {expression}"), "args": [] }),
+        )
+        .await
+        .unwrap()
     }
 
     /// Waits until an element is on the page and can be used. Returns its path.
     async fn find(&self, selector: &str) -> String {
         let mut found = None;
         wait::until(&format!("{selector} is on the page"), async || {
-            let element =
-                self.tell("/element", &json!({ "using": "css selector", "value": selector })).await;
+            let element = self
+                .send_command("/element", &json!({ "using": "css selector", "value": selector }))
+                .await;
             found = element
                 .ok()
                 .and_then(|element| element[ELEMENT].as_str().map(|id| format!("/element/{id}")));
@@ -104,7 +108,7 @@ impl Chromium {
     pub(crate) async fn click(&self, selector: &str) {
         wait::until(&format!("{selector} is clicked"), async || {
             let element = self.find(selector).await;
-            self.tell(&format!("{element}/click"), &json!({})).await.is_ok()
+            self.send_command(&format!("{element}/click"), &json!({})).await.is_ok()
         })
         .await;
     }
@@ -112,13 +116,15 @@ impl Chromium {
     /// Types a text into a field.
     pub(crate) async fn write(&self, selector: &str, text: &str) {
         let element = self.find(selector).await;
-        self.tell(&format!("{element}/value"), &json!({ "text": text })).await.unwrap();
+        self.send_command(&format!("{element}/value"), &json!({ "text": text })).await.unwrap();
     }
 
     /// Agrees to the question that the page asks.
     pub(crate) async fn agree(&self) {
-        wait::until("the page asks", async || self.tell("/alert/accept", &json!({})).await.is_ok())
-            .await;
+        wait::until("the page asks", async || {
+            self.send_command("/alert/accept", &json!({})).await.is_ok()
+        })
+        .await;
     }
 
     /// Lets pages see a window of this size, which may be narrower than a real one.
@@ -126,7 +132,7 @@ impl Chromium {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         let command = json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": size });
-        self.tell("/goog/cdp/execute", &command).await.unwrap();
+        self.send_command("/goog/cdp/execute", &command).await.unwrap();
     }
 
     /// Returns a picture of the window, as PNG.

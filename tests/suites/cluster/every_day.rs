@@ -10,7 +10,7 @@ use tokio::{
 use zot_tests::{Cluster, Image, cluster::Member, wait};
 
 use crate::{
-    start::{repositories, shared, tell},
+    start::{print_note, repositories, shared},
     worker::Worker,
 };
 
@@ -87,7 +87,7 @@ async fn the_secret_changes(cluster: &mut Cluster, front: &zot_tests::Front) {
     write(&[&cluster.nodes()[0]], "short", "could not use the new `cluster.claimKeyFile`").await;
     fs::write(secret_of(&cluster.nodes()[0]), NEW).unwrap();
     let requests = worker.stop().await;
-    tell(&format!("{requests} requests while the secret changed, none failed"));
+    print_note(&format!("{requests} requests while the secret changed, none failed"));
 }
 
 async fn all_nodes_are_replaced(cluster: &mut Cluster) {

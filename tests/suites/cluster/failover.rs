@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use zot_tests::{Client, Image, sandbox::Signal};
 
-use crate::start::{repositories, shared, spread, tell};
+use crate::start::{print_note, repositories, shared, spread};
 
 /// Pushes an image to every repository.
 async fn push_to_all(client: &Client, image: &Image) {
@@ -34,8 +34,8 @@ async fn work_again(client: &Client, image: &Image) -> [Vec<Duration>; 2] {
     [reads, writes]
 }
 
-fn tell_gaps(of: &str, [reads, writes]: [Vec<Duration>; 2]) {
-    tell(&format!(
+fn print_gaps(of: &str, [reads, writes]: [Vec<Duration>; 2]) {
+    print_note(&format!(
         "{of}: reads again after {}; writes again after {}",
         spread(reads),
         spread(writes)
@@ -52,7 +52,7 @@ async fn the_repositories_of_a_killed_node_answer_again() {
     push_to_all(&front.client(), &image).await;
     for number in 0..3 {
         cluster.node(number).kill9();
-        tell_gaps(&format!("kill -9 node {number}"), work_again(&front.client(), &image).await);
+        print_gaps(&format!("kill -9 node {number}"), work_again(&front.client(), &image).await);
         cluster.node(number).spawn();
         cluster.all_nodes_up().await;
     }
@@ -67,10 +67,10 @@ async fn the_repositories_of_a_frozen_node_answer_again_and_it_comes_back() {
     let image = Image::small(1);
     push_to_all(&front.client(), &image).await;
     cluster.node(0).signal(Signal::STOP);
-    tell_gaps("SIGSTOP node 0", work_again(&front.client(), &image).await);
+    print_gaps("SIGSTOP node 0", work_again(&front.client(), &image).await);
     cluster.node(0).signal(Signal::CONT);
     cluster.all_nodes_up().await;
-    tell_gaps("SIGCONT node 0", work_again(&front.client(), &image).await);
+    print_gaps("SIGCONT node 0", work_again(&front.client(), &image).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +83,7 @@ async fn clients_of_a_killed_gateway_try_again_and_succeed() {
     push_to_all(&front.client(), &image).await;
     for number in 0..2 {
         cluster.gateway(number).kill9();
-        tell_gaps(&format!("kill -9 gateway {number}"), work_again(&front.client(), &image).await);
+        print_gaps(&format!("kill -9 gateway {number}"), work_again(&front.client(), &image).await);
         cluster.gateway(number).spawn();
         cluster.ready().await;
     }

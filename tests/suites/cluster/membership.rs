@@ -13,7 +13,7 @@ use zot_tests::{
 };
 
 use crate::{
-    start::{STALL, repositories, shared, tell},
+    start::{STALL, print_note, repositories, shared},
     worker::Worker,
 };
 
@@ -42,7 +42,7 @@ async fn a_fourth_node_takes_its_share_while_everything_goes_on() {
             before.shares.iter().all(|(node, share)| after.shares[node] < *share),
             "{before:?} {after:?}"
         );
-        tell(&format!("{requests} requests while a node joined, none failed"));
+        print_note(&format!("{requests} requests while a node joined, none failed"));
     })
     .await;
 }
@@ -65,7 +65,9 @@ async fn no_request_fails_while_a_node_is_drained_and_removed() {
                 status.states.len() == 2 && status.up() == ["node-0", "node-2"]
             })
             .await;
-        tell(&format!("{requests} requests while a node was drained and removed, none failed"));
+        print_note(&format!(
+            "{requests} requests while a node was drained and removed, none failed"
+        ));
     })
     .await;
 }

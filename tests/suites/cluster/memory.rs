@@ -2,7 +2,7 @@
 
 use zot_tests::{Cluster, transfers, wait};
 
-use crate::start::{shared, tell};
+use crate::start::{print_note, shared};
 
 const MIB: u64 = 1 << 20;
 
@@ -28,9 +28,13 @@ fn peaks(cluster: &Cluster) -> (u64, u64) {
     (peak(cluster.gateways()), peak(cluster.nodes()))
 }
 
-fn told(cluster: &Cluster, what: &str) -> (u64, u64) {
+fn print_peaks(cluster: &Cluster, what: &str) -> (u64, u64) {
     let (gateway, node) = peaks(cluster);
-    tell(&format!("{what}: the gateway took {} MiB, the node {} MiB", gateway / MIB, node / MIB));
+    print_note(&format!(
+        "{what}: the gateway took {} MiB, the node {} MiB",
+        gateway / MIB,
+        node / MIB
+    ));
     (gateway, node)
 }
 
@@ -44,12 +48,12 @@ async fn two_hundred_transfers_under_way_take_bounded_memory() {
     let uploads = transfers::uploads_under_way(&client, "app", TRANSFERS, SENT_BYTES).await;
     let all = TRANSFERS as u64 * SENT_BYTES as u64;
     wait::until("the node has taken everything in", async || peaks(&cluster).1 > all).await;
-    let (_, node) = told(&cluster, &format!("{TRANSFERS} uploads under way"));
+    let (_, node) = print_peaks(&cluster, &format!("{TRANSFERS} uploads under way"));
     assert!(node <= UPLOADS_BYTES_MAX);
 
     let pulls = transfers::pulls_under_way(&client, "app", &digest, TRANSFERS).await;
     assert_eq!((uploads.len(), pulls.len()), (TRANSFERS, TRANSFERS));
     let (gateway, node) =
-        told(&cluster, &format!("{TRANSFERS} uploads and {TRANSFERS} downloads under way"));
+        print_peaks(&cluster, &format!("{TRANSFERS} uploads and {TRANSFERS} downloads under way"));
     assert!(gateway <= GATEWAY_BYTES_MAX && node <= NODE_BYTES_MAX);
 }

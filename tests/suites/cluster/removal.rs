@@ -87,7 +87,7 @@ async fn a_node_with_a_disk_of_its_own_is_removed_only_if_its_repositories_may_b
     }
     cluster.all_nodes_up().await;
     all_are_served(&mut cluster).await;
-    cluster.tell("remove", &["node-1", "--lose-repositories"]).await;
+    cluster.run_command("remove", &["node-1", "--lose-repositories"]).await;
     cluster
         .status_in_which("two nodes are left", |status| status.up() == ["node-0", "node-2"])
         .await;
@@ -101,7 +101,7 @@ async fn gateways_go_over_to_a_cluster_that_was_formed_anew() {
     push_to_all(&cluster.gateway(0).client()).await;
     // The new cluster's first views have numbers that the old cluster has already passed.
     for act in ["drain", "undrain", "drain", "undrain", "drain", "undrain"] {
-        cluster.tell(act, &["node-0"]).await;
+        cluster.run_command(act, &["node-0"]).await;
     }
     for number in 0..3 {
         cluster.node(number).kill9();
@@ -143,7 +143,7 @@ async fn the_only_node_that_the_files_name_returns_to_its_cluster_without_its_di
     let search = "for _, key in ipairs(redis.call('KEYS', '*members*')) do if string.find(redis.call('GET', key), ARGV[1], 1, true) then \
                   return 'noted' end end return 'absent'";
     let is_noted = async || {
-        services.redis.lock().await.ask(&["EVAL", search, "0", &address]).contains("noted")
+        services.redis.lock().await.query(&["EVAL", search, "0", &address]).contains("noted")
     };
     wait::until("the gateway has noted all members", is_noted).await;
     cluster.node(0).kill9();

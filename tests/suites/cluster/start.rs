@@ -37,8 +37,8 @@ pub(crate) async fn shared_endpoints() -> Option<Endpoints> {
 }
 
 /// Prints a measurement, also from a test that passes.
-pub(crate) fn tell(text: &str) {
-    zot_tests::tell(&format!("{}: {text}", this_test()));
+pub(crate) fn print_note(text: &str) {
+    zot_tests::print_note(&format!("{}: {text}", this_test()));
 }
 
 /// Formats durations.

@@ -7,13 +7,13 @@ use serde_json::json;
 use zot_services::{HttpProxy, Mood};
 use zot_tests::{Client, Cluster, Image, cluster::Builder, sandbox::OUTAGE};
 
-use crate::start::{shared, shared_endpoints, tell};
+use crate::start::{print_note, shared, shared_endpoints};
 
 /// Pushes `count` manifests with different tags to one repository concurrently, and checks all tags
 /// through every gateway.
 async fn all_tags_are_present(cluster: &Cluster, count: usize) {
     push_at_once(cluster, count).await;
-    look_for_all(cluster, count).await;
+    assert_all_tags(cluster, count).await;
 }
 
 fn repository(count: usize) -> String {
@@ -46,10 +46,10 @@ async fn push_at_once(cluster: &Cluster, count: usize) {
         }
     });
     let failures: usize = join_all(pushes).await.into_iter().sum();
-    tell(&format!("{count} tags at the same time, {failures} requests had to be sent again"));
+    print_note(&format!("{count} tags at the same time, {failures} requests had to be sent again"));
 }
 
-async fn look_for_all(cluster: &Cluster, count: usize) {
+async fn assert_all_tags(cluster: &Cluster, count: usize) {
     let (repository, expected) = (repository(count), (0..count).map(tag).collect::<Vec<_>>());
     for client in cluster.gateways().iter().map(|gateway| gateway.client().patient()) {
         assert_eq!(client.tags(&repository).await, expected);
@@ -94,7 +94,7 @@ async fn of_240_concurrent_tags_none_is_lost_though_dynamodb_serves_one_call_at_
     proxy.set(Mood::OneAtATime(Duration::from_millis(20)));
     push_at_once(&cluster, 240).await;
     proxy.set(Mood::Fair);
-    look_for_all(&cluster, 240).await;
+    assert_all_tags(&cluster, 240).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,7 +13,7 @@ use zot_tests::{
     wait,
 };
 
-use crate::start::{STALL, repositories, shared, spread, tell};
+use crate::start::{STALL, print_note, repositories, shared, spread};
 
 /// An unfinished upload.
 struct Upload {
@@ -75,7 +75,7 @@ async fn an_upload_goes_on_where_it_was_acknowledged_after_its_gateway_and_its_n
         cluster.node(0).kill9();
         let second = cluster.gateway(1).client();
         let gaps = join_all(uploads.into_iter().map(|upload| upload.finish(&second))).await;
-        tell(&format!(
+        print_note(&format!(
             "uploads answered again after the death of their gateway and node: {}",
             spread(gaps)
         ));

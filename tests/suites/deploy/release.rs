@@ -235,13 +235,13 @@ fn programs_take_the_version_of_the_tag_and_no_path_of_the_machine() {
         Path::new(programs.trim()).join("zot-node")
     };
     let commit = git(&["rev-parse", "HEAD"]);
-    let told =
+    let version_line =
         |version| format!("{version} {} /target/committed/zot-node/src/print.rs", commit.trim());
-    assert_eq!(run(&mut Command::new(compile("one"))), told("0.1.0"));
+    assert_eq!(run(&mut Command::new(compile("one"))), version_line("0.1.0"));
     git(&["tag", "v1.2.3-rc.1"]);
     git(&["tag", "v1.2.3"]);
     let programs = [compile("one"), compile("another")];
-    assert_eq!(run(&mut Command::new(&programs[0])), told("1.2.3"));
+    assert_eq!(run(&mut Command::new(&programs[0])), version_line("1.2.3"));
     let [one, another] = programs.map(|program| fs::read(program).unwrap());
     assert!(one == another, "the programs differ");
 }

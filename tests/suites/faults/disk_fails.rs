@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The number of reads while the disk does not work.
-const LOOKS: usize = 100;
+const READS: usize = 100;
 const DISK_MEBIBYTES: u64 = 256;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -32,7 +32,7 @@ async fn a_disk_that_fails_under_load_makes_nothing_wrong_and_loses_nothing() {
         let instant = model.now();
         disk.fail();
         tokio::time::sleep(rounds.random.milliseconds(10..300)).await;
-        nothing_wrong_is_served(&model, &sandbox.client(), LOOKS).await;
+        nothing_wrong_is_served(&model, &sandbox.client(), READS).await;
         if round % 2 == 0 {
             sandbox.kill9();
         } else {

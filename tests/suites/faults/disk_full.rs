@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The number of reads while the disk is full.
-const LOOKS: usize = 100;
+const READS: usize = 100;
 const DISK_MEBIBYTES: u64 = 128;
 /// The size of a layer that is worth deleting.
 const LAYER_BYTES: usize = 10 << 20;
@@ -62,7 +62,7 @@ async fn a_disk_that_fills_up_again_and_again_loses_nothing_and_needs_no_restart
         wait::until("a push is refused", async || model.refusals() > before).await;
         // Reads continue. A read may only fail in the moment in which the registry reopens the
         // metadata.
-        unreadable += nothing_wrong_is_served(&model, &sandbox.client(), LOOKS).await;
+        unreadable += nothing_wrong_is_served(&model, &sandbox.client(), READS).await;
         disk.free();
         until_pushes_work(&sandbox.client()).await;
     }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use zot_tests::{
     Client, Cluster, Image, Sandbox, cluster::Services, content::bytes, digest_of, in_both_shapes,
-    sandbox::Signal, skip::skip, tell, wait,
+    print_note, sandbox::Signal, skip::skip, wait,
 };
 
 use zot_services::SeededRandom;
@@ -261,14 +261,14 @@ impl Writer {
 async fn all_end(writers: &mut [Writer]) {
     join_all(writers.iter_mut().map(Writer::end)).await;
     let tallies: Vec<Tally> = writers.iter().map(|writer| writer.tally).collect();
-    tell(&format!("{tallies:?}"));
+    print_note(&format!("{tallies:?}"));
     assert!(tallies.iter().all(|tally| tally.pushed > 0 && tally.deleted > 0));
 }
 
 /// Works for some time, or for as long as the nemesis needs.
 async fn work_during(client: &Client, nemesis: impl Future<Output = ()>) -> Vec<Writer> {
     let seed = SeededRandom::fresh_seed();
-    tell(&format!("seed {seed}"));
+    print_note(&format!("seed {seed}"));
     let (stop, stopped) = watch::channel(false);
     let (writers, ()) = tokio::join!(work(client, seed, &stopped), async {
         nemesis.await;

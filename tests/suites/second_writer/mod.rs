@@ -50,7 +50,7 @@ async fn copy_of(original: &Postgres) -> Postgres {
 /// Returns the heartbeats in the database of a store, as text that changes with each.
 fn heartbeats(server: &Postgres, storage: &Value) -> String {
     let schema = storage["cacheDriver"]["schema"].as_str().unwrap();
-    server.ask(&format!(
+    server.query(&format!(
         "SELECT encode(value, 'escape') FROM {schema}.metadata WHERE position('writer/' IN key) > 0 ORDER BY key"
     ))
 }

@@ -42,7 +42,7 @@ impl ConsensusNode {
         let (mut pause, longest) = PAUSES;
         while !self.is_in() {
             let reason = match self.next_step().await {
-                FormingStep::Join(addresses) => self.ask_to_join(addresses).await,
+                FormingStep::Join(addresses) => self.request_join(addresses).await,
                 FormingStep::Form(nodes) => self.form(nodes).await,
                 FormingStep::Wait(reason) => reason,
             };
@@ -78,7 +78,7 @@ impl ConsensusNode {
             return FormingStep::Form([(self.id, self.as_peer())].into());
         }
         let seeds: Seeds = self
-            .ask_around()
+            .query_seeds()
             .await
             .into_iter()
             .map(|(address, hello)| self.expect_hello(address, hello))
@@ -117,14 +117,14 @@ impl ConsensusNode {
 
     /// Asks the configured nodes who they are, and remembers the addresses of those in this node's
     /// cluster.
-    pub(crate) async fn ask_around(&self) -> Seeds {
+    pub(crate) async fn query_seeds(&self) -> Seeds {
         let addresses = self.seeds.lock().clone();
         let within = self.timings().presence * 2;
         let ask = |address: String| async move {
             if address == self.options.address {
                 return (address, Ok(self.own_hello()));
             }
-            let answer = self.outbound.ask(&address, None, ConsensusRequest::Hello, within).await;
+            let answer = self.outbound.call(&address, None, ConsensusRequest::Hello, within).await;
             (address, answer.and_then(as_hello))
         };
         let seeds: Seeds = join_all(addresses.into_iter().map(ask)).await;
@@ -169,10 +169,10 @@ impl ConsensusNode {
     }
 
     /// Asks to join, and returns what the node waits for next.
-    async fn ask_to_join(&self, addresses: Vec<String>) -> String {
+    async fn request_join(&self, addresses: Vec<String>) -> String {
         let mut refused = String::new();
         for address in addresses {
-            match self.ask_leader_by(&address).await {
+            match self.request_join_via(&address).await {
                 Ok(()) => return "the cluster to accept this node".to_owned(),
                 Err(error) => refused = format!("the cluster of {address}: {error}"),
             }
@@ -181,12 +181,12 @@ impl ConsensusNode {
     }
 
     /// Asks the node at an address, or the leader that it names.
-    async fn ask_leader_by(&self, address: &str) -> Result<(), ConsensusError> {
+    async fn request_join_via(&self, address: &str) -> Result<(), ConsensusError> {
         let request = || ConsensusRequest::Lead(self.join_request(false));
         let within = self.timings().operation;
-        let answer = match self.outbound.ask(address, None, request(), within).await {
+        let answer = match self.outbound.call(address, None, request(), within).await {
             Err(ConsensusError::NotLeader { leader: Some(leader) }) => {
-                self.outbound.ask(&leader.address, Some(leader.id), request(), within).await
+                self.outbound.call(&leader.address, Some(leader.id), request(), within).await
             }
             other => other,
         };

@@ -53,8 +53,8 @@ impl AppliedState {
     }
 
     /// Reads the state.
-    pub(crate) fn with<T>(&self, look: impl FnOnce(&AgreedState) -> T) -> T {
-        look(&self.content.lock().agreed)
+    pub(crate) fn with<T>(&self, read: impl FnOnce(&AgreedState) -> T) -> T {
+        read(&self.content.lock().agreed)
     }
 
     /// Sets the cluster that views name from now on.

@@ -177,11 +177,11 @@ fn read_all(
         entries.begin_entry(&blob_name(&blob.digest), blob.size)?;
         let goes_on = if *is_read {
             let (to, pieces) = mpsc::channel(WAITING_PIECES_MAX);
-            let (tell, place) = oneshot::channel();
+            let (place_sender, place) = oneshot::channel();
             sender.blocking_send(Ok(Some(ArrivingBlob { pieces, place }))).is_ok() && {
                 let read = read_one(&mut entries, blob.size, to);
                 let is_whole = read.is_ok();
-                tell.send(read).is_ok() && is_whole
+                place_sender.send(read).is_ok() && is_whole
             }
         } else {
             entries.source.skip(blob.size)?;

@@ -6,8 +6,8 @@
 //! itself. So it can write where the registry may not, with credentials that the registry does not
 //! have, and it ends alone.
 
+mod inspect;
 mod list;
-mod look;
 mod origin;
 mod place;
 mod restore;
@@ -29,11 +29,11 @@ use zot_storage::{
 };
 
 use super::{
-    ControlError, ControlProgress, ControlRequest, ControlResponse, ask::ask_during,
+    ControlError, ControlProgress, ControlRequest, ControlResponse, client::send_request_during,
     execute::BoxError,
 };
 use crate::{routed_registry::route_of, stores};
-pub use look::{DamagedBackup, ListedBackup, list_backups, verify_backups};
+pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
 pub use origin::RegistryOrigin;
 pub use place::BackupPlace;
 pub use restore::{RestoreRequest, RestoredRepository};
@@ -72,23 +72,25 @@ pub async fn back_up(
     let writer =
         BackupWriter::begin(Arc::clone(&files), source, origin.clone()).await.map_err(failed)?;
     let (spool, listed) = ContentSpool::new(&files.scratch()).map_err(failed)?;
-    let telling = Mutex::new(take);
-    let tell = |answer| telling.lock()(answer);
+    let output = Mutex::new(take);
+    let on_progress = |answer| output.lock()(answer);
     let copying = async {
         listed.await?;
-        copy(config, writer, &spool, &|progress| tell(ControlResponse::Progress(progress))).await
+        copy(config, writer, &spool, &|progress| on_progress(ControlResponse::Progress(progress)))
+            .await
     };
     let mut gather = |answer| match answer {
         ControlResponse::Item(part) => {
-            spool.take(&part, &|progress| tell(ControlResponse::Progress(progress)))
+            spool.take(&part, &|progress| on_progress(ControlResponse::Progress(progress)))
         }
-        other => tell(other),
+        other => on_progress(other),
     };
-    let mut finished = ask_during(config, &ControlRequest::ListContent, &mut gather, copying)
-        .await
-        .and_then(|copied| copied.map_err(failed));
+    let mut finished =
+        send_request_during(config, &ControlRequest::ListContent, &mut gather, copying)
+            .await
+            .and_then(|copied| copied.map_err(failed));
     if let (Some(keep), Ok(finished)) = (keep, &mut finished) {
-        let remark = |text: String| tell(ControlResponse::Remark(text));
+        let remark = |text: String| on_progress(ControlResponse::Remark(text));
         finished.removed =
             expire(files.as_ref(), &origin, keep, finished, &remark).await.map_err(failed)?;
     }
@@ -106,7 +108,7 @@ async fn copy(
     config: &Config,
     writer: BackupWriter,
     spool: &ContentSpool,
-    tell: &(dyn Fn(ControlProgress) + Send + Sync),
+    on_progress: &(dyn Fn(ControlProgress) + Send + Sync),
 ) -> Result<FinishedBackup, BoxError> {
     let mut blobs: BTreeMap<String, Arc<dyn BlobStore>> = BTreeMap::new();
     for (_, store) in config.storage.stores() {
@@ -120,7 +122,7 @@ async fn copy(
     };
     let missing = writer.check_room(spool.parts()?).await?;
     let progress = |done: usize, all: usize| {
-        tell(ControlProgress {
+        on_progress(ControlProgress {
             doing: "copying content".to_owned(),
             done: done as u64,
             all: all as u64,

@@ -15,7 +15,7 @@ use zot_storage::{Error, Result, backup::ContentPart};
 use crate::control::{ControlProgress, execute::BoxError};
 
 /// Progress is reported after so many parts.
-const TOLD_EVERY: u64 = 500;
+const PROGRESS_EVERY: u64 = 500;
 
 /// The list of content, in the order in which it came.
 pub(super) struct ContentSpool(Mutex<ContentSpoolWriter>);
@@ -40,7 +40,7 @@ impl ContentSpool {
     }
 
     /// Adds a part.
-    pub(super) fn take(&self, part: &Value, tell: &dyn Fn(ControlProgress)) {
+    pub(super) fn take(&self, part: &Value, on_progress: &dyn Fn(ControlProgress)) {
         let mut spooling = self.0.lock();
         spooling.parts += 1;
         let written = spooling.write(part);
@@ -52,8 +52,12 @@ impl ContentSpool {
         }
         let parts = spooling.parts;
         drop(spooling);
-        if parts.is_multiple_of(TOLD_EVERY) {
-            tell(ControlProgress { doing: "listing content".to_owned(), done: parts, all: 0 });
+        if parts.is_multiple_of(PROGRESS_EVERY) {
+            on_progress(ControlProgress {
+                doing: "listing content".to_owned(),
+                done: parts,
+                all: 0,
+            });
         }
     }
 

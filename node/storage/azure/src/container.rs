@@ -137,8 +137,8 @@ impl AzureContainer {
         let request = request.query("restype", "account").query("comp", "properties");
         match self.client.send(&request).await {
             Ok(answer) => {
-                let told = answer.headers().get("x-ms-is-hns-enabled");
-                Ok(told.map(|value| value.as_bytes().eq_ignore_ascii_case(b"true")))
+                let reported = answer.headers().get("x-ms-is-hns-enabled");
+                Ok(reported.map(|value| value.as_bytes().eq_ignore_ascii_case(b"true")))
             }
             Err(AzureFailure::Refused { status, .. }) if status.is_client_error() => Ok(None),
             Err(failure) => Err(failure),

@@ -205,7 +205,7 @@ impl BackupFiles for BucketBackups {
     }
 
     async fn open(&self, name: &str) -> Result<Option<Pieces>> {
-        let Some(whole) = ByteRange::whole(OBJECT_BYTES_MAX) else { return Ok(None) };
+        let Some(whole) = ByteRange::full(OBJECT_BYTES_MAX) else { return Ok(None) };
         Ok(read::open_within(&self.store, self.key(name), whole).await?.map(|(_, pieces)| pieces))
     }
 

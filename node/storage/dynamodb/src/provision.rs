@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The pause between checks of a table that is being created.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// The state of a table.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl DynamoMetadata {
                     "it is still being created",
                 ));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_EVERY).await;
         }
     }
 

@@ -13,7 +13,7 @@ use crate::scripts::SERVER;
 
 /// How often to check which server has the rows, if the connection did not break. A connection to a
 /// cluster changes its servers unnoticed.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_secs(10);
 
 /// Counts how often another server had the rows than before.
 #[derive(Debug)]
@@ -49,7 +49,11 @@ impl RedisLossDetector {
 
     /// Checks which server has the rows, if it may be another one. Call it before a response is
     /// used: then the loss counts that the response shows.
-    pub(crate) async fn look(&self, connection: &RedisConnection, rows: &RedisKey) -> Result<()> {
+    pub(crate) async fn check_server(
+        &self,
+        connection: &RedisConnection,
+        rows: &RedisKey,
+    ) -> Result<()> {
         let links = connection.links();
         let is_new = self.links.load(Ordering::Acquire) != links;
         let mut known = if is_new {
@@ -57,13 +61,13 @@ impl RedisLossDetector {
         } else {
             // One caller checks, the others need not wait.
             let Ok(known) = self.server.try_lock() else { return Ok(()) };
-            if known.seen.elapsed() < LOOK_EVERY {
+            if known.seen.elapsed() < POLL_EVERY {
                 return Ok(());
             }
             known
         };
         let is_new = self.links.load(Ordering::Acquire) != links;
-        if !is_new && known.seen.elapsed() < LOOK_EVERY {
+        if !is_new && known.seen.elapsed() < POLL_EVERY {
             return Ok(());
         }
         let id = server(connection, rows).await?;

@@ -18,7 +18,7 @@ use zot_storage::{
 
 use crate::{
     loss_detector::RedisLossDetector,
-    scripts::{CHANGE, FIND, LIST, LOOK, READ},
+    scripts::{CHANGE, FIND, LIST, PEEK, READ},
     settings,
 };
 
@@ -91,7 +91,7 @@ impl RedisMetadata {
                 .map_err(failed)?;
         let metadata =
             Self { connection, store, id: Bytes::new(), away_since: Mutex::default(), losses };
-        let found = metadata.run("look for metadata", &LOOK, &ROWS, Vec::new()).await?;
+        let found = metadata.run("look for metadata", &PEEK, &ROWS, Vec::new()).await?;
         Ok(found.into_iter().flatten().next().map(|id| Self { id, ..metadata }))
     }
 
@@ -145,7 +145,7 @@ impl RedisMetadata {
         loop {
             let mut answer = self.connection.run(act, script, &keys, &arguments).await;
             if let (Ok(_), Some(rows)) = (&answer, keys.first())
-                && let Err(error) = self.losses.look(&self.connection, rows).await
+                && let Err(error) = self.losses.check_server(&self.connection, rows).await
             {
                 answer = Err(error);
             }

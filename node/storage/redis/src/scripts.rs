@@ -2,7 +2,7 @@
 //!
 //! `KEYS[1]` is a hash with the rows, and `KEYS[2]` a sorted set of their keys. Both have one more
 //! element, whose name is empty. In the hash, it holds the id of the metadata, which is `ARGV[1]`.
-//! If either is missing, Redis has lost rows, and every script but [`FIND`] and [`LOOK`] returns
+//! If either is missing, Redis has lost rows, and every script but [`FIND`] and [`PEEK`] returns
 //! `false`: a lost row would count as absent, and cleanup would remove its content.
 
 use std::sync::LazyLock;
@@ -41,7 +41,7 @@ return {redis.call('HGET', KEYS[1], '')}
 
 /// Returns the id of the metadata, if there are any and Redis still has their order. Changes
 /// nothing.
-pub(crate) static LOOK: LazyLock<LuaScript> = LazyLock::new(|| {
+pub(crate) static PEEK: LazyLock<LuaScript> = LazyLock::new(|| {
     LuaScript::new("return {redis.call('ZSCORE', KEYS[2], '') and redis.call('HGET', KEYS[1], '')}")
 });
 

@@ -247,7 +247,7 @@ async fn an_evicted_order_is_noticed_and_restored() {
     let store = open(&server.url()).await;
     put(&store, tag("v2"), RowCondition::Absent).await.unwrap();
     put(&store, tag("v1"), RowCondition::Absent).await.unwrap();
-    server.ask(&["DEL", "zot:order:{s3://bucket/zot}"]);
+    server.query(&["DEL", "zot:order:{s3://bucket/zot}"]);
     assert_unavailable(store.keys(&RowRange::Repositories(None), 1).await);
     assert_eq!(tags(&open(&server.url()).await).await, [tag("v1"), tag("v2")]);
     assert_eq!(tags(&store).await.len(), 2, "these are the rows that it knows");
@@ -259,7 +259,7 @@ async fn a_server_that_evicts_metadata_is_refused() {
         return;
     }
     let server = Redis::start().await;
-    server.ask(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    server.query(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
     let refused = RedisMetadata::open(connect(&server.url()), "s3://bucket/zot").await.unwrap_err();
     let reason = std::error::Error::source(&refused).unwrap().to_string();
     assert!(reason.contains("allkeys-lru") && reason.contains("noeviction"), "{reason}");

@@ -16,7 +16,7 @@ use zot_oci::{Descriptor, Digest, DigestAlgorithm, Manifest, RepositoryName, Tag
 
 use super::{
     BackupFiles, ContentPart, KeptBytes, RepositoryRecord,
-    files::{Flaw, checked, whole},
+    files::{Flaw, checked, from_bytes},
     part::FoundBytes,
     record::{
         BackedUpRepository, BackupName, BackupRecord, FORMAT_VERSION, FORMAT_WITHOUT_BLAKE3,
@@ -196,7 +196,7 @@ impl BackupWriter {
         self.name_incomplete().await?;
         // First the content, then what refers to it.
         self.files.sync().await?;
-        self.files.write(&self.name.file(), whole(encode(&self.record)?)).await?;
+        self.files.write(&self.name.file(), from_bytes(encode(&self.record)?)).await?;
         write_index(&self.files, &self.record).await?;
         self.files.sync().await?;
         Ok((self.name, self.record, self.copied))
@@ -274,7 +274,7 @@ impl BackupWriter {
             let (files, Descriptor { digest, size, .. }) =
                 (Arc::clone(&self.files), content.clone());
             let storing = async move {
-                files.write(&content_file(&digest), whole(bytes)).await.map(|()| CopiedFile {
+                files.write(&content_file(&digest), from_bytes(bytes)).await.map(|()| CopiedFile {
                     digest,
                     size,
                     flaw: None,
@@ -433,7 +433,7 @@ async fn copy_content(
     let mut last = None;
     for _ in 0..2 {
         let content = match &found {
-            FoundBytes::InMemory(bytes) => Ok(whole(bytes.clone())),
+            FoundBytes::InMemory(bytes) => Ok(from_bytes(bytes.clone())),
             FoundBytes::Stored(_) if size == 0 => Ok(stream::empty().boxed()),
             FoundBytes::Stored(at) => blobs.read_original(at, size).await.map(in_memory),
         };

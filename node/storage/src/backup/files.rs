@@ -75,15 +75,15 @@ pub async fn has_backups(files: &dyn BackupFiles) -> Result<bool> {
 /// Notes that a place is for backups.
 #[boxed]
 pub async fn begin_backups(files: &dyn BackupFiles) -> Result<()> {
-    files.write(OCI_LAYOUT_FILE, whole(Bytes::from_static(LAYOUT_VERSION.as_bytes()))).await?;
+    files.write(OCI_LAYOUT_FILE, from_bytes(Bytes::from_static(LAYOUT_VERSION.as_bytes()))).await?;
     // Last, so that an interrupted start is repeated. Each backup has its own version.
     let mark = encode(&VersionedFile { version: FORMAT_WITHOUT_BLAKE3 })?;
-    files.write(MARK, whole(mark)).await?;
+    files.write(MARK, from_bytes(mark)).await?;
     files.sync().await
 }
 
 /// Bytes in memory as content.
-pub(super) fn whole(bytes: Bytes) -> Pieces {
+pub(super) fn from_bytes(bytes: Bytes) -> Pieces {
     stream::iter((!bytes.is_empty()).then_some(Ok(bytes))).boxed()
 }
 

@@ -84,7 +84,7 @@ pub trait BlobStore: Debug + Send + Sync {
     /// Reads all of the `size` bytes at an address, which are at least one, to check them. Reads
     /// the original, not a copy in a cache, and leaves caches as they are.
     async fn read_original(&self, at: &BlobAddress, size: u64) -> Result<Opened> {
-        match ByteRange::whole(size) {
+        match ByteRange::full(size) {
             Some(range) => self.read(at, size, range).await,
             None => Err(Error::damaged(format!("blob {}", at.as_str()), "it should have bytes")),
         }
@@ -187,12 +187,12 @@ pub trait StagedBytes: Debug + Send + Sync {
 }
 
 /// Reads all of the `size` bytes at an address into memory.
-pub(crate) async fn read_whole(
+pub(crate) async fn read_to_bytes(
     blobs: &dyn BlobStore,
     at: &BlobAddress,
     size: u64,
 ) -> Result<Bytes> {
-    let Some(range) = ByteRange::whole(size) else { return Ok(Bytes::new()) };
+    let Some(range) = ByteRange::full(size) else { return Ok(Bytes::new()) };
     let pieces: Vec<Bytes> = in_memory(blobs.read(at, size, range).await?).try_collect().await?;
     Ok(pieces.concat().into())
 }

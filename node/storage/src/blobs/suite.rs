@@ -63,14 +63,14 @@ async fn staged_bytes_are_read_once_committed(store: &dyn BlobStore) {
     let at = commit(staged, key(b"abcdef")).await;
     assert_eq!(store.staged().await.unwrap(), []);
     assert_eq!(store.size(&at).await.unwrap(), Some(6));
-    assert_eq!(read(store, &at, 6, ByteRange::whole(6).unwrap()).await, b"abcdef");
+    assert_eq!(read(store, &at, 6, ByteRange::full(6).unwrap()).await, b"abcdef");
 }
 
 async fn bytes_at_hand_are_stored(store: &dyn BlobStore) {
     let at = put(store, "xyz").await;
     assert_eq!(store.size(&at).await.unwrap(), Some(3));
     assert_eq!(store.size(&key(b"absent").into()).await.unwrap(), None);
-    assert_eq!(read(store, &at, 3, ByteRange::whole(3).unwrap()).await, b"xyz");
+    assert_eq!(read(store, &at, 3, ByteRange::full(3).unwrap()).await, b"xyz");
 }
 
 async fn ranges_are_exact(store: &dyn BlobStore) {
@@ -106,7 +106,7 @@ async fn a_resumed_upload_goes_on(store: &dyn BlobStore) {
     assert_eq!(collect(staged.read_back().await.unwrap()).await, b"abc");
     staged.write(vec![Bytes::from_static(b"def")]).await.unwrap();
     let at = commit(staged, key(b"abcdef")).await;
-    assert_eq!(read(store, &at, 6, ByteRange::whole(6).unwrap()).await, b"abcdef");
+    assert_eq!(read(store, &at, 6, ByteRange::full(6).unwrap()).await, b"abcdef");
 }
 
 /// Only stores that several processes share can have the same upload staged twice.
@@ -134,7 +134,7 @@ async fn a_stale_writer_spoils_nothing(store: &dyn BlobStore) {
     let key = key(b"abcdef");
     if let Ok(place) = current.commit(&key).await {
         assert_eq!(
-            read(store, &BlobAddress { key, place }, 6, ByteRange::whole(6).unwrap()).await,
+            read(store, &BlobAddress { key, place }, 6, ByteRange::full(6).unwrap()).await,
             b"abcdef"
         );
     }
@@ -146,13 +146,13 @@ async fn truncation_drops_the_end(store: &dyn BlobStore) {
     staged.truncate(2).await.unwrap();
     staged.write(vec![Bytes::from_static(b"z")]).await.unwrap();
     let at = commit(staged, key(b"abz")).await;
-    assert_eq!(read(store, &at, 3, ByteRange::whole(3).unwrap()).await, b"abz");
+    assert_eq!(read(store, &at, 3, ByteRange::full(3).unwrap()).await, b"abz");
 }
 
 async fn a_wrong_size_is_damage(store: &dyn BlobStore) {
     let at = put(store, "abc").await;
-    assert!(store.read(&at, 4, ByteRange::whole(4).unwrap()).await.is_err());
-    assert!(store.read(&key(b"never").into(), 1, ByteRange::whole(1).unwrap()).await.is_err());
+    assert!(store.read(&at, 4, ByteRange::full(4).unwrap()).await.is_err());
+    assert!(store.read(&key(b"never").into(), 1, ByteRange::full(1).unwrap()).await.is_err());
 }
 
 async fn discarded_and_deleted_bytes_are_gone(store: &dyn BlobStore) {
@@ -177,7 +177,7 @@ async fn discarded_and_deleted_bytes_are_gone(store: &dyn BlobStore) {
     store.delete(&at).await.unwrap();
     store.delete(&at).await.unwrap();
     assert_eq!(store.size(&at).await.unwrap(), None);
-    assert!(store.read(&at, 3, ByteRange::whole(3).unwrap()).await.is_err());
+    assert!(store.read(&at, 3, ByteRange::full(3).unwrap()).await.is_err());
 }
 
 async fn committing_twice_keeps_the_bytes(store: &dyn BlobStore) {
@@ -185,6 +185,6 @@ async fn committing_twice_keeps_the_bytes(store: &dyn BlobStore) {
         let mut staged = store.stage(UploadId::random()).await.unwrap();
         staged.write(vec![Bytes::from_static(b"same")]).await.unwrap();
         let at = commit(staged, key(b"same")).await;
-        assert_eq!(read(store, &at, 4, ByteRange::whole(4).unwrap()).await, b"same");
+        assert_eq!(read(store, &at, 4, ByteRange::full(4).unwrap()).await, b"same");
     }
 }

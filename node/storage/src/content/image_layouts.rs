@@ -110,7 +110,7 @@ impl ContentStore {
 
     /// Whether this process is responsible for a repository: it does so for all, unless other
     /// processes share the stores.
-    pub fn looks_after(&self, repository: &RepositoryName) -> bool {
+    pub fn is_responsible_for(&self, repository: &RepositoryName) -> bool {
         self.projector.as_ref().is_none_or(|projector| projector.is_mine(repository))
     }
 }

@@ -8,7 +8,7 @@ use zot_oci::{Digest, Manifest, RepositoryName, Tag};
 use super::ContentStore;
 use crate::{
     Error, Result,
-    blobs::read_whole,
+    blobs::read_to_bytes,
     metadata::{
         Row, RowChange, RowCondition, RowKey, RowWrite, Transaction,
         rows::{DeletedRow, ManifestRow, PastTagRow, TagRow},
@@ -96,7 +96,7 @@ impl ContentStore {
             return Err(Error::damaged(format!("manifest {digest}"), reason));
         }
         match row.address(repository, digest) {
-            Some(at) => read_whole(self.blobs.as_ref(), &at, row.size).await,
+            Some(at) => read_to_bytes(self.blobs.as_ref(), &at, row.size).await,
             None => Ok(row.inline.clone()),
         }
     }

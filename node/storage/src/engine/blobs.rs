@@ -306,7 +306,7 @@ impl Engine {
         let Some(at) = link.address(repository, digest) else {
             return Ok(part(self.inline_blob(digest).await?, range));
         };
-        let Some(range) = range.or_else(|| ByteRange::whole(link.size)) else {
+        let Some(range) = range.or_else(|| ByteRange::full(link.size)) else {
             return Ok(stream::empty().boxed());
         };
         match self.content.blobs.read(&at, link.size, range).await {

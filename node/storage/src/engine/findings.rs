@@ -37,7 +37,7 @@ pub struct ScannedImage {
     /// The findings without their texts, for an index.
     pub brief: Bytes,
     /// The findings.
-    pub whole: Bytes,
+    pub full: Bytes,
     /// If the scan failed, the pause before it is due again. Otherwise it is due with the next
     /// version of the database.
     pub again_after: Option<Duration>,
@@ -63,7 +63,7 @@ impl FindingsRow {
     /// databases at different times, and must not undo the scans of each other.
     fn holds(&self, database: &str, now_unix_ms: u64) -> bool {
         self.database.as_str() >= database
-            && !self.whole.is_empty()
+            && !self.full.is_empty()
             && (self.again_unix_ms == 0 || now_unix_ms < self.again_unix_ms)
     }
 }
@@ -215,7 +215,7 @@ impl Engine {
         }
         let row = FindingsRow {
             database: database.to_owned(),
-            whole: Bytes::from_static(OF_INDEX),
+            full: Bytes::from_static(OF_INDEX),
             again_unix_ms: rows
                 .iter()
                 .map(|row| row.again_unix_ms)
@@ -237,10 +237,10 @@ impl Engine {
         digest: &Digest,
         scanned: ScannedImage,
     ) -> Result<()> {
-        let ScannedImage { database, brief, whole, again_after, summary, reference, media_type } =
+        let ScannedImage { database, brief, full, again_after, summary, reference, media_type } =
             scanned;
         let again_unix_ms = again_after.map_or(0, |pause| self.after(pause));
-        let row = FindingsRow { database, brief, whole, claimed_until_unix_ms: 0, again_unix_ms }
+        let row = FindingsRow { database, brief, full, claimed_until_unix_ms: 0, again_unix_ms }
             .encode_to_vec();
         let (key, mut attempts) = (RowKey::Findings(*digest), ConflictRetries::default());
         loop {

@@ -126,7 +126,7 @@ impl Images for Engine {
                 // The findings of a manifest that only other repositories have are not for the
                 // readers of this one.
                 ([key, _], [Some(row), Some(_)]) => Some(row.read::<FindingsRow>(key)?)
-                    .map(|row| if whole { row.whole } else { row.brief }),
+                    .map(|row| if whole { row.full } else { row.brief }),
                 _ => None,
             };
             let findings = findings.filter(|findings| !findings.is_empty());

@@ -95,7 +95,7 @@ impl ContentStore {
                     return Ok(Some(*of));
                 }
                 after = Some((repository.clone(), *number));
-                if self.looks_after(repository) {
+                if self.is_responsible_for(repository) {
                     see(&key, *number);
                 }
             }

@@ -99,7 +99,7 @@ async fn stored_content_is_shown_and_kept(layouts: &dyn LayoutStore, blobs: &dyn
     assert!(layouts.is_intact(&name, &digest).await.unwrap());
     let place = layouts.keep(&name, &digest, &key).await.unwrap();
     let pieces = blobs
-        .read(&BlobAddress { key, place }, size, ByteRange::whole(size).unwrap())
+        .read(&BlobAddress { key, place }, size, ByteRange::full(size).unwrap())
         .await
         .unwrap();
     let read: Vec<Bytes> = futures::TryStreamExt::try_collect(in_memory(pieces)).await.unwrap();

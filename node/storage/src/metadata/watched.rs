@@ -96,11 +96,11 @@ impl ChangeWatchers {
 }
 
 /// Returns the report of a committed transaction.
-fn changed(rows: &[RowChange], tells_pulls: bool) -> RegistryChanges {
+fn changed(rows: &[RowChange], reports_pulls: bool) -> RegistryChanges {
     let mut changes = RegistryChanges::default();
     for RowChange { key, expect, write } in rows {
         match key {
-            RowKey::Pulls(..) if !tells_pulls => {}
+            RowKey::Pulls(..) if !reports_pulls => {}
             RowKey::Repository(name) | RowKey::Tag(name, _) | RowKey::Pulls(name, _) => {
                 changes.repositories.entry(name.clone()).or_default();
             }
@@ -166,8 +166,8 @@ impl MetadataStore for WatchedMetadata {
             return self.metadata.commit(transaction).await;
         }
         // Those who follow the changes read the repository again, and a remote store bills that.
-        let tells_pulls = self.changes_max() == usize::MAX;
-        let changes = changed(&transaction.changes, tells_pulls);
+        let reports_pulls = self.changes_max() == usize::MAX;
+        let changes = changed(&transaction.changes, reports_pulls);
         let outcome = self.metadata.commit(transaction).await;
         // After an error it may have been applied all the same.
         if !matches!(outcome, Ok(CommitOutcome::Conflict)) {

@@ -5,7 +5,7 @@ use zot_oci::{Digest, Manifest, MediaType, RepositoryName};
 use super::Projector;
 use crate::{
     Error, Result,
-    blobs::read_whole,
+    blobs::read_to_bytes,
     error::chain,
     layouts::{LayoutChange, LayoutContent},
     metadata::{
@@ -60,7 +60,7 @@ pub(super) async fn contents(
             LayoutContent::Inline { digest: *digest, bytes: row.inline.clone() },
         ),
         Some(at) => {
-            let bytes = match read_whole(projector.blobs.as_ref(), &at, row.size).await {
+            let bytes = match read_to_bytes(projector.blobs.as_ref(), &at, row.size).await {
                 Err(error @ Error::Damaged { .. }) => {
                     leave_out(name, &error);
                     return Ok(Some(Vec::new()));

@@ -30,7 +30,7 @@ use tokio::{
 };
 use zot_oci::RepositoryName;
 
-use super::{LOOK_EVERY, PAUSE_AFTER_ERROR, Projector};
+use super::{PAUSE_AFTER_ERROR, POLL_EVERY, Projector};
 use crate::{
     Result,
     error::chain,
@@ -128,9 +128,9 @@ impl Projector {
     async fn compare_one(
         &self,
         name: &RepositoryName,
-        look: IndexComparisonDepth<'_>,
+        depth: IndexComparisonDepth<'_>,
     ) -> Result<()> {
-        let compared = self.changes.take_over(name, look).await;
+        let compared = self.changes.take_over(name, depth).await;
         let taken = compared.inspect_err(|error| {
             tracing::warn!(repository = %name, error = %chain(error), "could not compare an image layout with the metadata; trying again");
         })?;
@@ -196,17 +196,17 @@ impl Projector {
     async fn compare_each(
         &self,
         names: Vec<RepositoryName>,
-        look: IndexComparisonDepth<'_>,
+        depth: IndexComparisonDepth<'_>,
         losses: u64,
     ) -> Result<()> {
         let comparing = stream::iter(names).map(async |name| {
             let compared = self.comparison.of(&name, losses);
             // A request may be comparing it.
-            let is_done = matches!(look, IndexComparisonDepth::Quick)
+            let is_done = matches!(depth, IndexComparisonDepth::Quick)
                 && *compared
-                    .get_or_init(async || self.compare_one(&name, look).await.is_ok())
+                    .get_or_init(async || self.compare_one(&name, depth).await.is_ok())
                     .await;
-            if is_done { Ok(()) } else { self.compare_one(&name, look).await }
+            if is_done { Ok(()) } else { self.compare_one(&name, depth).await }
         });
         // One that fails does not keep the others waiting.
         comparing
@@ -263,7 +263,7 @@ impl Projector {
             }
             pause = PAUSE_AFTER_ERROR;
             while self.is_compared() && !self.went_back().await {
-                timeout(LOOK_EVERY, self.comparison.due.notified()).await.ok();
+                timeout(POLL_EVERY, self.comparison.due.notified()).await.ok();
             }
         }
     }

@@ -63,7 +63,7 @@ const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// How often to poll for marks of other processes, if several share the stores.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_secs(30);
 
 /// The pause after a round that failed.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
@@ -214,7 +214,7 @@ impl Projector {
         let changed = self.changed.notified();
         match self.mine {
             // Another process may have died and left marks, so look for them regularly.
-            Some(_) => drop(tokio::time::timeout(LOOK_EVERY, changed).await),
+            Some(_) => drop(tokio::time::timeout(POLL_EVERY, changed).await),
             None => changed.await,
         }
     }

@@ -87,11 +87,11 @@ impl LayoutImporter {
     pub(crate) async fn take_over(
         &self,
         name: &RepositoryName,
-        look: IndexComparisonDepth<'_>,
+        depth: IndexComparisonDepth<'_>,
     ) -> Result<TakenOver> {
         let mut attempts = ConflictRetries::default();
         loop {
-            if let Some(taken) = self.try_take_over(name, look).await? {
+            if let Some(taken) = self.try_take_over(name, depth).await? {
                 return Ok(taken);
             }
             attempts.again().await?;
@@ -102,7 +102,7 @@ impl LayoutImporter {
     async fn try_take_over(
         &self,
         name: &RepositoryName,
-        look: IndexComparisonDepth<'_>,
+        depth: IndexComparisonDepth<'_>,
     ) -> Result<Option<TakenOver>> {
         let home = self.home(name).await?;
         let agreed = home.as_ref().and_then(|home| home.row.index.as_ref());
@@ -119,7 +119,7 @@ impl LayoutImporter {
         }
         let changed = self.read(name, index).await?;
         if !self.layouts.has_stamps() && changed.seal == seal(&changed.manifests) {
-            return self.catch_up(name, changed, home, look).await;
+            return self.catch_up(name, changed, home, depth).await;
         }
         let Some(origin) = self.origin(&changed, agreed) else {
             self.agree(name, AgreedIndex::new(changed.seal, stamp)).await?;
@@ -127,7 +127,7 @@ impl LayoutImporter {
         };
         let held = RecordedContent::read(self.metadata.as_ref(), name).await?;
         let mut plan = merge(&changed.manifests, &held, origin);
-        if origin == IndexOrigin::Unknown && !matches!(look, IndexComparisonDepth::With(..)) {
+        if origin == IndexOrigin::Unknown && !matches!(depth, IndexComparisonDepth::With(..)) {
             // A start does not rewrite the index of another tool. The next push to the repository
             // does.
             plan.unshown.clear();
@@ -203,15 +203,15 @@ impl LayoutImporter {
         name: &RepositoryName,
         found: ChangedIndex,
         home: Option<VersionedRepositoryRow>,
-        look: IndexComparisonDepth<'_>,
+        depth: IndexComparisonDepth<'_>,
     ) -> Result<Option<TakenOver>> {
         let standing = IndexFreshness::of(&found, home.as_ref());
         let is_explained = match standing {
             IndexFreshness::Older => true,
-            IndexFreshness::Last => look.explains(&found.manifests),
+            IndexFreshness::Last => depth.explains(&found.manifests),
             // Without marks, nothing shows that the repository was removed.
             IndexFreshness::Removed => {
-                matches!(look, IndexComparisonDepth::With(..)) && look.explains(&found.manifests)
+                matches!(depth, IndexComparisonDepth::With(..)) && depth.explains(&found.manifests)
             }
             IndexFreshness::Newer => false,
         };

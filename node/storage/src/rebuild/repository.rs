@@ -293,7 +293,7 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
             let (location, place) = self.keep_own(&push.digest).await?;
             (row.location, row.place) = (location.into(), place);
         }
-        let rows = PushRows::new(&self.name, manifest, &push, &row)?.whole();
+        let rows = PushRows::new(&self.name, manifest, &push, &row)?.into_transaction();
         match &mut self.last {
             None => self.rows.add(rows).await?,
             Some(last) => {

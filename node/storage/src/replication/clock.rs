@@ -9,7 +9,7 @@ use crate::WallClock;
 
 /// How long the time that a site has reported is used. The monotonic clock that carries it on may
 /// drift, or stand still while a machine is suspended.
-const TOLD_VALID_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+const REPORT_VALID_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How far this machine's clock may be from the agreed time and still count as right, in
 /// milliseconds. The times of other sites are late by the time that their responses took, so clocks
@@ -24,25 +24,25 @@ pub struct SiteClock {
     wall: WallClock,
     /// The last time that each site has reported, and when. This machine's is noted with each, so
     /// that a jump of its clock does not count before the other sites can learn of it.
-    told: Mutex<BTreeMap<Option<String>, (u64, Instant)>>,
+    reported: Mutex<BTreeMap<Option<String>, (u64, Instant)>>,
 }
 
 impl SiteClock {
     /// Creates a clock that knows only that of this machine.
     pub fn new(wall: WallClock) -> Self {
-        Self { wall, told: Mutex::default() }
+        Self { wall, reported: Mutex::default() }
     }
 
     /// Notes the time of another site's machine.
     pub fn note(&self, site: &str, unix_ms: u64) {
         let (own, now) = (self.wall.unix_ms(), Instant::now());
-        self.told.lock().extend([(Some(site.to_owned()), (unix_ms, now)), (None, (own, now))]);
+        self.reported.lock().extend([(Some(site.to_owned()), (unix_ms, now)), (None, (own, now))]);
     }
 
     /// Returns the agreed time, in milliseconds since the Unix epoch.
     pub fn unix_ms(&self) -> u64 {
-        let told = self.told.lock();
-        let valid = told.values().filter(|(_, at)| at.elapsed() < TOLD_VALID_FOR);
+        let reported = self.reported.lock();
+        let valid = reported.values().filter(|(_, at)| at.elapsed() < REPORT_VALID_FOR);
         let mut times: Vec<u64> =
             valid.map(|(time, at)| time.saturating_add(at.elapsed().as_millis() as u64)).collect();
         times.sort_unstable();

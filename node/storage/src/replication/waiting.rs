@@ -60,7 +60,7 @@ impl ContentStore {
             after = names.last().filter(|_| is_full).map(|last| (last.clone(), u64::MAX));
             if after.is_none() {
                 names.dedup();
-                names.retain(|name| self.looks_after(name));
+                names.retain(|name| self.is_responsible_for(name));
                 return Ok(names);
             }
         }
@@ -81,7 +81,7 @@ impl ContentStore {
                 waiting.entry(repository).or_insert(first).count += 1;
             }
             if after.is_none() {
-                waiting.retain(|name, _| self.looks_after(name));
+                waiting.retain(|name, _| self.is_responsible_for(name));
                 return Ok(waiting);
             }
             limit = COUNTED_AT_A_TIME;

@@ -209,7 +209,7 @@ mod tests {
             .prop_map(
                 |(
                     (repository, subject, algorithm),
-                    (offset, revision, finishing_unix_ms, operation_from, whole),
+                    (offset, revision, finishing_unix_ms, operation_from, announced_size),
                     (hash_state, inline, stage_state, operation),
                     staged,
                     ended,
@@ -230,7 +230,7 @@ mod tests {
                         ended,
                         operation,
                         operation_from,
-                        whole,
+                        announced_size,
                     }
                 },
             )

@@ -96,7 +96,7 @@ pub struct SessionRecord {
     /// The announced length of the last body, if it should have contained the whole blob;
     /// otherwise 0.
     #[prost(uint64, tag = "14")]
-    pub whole: u64,
+    pub announced_size: u64,
 }
 
 #[cfg(test)]

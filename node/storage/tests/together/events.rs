@@ -46,7 +46,7 @@ async fn waiting(engine: &Engine, sink: u64) -> Vec<Event> {
     }
 }
 
-fn told(event: &Event) -> String {
+fn describe(event: &Event) -> String {
     match &event.kind {
         EventKind::RepositoryCreated => format!("{} created", event.repository),
         EventKind::ImageUpdated(image) => format!("{} updated", image.reference),
@@ -57,8 +57,8 @@ fn told(event: &Event) -> String {
     }
 }
 
-async fn told_to(engine: &Engine, sink: u64) -> Vec<String> {
-    waiting(engine, sink).await.iter().map(told).collect()
+async fn queued_for(engine: &Engine, sink: u64) -> Vec<String> {
+    waiting(engine, sink).await.iter().map(describe).collect()
 }
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn each_change_is_told_once_to_each_sink() {
         format!("{first} deleted"),
     ];
     for sink in SINKS {
-        assert_eq!(told_to(&engine, sink).await, expected);
+        assert_eq!(queued_for(&engine, sink).await, expected);
     }
     let events = waiting(&engine, SINKS[0]).await;
     engine
@@ -93,7 +93,7 @@ async fn each_change_is_told_once_to_each_sink() {
         .forget_events(SINKS[0], &events[0].repository, &[events[0].number])
         .await
         .unwrap();
-    assert_eq!(told_to(&engine, SINKS[0]).await, expected[1..]);
+    assert_eq!(queued_for(&engine, SINKS[0]).await, expected[1..]);
     assert_eq!(waiting(&engine, SINKS[1]).await, events);
     let EventKind::ImageUpdated(image) = &events[1].kind else { panic!("{events:?}") };
     assert_eq!((image.digest, image.media_type.as_str()), (first, push.media_type.as_str()));
@@ -143,7 +143,7 @@ async fn changes_that_follow_each_other_keep_their_order_whatever_the_clocks_say
             .unwrap();
         expected.push(format!("{tag} updated"));
     }
-    assert_eq!(told_to(&engines[0], SINKS[1]).await, expected);
+    assert_eq!(queued_for(&engines[0], SINKS[1]).await, expected);
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ async fn a_push_with_more_tags_than_a_transaction_has_room_for_tells_of_each_tag
     let push = app.push_image(1, &tags.iter().map(String::as_str).collect::<Vec<_>>()).await;
     assert_eq!(waiting(&engine, SINKS[0]).await.len(), 31);
     app.delete(push.digest).await.unwrap();
-    let deleted = told_to(&engine, SINKS[1]).await.split_off(31);
+    let deleted = queued_for(&engine, SINKS[1]).await.split_off(31);
     assert_eq!(deleted[0], format!("{} deleted", push.digest));
     // Tags that do not fit into the transaction of the manifest go before it.
     assert!(
@@ -180,12 +180,12 @@ async fn the_oldest_events_go_if_too_many_wait_or_they_wait_too_long() {
         |waiting, dropped| SINKS.map(|sink| (sink, LimitedEvents { waiting, dropped })).into();
     let limits = EventLimits { events: 6, age: Duration::from_secs(400) };
     assert_eq!(engine.content.limit_events(limits).await.unwrap(), limited(6, 0));
-    assert_eq!(told_to(&engine, SINKS[0]).await, all);
+    assert_eq!(queued_for(&engine, SINKS[0]).await, all);
     assert_eq!(
         engine.content.limit_events(EventLimits { events: 3, ..limits }).await.unwrap(),
         limited(3, 3)
     );
-    assert_eq!(told_to(&engine, SINKS[1]).await, [all[2], all[4], all[5]]);
+    assert_eq!(queued_for(&engine, SINKS[1]).await, [all[2], all[4], all[5]]);
     assert_eq!(
         engine
             .content
@@ -194,7 +194,7 @@ async fn the_oldest_events_go_if_too_many_wait_or_they_wait_too_long() {
             .unwrap(),
         limited(1, 2)
     );
-    assert_eq!(told_to(&engine, SINKS[0]).await, [all[5]]);
+    assert_eq!(queued_for(&engine, SINKS[0]).await, [all[5]]);
     assert_eq!(
         engine.content.limit_events(EventLimits { events: 0, ..limits }).await.unwrap(),
         limited(0, 1)

@@ -30,7 +30,7 @@ async fn a_failed_scan_is_repeated_and_a_good_one_is_not() {
         );
         let scanned = ScannedImage {
             database: "v1".to_owned(),
-            whole: b"findings"[..].into(),
+            full: b"findings"[..].into(),
             again_after,
             ..ScannedImage::default()
         };
@@ -68,7 +68,7 @@ async fn earlier_findings_stay_when_a_scan_is_postponed() {
     };
     let scanned = ScannedImage {
         database: "v1".to_owned(),
-        whole: b"findings"[..].into(),
+        full: b"findings"[..].into(),
         ..ScannedImage::default()
     };
     stores.engine().end_scan(&"app".parse().unwrap(), &image, scanned).await.unwrap();
@@ -90,7 +90,7 @@ async fn the_findings_are_written_once_for_each_scan() {
     let (stores, image) = (Stores::new(), Digest::sha256(b"image"));
     let scanned = |database: &str| ScannedImage {
         database: database.to_owned(),
-        whole: b"findings"[..].into(),
+        full: b"findings"[..].into(),
         ..ScannedImage::default()
     };
     stores.engine().end_scan(&"app".parse().unwrap(), &image, scanned("v1")).await.unwrap();
@@ -113,7 +113,7 @@ async fn a_process_with_an_older_database_repeats_no_scan() {
     let (stores, image) = (Stores::new(), Digest::sha256(b"image"));
     let scanned = ScannedImage {
         database: "2026-12-22T06".to_owned(),
-        whole: b"findings"[..].into(),
+        full: b"findings"[..].into(),
         ..ScannedImage::default()
     };
     stores.engine().end_scan(&"app".parse().unwrap(), &image, scanned).await.unwrap();

@@ -7,7 +7,7 @@ use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::telemetry::chain;
 
 use super::{
-    HeldBackImages, HeldTag, ToldTag, log_held_back, record::milliseconds, rule::CooldownRule,
+    HeldBackImages, HeldTag, TagNotice, log_held_back, record::milliseconds, rule::CooldownRule,
 };
 use crate::{
     failure::UpstreamFailure, images::UpstreamImages, metrics, tags::LookedUp,
@@ -64,7 +64,7 @@ impl UpstreamImages {
         if rule.is_dry_run {
             let is_served = former.is_none() && rule.serves_new_tag(is_trusted);
             if !is_served && rule.wait_ms(is_trusted) > 0 {
-                cooldowns.tell_dry_run(there);
+                cooldowns.log_dry_run(there);
             }
             return Ok(None);
         }
@@ -72,12 +72,12 @@ impl UpstreamImages {
         let key = (repository.clone(), tag.clone());
         match (judged, former) {
             (Ok(CooldownDecision::Admitted), _) => {
-                cooldowns.told.lock().pop(&key);
+                cooldowns.notices.lock().pop(&key);
                 Ok(None)
             }
             (Ok(CooldownDecision::Waits(until_unix_ms)), Some(former)) => {
-                let told = ToldTag::Former { digest: former.info.digest, until_unix_ms };
-                cooldowns.told.lock().put(key, told);
+                let notice = TagNotice::Former { digest: former.info.digest, until_unix_ms };
+                cooldowns.notices.lock().put(key, notice);
                 Ok(Some(former))
             }
             (Ok(CooldownDecision::Waits(until_unix_ms)), None) => Err(UpstreamFailure::TooNew {
@@ -179,8 +179,8 @@ impl HeldBackImages {
 
     /// Notes that a tag points to the image there that it has here.
     async fn moved_back(&self, rule: &CooldownRule, repository: &RepositoryName, tag: &Tag) {
-        let told = self.told.lock().pop(&(repository.clone(), tag.clone()));
-        if !matches!(told, Some(ToldTag::Former { .. })) {
+        let notice = self.notices.lock().pop(&(repository.clone(), tag.clone()));
+        if !matches!(notice, Some(TagNotice::Former { .. })) {
             return;
         }
         let reference = ManifestReference::Tag(tag.clone());
@@ -199,9 +199,9 @@ impl HeldBackImages {
     }
 
     /// Logs once that clients would not get an image.
-    fn tell_dry_run(&self, TagThere { source, repository, tag, digest, .. }: TagThere<'_>) {
-        let told = ToldTag::DryRun { digest: *digest };
-        if self.told.lock().put((repository.clone(), tag.clone()), told) != Some(told) {
+    fn log_dry_run(&self, TagThere { source, repository, tag, digest, .. }: TagThere<'_>) {
+        let notice = TagNotice::DryRun { digest: *digest };
+        if self.notices.lock().put((repository.clone(), tag.clone()), notice) != Some(notice) {
             metrics::held_back(&source.upstream.name, true);
             tracing::info!(%repository, %tag, %digest, "without `cooldownDryRun`, {digest} would wait before {repository}:{tag} follows the upstream to it");
         }

@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// How many tags are remembered whose clients are warned that they get a former image.
-const TOLD_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
+const NOTICES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 /// How many indexes of waiting images are remembered.
 const INDEXES_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// How long the tag of the former image stays after the last check, besides the cooldown. Retention
@@ -99,14 +99,14 @@ pub struct HeldBackImages {
     records: Arc<dyn CooldownRecords>,
     signatures: Option<NewImageVerifier>,
     /// The tags whose former image clients get, with the time until which they do.
-    told: Mutex<LruCache<(RepositoryName, Tag), ToldTag>>,
+    notices: Mutex<LruCache<(RepositoryName, Tag), TagNotice>>,
     /// The manifests that waiting indexes list.
     children: Mutex<LruCache<Digest, Arc<[Digest]>>>,
 }
 
 /// The remark that clients of a tag get, or that the log has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ToldTag {
+enum TagNotice {
     /// They get this former image until then.
     Former { digest: Digest, until_unix_ms: Option<u64> },
     /// They would not get this image without `cooldownDryRun`.
@@ -125,7 +125,7 @@ impl HeldBackImages {
         Self {
             records,
             signatures: verifier.map(NewImageVerifier::new),
-            told: Mutex::new(LruCache::new(TOLD_MAX)),
+            notices: Mutex::new(LruCache::new(NOTICES_MAX)),
             children: Mutex::new(LruCache::new(INDEXES_MAX)),
         }
     }
@@ -137,16 +137,18 @@ impl HeldBackImages {
         tag: &Tag,
         digest: &Digest,
     ) -> Option<String> {
-        let mut told = self.told.lock();
-        if told.is_empty() {
+        let mut notices = self.notices.lock();
+        if notices.is_empty() {
             return None;
         }
-        match told.get(&(repository.clone(), tag.clone()))? {
-            ToldTag::Former { digest: former, until_unix_ms } if former == digest => Some(format!(
-                "{repository}:{tag} has a new upstream image, which is in cooldown until {}: this is the former one",
-                end_of_wait(*until_unix_ms)
-            )),
-            ToldTag::Former { .. } | ToldTag::DryRun { .. } => None,
+        match notices.get(&(repository.clone(), tag.clone()))? {
+            TagNotice::Former { digest: former, until_unix_ms } if former == digest => {
+                Some(format!(
+                    "{repository}:{tag} has a new upstream image, which is in cooldown until {}: this is the former one",
+                    end_of_wait(*until_unix_ms)
+                ))
+            }
+            TagNotice::Former { .. } | TagNotice::DryRun { .. } => None,
         }
     }
 

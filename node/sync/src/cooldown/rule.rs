@@ -15,7 +15,7 @@ use crate::upstream::UpstreamRepository;
 /// At most this part of a cooldown counts from one check of a tag to the next.
 const STEPS_MIN: u32 = 8;
 /// How often a tag is looked up during a cooldown if nobody wants it.
-const LOOKS: u32 = 24;
+const LOOKUPS: u32 = 24;
 /// The shortest limit of a step, and the shortest pause between two such checks.
 const STEP_MIN: Duration = Duration::from_secs(600);
 const PAUSE_MIN: Duration = Duration::from_secs(300);
@@ -125,8 +125,8 @@ impl CooldownRule {
     }
 
     /// Whether it is time to look a tag up that nobody wanted.
-    pub(crate) fn is_time_to_look(&self, state: &CooldownState, now_unix_ms: u64) -> bool {
-        let pause = milliseconds((self.cooldown / LOOKS).max(PAUSE_MIN));
+    pub(crate) fn is_lookup_due(&self, state: &CooldownState, now_unix_ms: u64) -> bool {
+        let pause = milliseconds((self.cooldown / LOOKUPS).max(PAUSE_MIN));
         // After the clock went back, too.
         now_unix_ms.abs_diff(state.looked_unix_ms) >= pause
     }

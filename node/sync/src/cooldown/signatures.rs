@@ -99,7 +99,8 @@ impl UpstreamImages {
         {
             Err(UpstreamFailure::Absent) => Ok(None),
             found => found.map(Some).map_err(|failure| {
-                failure.told(|| RegistryError::NameUnknown { repository: signed.name.clone() })
+                failure
+                    .into_error(|| RegistryError::NameUnknown { repository: signed.name.clone() })
             }),
         };
         let Some(index) = fetch(*index).await? else { return Ok(false) };

@@ -20,7 +20,7 @@ const WANTED_FOR: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// How long an accepted image is remembered.
 const ACCEPTED_FOR: Duration = Duration::from_secs(180 * 24 * 60 * 60);
 /// Tags looked up at a time.
-const LOOKS_AT_ONCE: usize = 8;
+const LOOKUPS_AT_ONCE: usize = 8;
 /// How often an acceptance is written again if other processes change the record meanwhile.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -62,12 +62,12 @@ impl UpstreamImages {
         let ours = records.into_iter().filter_map(|(repository, reference, _)| {
             Some((source_of(&repository)?, repository, reference))
         });
-        let looks = ours.map(|(source, repository, reference)| async move {
+        let lookups = ours.map(|(source, repository, reference)| async move {
             self.watch(&source, &repository, &reference).await
         });
         let (mut waiting, mut failure) = (0, None);
-        let mut looks = stream::iter(looks).buffer_unordered(LOOKS_AT_ONCE);
-        while let Some(outcome) = looks.next().await {
+        let mut lookups = stream::iter(lookups).buffer_unordered(LOOKUPS_AT_ONCE);
+        while let Some(outcome) = lookups.next().await {
             match outcome {
                 Ok(waits) => waiting += usize::from(waits),
                 Err(error) => failure = failure.or(Some(error)),
@@ -99,7 +99,7 @@ impl UpstreamImages {
             return Ok(false);
         };
         let ManifestReference::Tag(tag) = reference else { return Ok(false) };
-        if !state.is_there || !rule.is_time_to_look(state, now) {
+        if !state.is_there || !rule.is_lookup_due(state, now) {
             return Ok(state.is_there);
         }
         // The time does not count while the upstream fails, which the log has already.
@@ -157,7 +157,7 @@ impl UpstreamImages {
         match found {
             Err(UpstreamFailure::Absent) => Ok(None),
             found => found.map_err(|failure| {
-                failure.told(|| RegistryError::ManifestUnknown {
+                failure.into_error(|| RegistryError::ManifestUnknown {
                     repository: repository.clone(),
                     reference: reference.clone(),
                 })

@@ -16,8 +16,8 @@ use zot_contract::{
 use zot_oci::{Digest, Manifest, ManifestKind, ManifestReference, RepositoryName, Tag};
 
 use super::{
-    looks::is_time_to_look,
     platforms::PlatformFilter,
+    referrer_polling::is_lookup_due,
     signed::{has_signature_tag, is_signed},
     unfinished_copies::UnfinishedCopies,
 };
@@ -38,7 +38,7 @@ pub(super) struct ImageCopies<'a> {
     /// The tags of cosign's signatures, attestations and SBOMs, by the image that they belong to.
     pub(super) attached: HashMap<Digest, Vec<Tag>>,
     /// When the tags of the repository were examined before.
-    pub(super) looked_at: SystemTime,
+    pub(super) checked_at: SystemTime,
     /// When each tag was pointed to its image here, as far as that is known.
     pub(super) arrivals: HashMap<Tag, SystemTime>,
     /// The manifests of images that are here whose referrers this copy has looked for. Several tags
@@ -89,16 +89,16 @@ enum TagComparison {
 impl ImageCopies<'_> {
     /// Copies the image of a tag with its referrers, unless it is here.
     pub(super) async fn copy(&self, tag: &Tag) -> Result<TagCopyOutcome> {
-        let looked_at = self.unfinished.begin(self.repository, tag, self.looked_at);
-        let outcome = self.copy_since(tag, looked_at).await?;
+        let checked_at = self.unfinished.begin(self.repository, tag, self.checked_at);
+        let outcome = self.copy_since(tag, checked_at).await?;
         if outcome != TagCopyOutcome::Postponed {
             self.unfinished.end(self.repository, tag);
         }
         Ok(outcome)
     }
 
-    /// Copies the image of a tag. If it is here, it had all its referrers at `looked_at`.
-    async fn copy_since(&self, tag: &Tag, looked_at: SystemTime) -> Result<TagCopyOutcome> {
+    /// Copies the image of a tag. If it is here, it had all its referrers at `checked_at`.
+    async fn copy_since(&self, tag: &Tag, checked_at: SystemTime) -> Result<TagCopyOutcome> {
         let found = match self.find(tag).await {
             Err(RegistryError::ManifestUnknown { .. }) => return Ok(TagCopyOutcome::Absent),
             found => found?,
@@ -108,12 +108,12 @@ impl ImageCopies<'_> {
             TagComparison::ListsReferrers => Ok(TagCopyOutcome::ListsReferrers),
             TagComparison::Here(manifests) => {
                 self.copy_attached(&manifests).await?;
-                self.copy_new_referrers(&manifests, tag, looked_at).await
+                self.copy_new_referrers(&manifests, tag, checked_at).await
             }
             TagComparison::Waiting(manifests) => {
                 // Clients still get the image that is here, and may need its new signatures.
                 self.copy_attached(&manifests).await?;
-                self.copy_new_referrers(&manifests, tag, looked_at).await?;
+                self.copy_new_referrers(&manifests, tag, checked_at).await?;
                 Ok(TagCopyOutcome::Waiting)
             }
             TagComparison::New(manifest) if !self.permits(&manifest.info.digest).await? => {
@@ -122,7 +122,7 @@ impl ImageCopies<'_> {
             TagComparison::New(manifest) => {
                 // It has no referrers here yet.
                 self.unfinished.begin(self.repository, tag, UNIX_EPOCH);
-                let manifests = self.bring(&manifest).await?;
+                let manifests = self.copy_dependencies(&manifest).await?;
                 // Before the tag, so that clients who verify signatures find them.
                 let attached = self.copy_everything_attached(&manifests).await;
                 self.put(manifest, Some(tag)).await?;
@@ -144,12 +144,12 @@ impl ImageCopies<'_> {
             Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }) => None,
             Err(error) => return Err(error),
         };
-        let told = |failure: UpstreamFailure| failure.told(|| self.unknown(&reference));
+        let to_error = |failure: UpstreamFailure| failure.into_error(|| self.unknown(&reference));
         let (digest, fetched) = match self
             .source
             .digest(&reference, UpstreamDeadlines::scheduled())
             .await
-            .map_err(told)?
+            .map_err(to_error)?
         {
             Some(digest) => (digest, None),
             None => {
@@ -166,12 +166,12 @@ impl ImageCopies<'_> {
                 &digest,
                 patience,
             );
-            if is_deleted.await.map_err(told)? {
+            if is_deleted.await.map_err(to_error)? {
                 return Ok(TagComparison::Pushed);
             }
         }
         if let Some(here) = here.filter(|here| here.info.digest == digest)
-            && let Some(manifests) = self.whole(here).await?
+            && let Some(manifests) = self.complete_manifests(here).await?
         {
             return Ok(TagComparison::Here(manifests));
         }
@@ -181,11 +181,11 @@ impl ImageCopies<'_> {
         match self.images.hold_back(self.source, self.repository, tag, &digest).await {
             Ok(None) => {}
             Ok(Some(former)) => {
-                let manifests = self.whole(former).await?;
+                let manifests = self.complete_manifests(former).await?;
                 return Ok(TagComparison::Waiting(manifests.unwrap_or_default()));
             }
             Err(UpstreamFailure::TooNew { .. }) => return Ok(TagComparison::Waiting(Vec::new())),
-            Err(failure) => return Err(told(failure)),
+            Err(failure) => return Err(to_error(failure)),
         }
         let manifest = match fetched {
             Some(manifest) => manifest,
@@ -210,15 +210,15 @@ impl ImageCopies<'_> {
                 "{} allows {} more requests, which are left to clients",
                 upstream.name, allowance.left
             );
-            return Err(UpstreamFailure::unavailable(reason).told(|| self.unknown(reference)));
+            return Err(UpstreamFailure::unavailable(reason).into_error(|| self.unknown(reference)));
         }
         let fetched = self.source.manifest(reference, UpstreamDeadlines::scheduled()).await;
-        fetched.map_err(|failure| failure.told(|| self.unknown(reference)))
+        fetched.map_err(|failure| failure.into_error(|| self.unknown(reference)))
     }
 
     /// Returns the digests of all manifests of an image, if it is here as far as the upstream has
     /// it.
-    async fn whole(&self, top: StoredManifest) -> Result<Option<Vec<Digest>>> {
+    async fn complete_manifests(&self, top: StoredManifest) -> Result<Option<Vec<Digest>>> {
         let is_sparse = self.unfinished.is_sparse(&top.info.digest);
         let (mut all, mut left) = (Vec::new(), vec![top]);
         while let Some(manifest) = left.pop() {
@@ -265,7 +265,7 @@ impl ImageCopies<'_> {
 
     /// Stores everything that a manifest needs, but not the manifest itself. Returns the digests of
     /// all manifests, its own too.
-    async fn bring(&self, top: &StoredManifest) -> Result<Vec<Digest>> {
+    async fn copy_dependencies(&self, top: &StoredManifest) -> Result<Vec<Digest>> {
         let (mut new, mut all, mut next) =
             (Vec::new(), vec![top.info.digest], VecDeque::from([(top.clone(), false)]));
         while let Some((manifest, is_here)) = next.pop_front() {
@@ -279,7 +279,7 @@ impl ImageCopies<'_> {
                     return Err(UpstreamFailure::unavailable(format!(
                         "the image has more than {MANIFESTS_MAX} manifests"
                     ))
-                    .told(|| self.unknown(&child.into())));
+                    .into_error(|| self.unknown(&child.into())));
                 }
                 let found = match self.stored(&child).await? {
                     Some(stored) => (stored, true),
@@ -303,7 +303,7 @@ impl ImageCopies<'_> {
         // All blobs come first: garbage collection soon removes a manifest that no tag leads to,
         // and the blobs of the others may take hours.
         for manifest in &new {
-            self.bring_blobs(manifest).await?;
+            self.copy_blobs(manifest).await?;
         }
         // Children go first, so that an index is never here without them.
         while let Some(manifest) = new.pop() {
@@ -314,7 +314,7 @@ impl ImageCopies<'_> {
         Ok(all)
     }
 
-    async fn bring_blobs(&self, manifest: &StoredManifest) -> Result<()> {
+    async fn copy_blobs(&self, manifest: &StoredManifest) -> Result<()> {
         for blob in parse(manifest)?.blobs {
             if self
                 .images
@@ -323,7 +323,7 @@ impl ImageCopies<'_> {
                 .await
                 .is_err()
             {
-                self.images.bring(self.repository, &blob.digest, &self.sources).await?;
+                self.images.ensure_blob(self.repository, &blob.digest, &self.sources).await?;
                 self.bytes.fetch_add(blob.size, Ordering::Relaxed);
             }
         }
@@ -360,17 +360,17 @@ impl ImageCopies<'_> {
         Ok(())
     }
 
-    /// Copies what refers to an image that is here since `looked_at`, if it is time to look for
+    /// Copies what refers to an image that is here since `checked_at`, if it is time to look for
     /// that.
     async fn copy_new_referrers(
         &self,
         manifests: &[Digest],
         tag: &Tag,
-        looked_at: SystemTime,
+        checked_at: SystemTime,
     ) -> Result<TagCopyOutcome> {
         let (arrived, now) = (self.arrivals.get(tag).copied(), SystemTime::now());
         for digest in manifests {
-            if !is_time_to_look(digest, arrived, looked_at, now) {
+            if !is_lookup_due(digest, arrived, checked_at, now) {
                 continue;
             }
             if self.is_scheduled
@@ -395,7 +395,7 @@ impl ImageCopies<'_> {
                 Ok(TagComparison::New(manifest))
                     if self.may_be_attached(&manifest, tag).await? =>
                 {
-                    self.bring(&manifest).await?;
+                    self.copy_dependencies(&manifest).await?;
                     self.put(manifest, Some(tag)).await?;
                 }
                 Ok(_) | Err(RegistryError::ManifestUnknown { .. }) => {}
@@ -417,9 +417,8 @@ impl ImageCopies<'_> {
             };
             let listed = match listed {
                 Err(UpstreamFailure::Absent) => Vec::new(),
-                listed => {
-                    listed.map_err(|failure| failure.told(|| self.unknown(&subject.into())))?
-                }
+                listed => listed
+                    .map_err(|failure| failure.into_error(|| self.unknown(&subject.into())))?,
             };
             for referrer in listed {
                 if seen.len() >= MANIFESTS_MAX || !seen.insert(referrer.digest) {
@@ -429,7 +428,7 @@ impl ImageCopies<'_> {
                 if self.stored(&referrer.digest).await?.is_none() {
                     match self.fetch(&referrer.digest.into()).await {
                         Ok(manifest) => {
-                            self.bring(&manifest).await?;
+                            self.copy_dependencies(&manifest).await?;
                             self.put(manifest, None).await?;
                         }
                         Err(RegistryError::ManifestUnknown { .. }) => {}
@@ -446,7 +445,8 @@ impl ImageCopies<'_> {
         if !self.source.upstream.only_signed {
             return Ok(true);
         }
-        let unknown = |failure: UpstreamFailure| failure.told(|| self.unknown(&(*digest).into()));
+        let unknown =
+            |failure: UpstreamFailure| failure.into_error(|| self.unknown(&(*digest).into()));
         // The list of tags shows whether to check.
         if self.attached.contains_key(digest)
             && has_signature_tag(self.source, digest, UpstreamDeadlines::scheduled())

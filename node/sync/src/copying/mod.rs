@@ -8,8 +8,8 @@
 mod filter;
 mod held_tags;
 mod image;
-mod looks;
 mod platforms;
+mod referrer_polling;
 mod repository;
 mod schedule;
 mod signed;
@@ -108,7 +108,7 @@ pub struct CopyOutcome {
     /// Why an image could not be copied. The others were.
     pub failure: Option<RegistryError>,
     /// The time at which the copy began; nothing if the tags could not be listed.
-    looked_at: Option<SystemTime>,
+    checked_at: Option<SystemTime>,
 }
 
 impl CopyOutcome {
@@ -144,7 +144,7 @@ pub struct CopyProgress<'a> {
 pub type Owns<'a> = &'a (dyn Fn(&RepositoryName) -> bool + Send + Sync);
 
 /// Receives the progress.
-pub type Tell<'a> = &'a (dyn Fn(CopyProgress<'_>) + Send + Sync);
+pub type OnCopyProgress<'a> = &'a (dyn Fn(CopyProgress<'_>) + Send + Sync);
 
 impl RegistryCopier {
     /// Copies into the registry of `images`. Background copies run among `tasks`.
@@ -258,13 +258,13 @@ impl RegistryCopier {
     pub async fn copy_all(
         &self,
         owns: Owns<'_>,
-        tell: Tell<'_>,
+        on_progress: OnCopyProgress<'_>,
     ) -> Vec<(RepositoryName, CopyOutcome)> {
         let Some(interval) = self.interval else { return Vec::new() };
         self.renew_list(interval).await;
         let planned = self.plan.lock().all(owns);
         let copies =
-            planned.into_iter().map(|planned| self.copy_next(planned, owns, interval, tell));
+            planned.into_iter().map(|planned| self.copy_next(planned, owns, interval, on_progress));
         let all = stream::iter(copies).buffer_unordered(REPOSITORIES_AT_ONCE);
         all.filter_map(ready).collect().await
     }
@@ -323,10 +323,10 @@ impl RegistryCopier {
         planned: ScheduledRepository,
         owns: Owns<'_>,
         interval: Duration,
-        tell: Tell<'_>,
+        on_progress: OnCopyProgress<'_>,
     ) -> Option<(RepositoryName, CopyOutcome)> {
         let turn = CopyTurn::wait(&self.plan, &planned.here).await?;
-        let outcome = self.copy_planned(turn, &planned, owns, interval, tell).await;
+        let outcome = self.copy_planned(turn, &planned, owns, interval, on_progress).await;
         Some((planned.here, outcome))
     }
 
@@ -338,7 +338,7 @@ impl RegistryCopier {
         ScheduledRepository { here, there, rule }: &ScheduledRepository,
         owns: Owns<'_>,
         interval: Duration,
-        tell: Tell<'_>,
+        on_progress: OnCopyProgress<'_>,
     ) -> CopyOutcome {
         if !owns(here) {
             return CopyOutcome::without(
@@ -349,12 +349,12 @@ impl RegistryCopier {
         let Some(source) = self.upstream.source_of(there.clone(), &self.trail) else {
             return CopyOutcome::failed(RegistryError::NameUnknown { repository: here.clone() });
         };
-        let looked_at = turn.looked_at.unwrap_or_else(|| SystemTime::now() - interval);
+        let checked_at = turn.checked_at.unwrap_or_else(|| SystemTime::now() - interval);
         let copy = self.copy_repository(
             here,
             source,
-            TagSelection::Scheduled { rule: *rule, looked_at },
-            tell,
+            TagSelection::Scheduled { rule: *rule, checked_at },
+            on_progress,
         );
         let Ok(outcome) = timeout(COPY_MAX, copy).await else {
             return CopyOutcome::without(
@@ -373,10 +373,13 @@ impl RegistryCopier {
         &self,
         repository: &RepositoryName,
         tag: Option<&Tag>,
-        tell: Tell<'_>,
+        on_progress: OnCopyProgress<'_>,
     ) -> Option<CopyOutcome> {
         let source = self.upstream.source(repository, &self.trail)?;
-        Some(self.copy_repository(repository, source, TagSelection::Requested(tag), tell).await)
+        Some(
+            self.copy_repository(repository, source, TagSelection::Requested(tag), on_progress)
+                .await,
+        )
     }
 }
 

@@ -15,7 +15,7 @@ use zot_contract::{CallContext, PageRequest, RegistryError};
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::{
-    CopyCounts, CopyOutcome, CopyProgress, IMAGES_AT_ONCE, RegistryCopier, Tell,
+    CopyCounts, CopyOutcome, CopyProgress, IMAGES_AT_ONCE, OnCopyProgress, RegistryCopier,
     image::{ImageCopies, TagCopyOutcome},
     platforms::PlatformFilter,
     signed::attached_tags,
@@ -29,7 +29,7 @@ const TAGS_AT_ONCE: usize = 1000;
 #[derive(Clone, Copy)]
 pub(super) enum TagSelection<'a> {
     /// Those that meet the conditions of the configuration.
-    Scheduled { rule: usize, looked_at: SystemTime },
+    Scheduled { rule: usize, checked_at: SystemTime },
     /// All, or this one.
     Requested(Option<&'a Tag>),
 }
@@ -40,7 +40,7 @@ impl RegistryCopier {
         repository: &RepositoryName,
         source: UpstreamRepository,
         wanted: TagSelection<'_>,
-        tell: Tell<'_>,
+        on_progress: OnCopyProgress<'_>,
     ) -> CopyOutcome {
         let begun = SystemTime::now();
         let listed = match wanted {
@@ -53,22 +53,23 @@ impl RegistryCopier {
             TagSelection::Requested(Some(_)) => Ok(Vec::new()),
             TagSelection::Requested(None) | TagSelection::Scheduled { .. } => source.tags().await,
         };
-        let tags = match listed {
-            Ok(tags) => tags,
-            Err(failure) => {
-                return CopyOutcome::failed(
-                    failure.told(|| RegistryError::NameUnknown { repository: repository.clone() }),
-                );
-            }
-        };
+        let tags =
+            match listed {
+                Ok(tags) => tags,
+                Err(failure) => {
+                    return CopyOutcome::failed(failure.into_error(|| {
+                        RegistryError::NameUnknown { repository: repository.clone() }
+                    }));
+                }
+            };
         let (attached, tags): (Vec<Tag>, Vec<Tag>) =
             tags.into_iter().partition(has_ending_of_cosign);
-        let (tags, looked_at, platforms, is_scheduled) = match wanted {
-            TagSelection::Scheduled { rule, looked_at } => {
+        let (tags, checked_at, platforms, is_scheduled) = match wanted {
+            TagSelection::Scheduled { rule, checked_at } => {
                 let admits =
                     |tag: &Tag| self.filters.get(rule).is_none_or(|filter| filter.admits(tag));
                 let platforms = self.platforms.get(rule).cloned().unwrap_or_default();
-                (tags.into_iter().filter(admits).collect(), looked_at, platforms, true)
+                (tags.into_iter().filter(admits).collect(), checked_at, platforms, true)
             }
             TagSelection::Requested(None) => (tags, UNIX_EPOCH, PlatformFilter::default(), false),
             TagSelection::Requested(Some(tag)) => {
@@ -83,7 +84,7 @@ impl RegistryCopier {
             sources: Arc::new([source.clone()]),
             source: &source,
             attached: if self.copies_attached_tags { by_subject(attached) } else { HashMap::new() },
-            looked_at,
+            checked_at,
             arrivals,
             platforms,
             seen: Mutex::new(HashSet::new()),
@@ -91,8 +92,8 @@ impl RegistryCopier {
             unfinished: &self.unfinished,
             bytes: AtomicU64::new(0),
         };
-        let (copied, failure) = self.copy_tags(&copies, &tags, tell).await;
-        CopyOutcome { copied, failure, looked_at: Some(begun) }
+        let (copied, failure) = self.copy_tags(&copies, &tags, on_progress).await;
+        CopyOutcome { copied, failure, checked_at: Some(begun) }
     }
 
     /// Returns when each tag of a repository was pointed to its image here. Tags that cannot be
@@ -120,7 +121,7 @@ impl RegistryCopier {
         &self,
         copies: &ImageCopies<'_>,
         tags: &[Tag],
-        tell: Tell<'_>,
+        on_progress: OnCopyProgress<'_>,
     ) -> (CopyCounts, Option<RegistryError>) {
         let (mut copied, mut failure) = (CopyCounts::default(), None);
         let progress = |done| CopyProgress {
@@ -129,7 +130,7 @@ impl RegistryCopier {
             all: tags.len() as u64,
             bytes: copies.bytes.load(Ordering::Relaxed),
         };
-        tell(progress(0));
+        on_progress(progress(0));
         let all = (0..tags.len()).map(|number| self.copy_in_turn(copies, &tags[number]));
         let mut all = stream::iter(all).buffer_unordered(IMAGES_AT_ONCE as usize);
         let mut done = 0;
@@ -145,7 +146,7 @@ impl RegistryCopier {
                 Ok(TagCopyOutcome::ListsReferrers) => {}
                 Err(error) => failure = failure.or(Some(error)),
             }
-            tell(progress(done));
+            on_progress(progress(done));
         }
         copied.bytes = copies.bytes.load(Ordering::Relaxed);
         (copied, failure)

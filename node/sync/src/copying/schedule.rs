@@ -51,7 +51,7 @@ struct PlannedRepository {
     /// The end of the last copy without a failure.
     copied_at: Option<SystemTime>,
     /// The beginning of the last copy that found the tags, also if some images failed.
-    looked_at: Option<SystemTime>,
+    checked_at: Option<SystemTime>,
     last: CopyCounts,
     bytes: u64,
     failed: Option<CopyFailures>,
@@ -109,7 +109,7 @@ impl CopySchedule {
                 due: now,
                 is_running: false,
                 copied_at: None,
-                looked_at: None,
+                checked_at: None,
                 last: CopyCounts::default(),
                 bytes: 0,
                 failed: None,
@@ -184,12 +184,12 @@ impl CopySchedule {
         outcome: &CopyOutcome,
         interval: Duration,
     ) {
-        let CopyOutcome { copied, failure, looked_at } = outcome;
+        let CopyOutcome { copied, failure, checked_at } = outcome;
         self.copied = self.copied + *copied;
         let Some(entry) = self.repositories.get_mut(here) else { return };
         entry.bytes += copied.bytes;
         entry.last = *copied;
-        entry.looked_at = looked_at.or(entry.looked_at);
+        entry.checked_at = checked_at.or(entry.checked_at);
         let pause = match failure {
             None => {
                 (entry.copied_at, entry.failed) = (Some(SystemTime::now()), None);
@@ -244,7 +244,7 @@ pub(super) struct CopyTurn<'a> {
     plan: &'a Mutex<CopySchedule>,
     here: &'a RepositoryName,
     /// When its tags were examined last.
-    pub(super) looked_at: Option<SystemTime>,
+    pub(super) checked_at: Option<SystemTime>,
 }
 
 impl<'a> CopyTurn<'a> {
@@ -254,7 +254,7 @@ impl<'a> CopyTurn<'a> {
         let entry =
             planned.repositories.get_mut(here).filter(|entry| entry.is_due(Instant::now()))?;
         entry.is_running = true;
-        Some(Self { plan, here, looked_at: entry.looked_at })
+        Some(Self { plan, here, checked_at: entry.checked_at })
     }
 
     /// Takes the turn whether the repository is due or not, and waits while it is being copied.
@@ -269,7 +269,7 @@ impl<'a> CopyTurn<'a> {
                 let entry = planned.repositories.get_mut(here)?;
                 if !entry.is_running {
                     entry.is_running = true;
-                    return Some(Self { plan, here, looked_at: entry.looked_at });
+                    return Some(Self { plan, here, checked_at: entry.checked_at });
                 }
                 planned.ended.subscribe()
             };
@@ -298,12 +298,12 @@ fn fail(
     failed: &mut Option<CopyFailures>,
     reason: String,
     interval: Duration,
-    tell: impl FnOnce(&str, Duration),
+    log: impl FnOnce(&str, Duration),
 ) -> Duration {
     let times = failed.as_ref().map_or(0, |failed| failed.times);
     let pause = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(times)).min(interval);
     if times == 0 {
-        tell(&reason, pause);
+        log(&reason, pause);
     }
     *failed = Some(CopyFailures { times: times.saturating_add(1), reason });
     pause

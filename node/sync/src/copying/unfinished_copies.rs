@@ -42,15 +42,15 @@ impl Default for UnfinishedCopies {
 
 impl UnfinishedCopies {
     /// Remembers a tag until [`Self::end`]. Returns the time since which referrers may be missing:
-    /// `looked_at`, or an earlier one if the copy before did not end.
+    /// `checked_at`, or an earlier one if the copy before did not end.
     pub(super) fn begin(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
-        looked_at: SystemTime,
+        checked_at: SystemTime,
     ) -> SystemTime {
         let (mut tags, key) = (self.tags.lock(), (repository.clone(), tag.clone()));
-        let since = tags.peek(&key).map_or(looked_at, |before| looked_at.min(*before));
+        let since = tags.peek(&key).map_or(checked_at, |before| checked_at.min(*before));
         tags.put(key, since);
         since
     }
@@ -93,7 +93,7 @@ mod tests {
             (UnfinishedCopies::default(), "app".parse().unwrap(), "v1".parse().unwrap());
         let [first, second, third] =
             [1, 2, 3].map(|day| UNIX_EPOCH + Duration::from_secs(day * 86_400));
-        let begin = |looked_at| unfinished.begin(&repository, &tag, looked_at);
+        let begin = |checked_at| unfinished.begin(&repository, &tag, checked_at);
         assert_eq!([begin(first), begin(second)], [first, first]);
         unfinished.end(&repository, &tag);
         assert_eq!(

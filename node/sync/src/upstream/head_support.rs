@@ -30,9 +30,9 @@ impl HeadSupport {
     }
 
     /// Notes whether HEAD returned the digest of a manifest.
-    pub(super) fn answered_head(&self, question: &UpstreamRequest<'_>, is_told: bool) {
+    pub(super) fn answered_head(&self, question: &UpstreamRequest<'_>, has_digest: bool) {
         self.0.lock().last =
-            (!is_told).then(|| (question.repository.to_owned(), question.what.clone()));
+            (!has_digest).then(|| (question.repository.to_owned(), question.what.clone()));
     }
 
     /// Notes whether GET returned a manifest. HEAD counts as refused if it did not find the same

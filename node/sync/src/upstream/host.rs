@@ -101,7 +101,7 @@ impl UpstreamHost {
     }
 
     /// Sends a request and returns the successful response.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &self,
         question: &UpstreamRequest<'_>,
     ) -> Result<Response, UpstreamFailure> {

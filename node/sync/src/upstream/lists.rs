@@ -9,7 +9,7 @@ use zot_oci::{RepositoryName, Tag};
 
 use super::{
     CacheChain, UpstreamDeadlines, UpstreamRegistry, UpstreamRepository,
-    client::read_whole,
+    client::read_body,
     request::{UpstreamRequest, UpstreamRequestKind},
 };
 use crate::failure::UpstreamFailure;
@@ -61,10 +61,10 @@ impl UpstreamRegistry {
                 patience,
                 trail,
             };
-            let (answer, _) = self.ask(&question).await?;
+            let (answer, _) = self.request(&question).await?;
             let next = next_page(answer.headers());
             let read =
-                timeout_at(trail.deadline(patience), read_whole(answer, PAGE_BYTES_MAX.min(left)))
+                timeout_at(trail.deadline(patience), read_body(answer, PAGE_BYTES_MAX.min(left)))
                     .await;
             let read = read.map_err(UpstreamFailure::unavailable)??;
             left -= read.len();

@@ -243,13 +243,13 @@ impl UpstreamRegistry {
     }
 
     /// Returns the first successful response and the host that gave it.
-    async fn ask(
+    async fn request(
         &self,
         question: &UpstreamRequest<'_>,
     ) -> Result<(Response, &UpstreamHost), UpstreamFailure> {
         let again_until = question.patience.again_until;
         loop {
-            match self.ask_all(question).await {
+            match self.request_from_all(question).await {
                 Err(UpstreamFailure::Unavailable { retry_after, .. })
                     if Instant::now() + retry_after < again_until =>
                 {
@@ -271,13 +271,13 @@ impl UpstreamRegistry {
     }
 
     /// Asks all hosts, and again if one turned out to be this process: what it has does not count.
-    async fn ask_all(
+    async fn request_from_all(
         &self,
         question: &UpstreamRequest<'_>,
     ) -> Result<(Response, &UpstreamHost), UpstreamFailure> {
         loop {
             let hosts = self.others();
-            let answer = Self::ask_in_turn(&hosts, question).await;
+            let answer = Self::request_in_turn(&hosts, question).await;
             let is_of_another = matches!(&answer, Ok((_, host)) if !host.is_this_process());
             if is_of_another || self.others().len() >= hosts.len() {
                 return answer;
@@ -286,7 +286,7 @@ impl UpstreamRegistry {
     }
 
     /// Asks the mirrors and then the registry, whose failure takes precedence over theirs.
-    async fn ask_in_turn<'a>(
+    async fn request_in_turn<'a>(
         hosts: &[&'a UpstreamHost],
         question: &UpstreamRequest<'_>,
     ) -> Result<(Response, &'a UpstreamHost), UpstreamFailure> {
@@ -299,7 +299,7 @@ impl UpstreamRegistry {
                 UpstreamRequestKind::Tags | UpstreamRequestKind::Repositories
             )
         {
-            match registry.ask(question).await {
+            match registry.request(question).await {
                 Ok(answer) => return Ok((answer, registry)),
                 Err(UpstreamFailure::Absent) => return Err(UpstreamFailure::Absent),
                 Err(UpstreamFailure::Unavailable { .. } | UpstreamFailure::TooNew { .. }) => {}
@@ -309,7 +309,7 @@ impl UpstreamRegistry {
         let mut failure = UpstreamFailure::Absent;
         for (number, host) in hosts.iter().enumerate() {
             let patience = question.patience.part_of(hosts.len() - number);
-            match host.ask(&UpstreamRequest { patience, ..question.clone() }).await {
+            match host.request(&UpstreamRequest { patience, ..question.clone() }).await {
                 Ok(answer) => return Ok((answer, *host)),
                 Err(reason) => failure = reason,
             }

@@ -5,7 +5,7 @@ use tokio::time::timeout_at;
 use zot_oci::{Descriptor, Digest, ManifestReference, Tag};
 
 use super::{
-    UpstreamDeadlines, UpstreamRepository, client::read_whole, lists::next_page,
+    UpstreamDeadlines, UpstreamRepository, client::read_body, lists::next_page,
     repository::MANIFEST_BYTES_MAX, request::UpstreamRequestKind,
 };
 use crate::failure::UpstreamFailure;
@@ -35,7 +35,7 @@ impl UpstreamRepository {
         let mut what = format!("referrers/{subject}");
         for _ in 0..PAGES_MAX {
             let question = self.question(UpstreamRequestKind::Referrers, what, patience);
-            let answer = match self.upstream.ask(&question).await {
+            let answer = match self.upstream.request(&question).await {
                 Ok((answer, _)) => answer,
                 // Registries older than version 1.1 of the specification have no such list. Clients
                 // may have put one under a tag.
@@ -46,7 +46,7 @@ impl UpstreamRepository {
             };
             let next = next_page(answer.headers());
             let read =
-                timeout_at(self.trail.deadline(patience), read_whole(answer, MANIFEST_BYTES_MAX))
+                timeout_at(self.trail.deadline(patience), read_body(answer, MANIFEST_BYTES_MAX))
                     .await;
             let list: UpstreamReferrersIndex =
                 parse(&read.map_err(UpstreamFailure::unavailable)??)?;

@@ -20,7 +20,7 @@ use zot_runtime::progress::MinimumPace;
 use super::{
     UpstreamDeadlines, UpstreamRegistry,
     cache_chain::CacheChain,
-    client::read_whole,
+    client::read_body,
     host::{DIGEST, UpstreamHost},
     request::{UpstreamRequest, UpstreamRequestKind},
 };
@@ -100,7 +100,7 @@ impl UpstreamRepository {
     ) -> Result<Option<Digest>, UpstreamFailure> {
         match self
             .upstream
-            .ask(&self.question(
+            .request(&self.question(
                 UpstreamRequestKind::Digest,
                 format!("manifests/{reference}"),
                 patience,
@@ -122,7 +122,7 @@ impl UpstreamRepository {
     ) -> Result<bool, UpstreamFailure> {
         let what = format!("manifests/{reference}");
         let question = self.question(UpstreamRequestKind::Digest, what, patience);
-        match self.upstream.ask(&question).await {
+        match self.upstream.request(&question).await {
             Ok((answer, _)) => Ok(header(answer.headers(), &PUSHED) == Some(false)),
             Err(UpstreamFailure::Absent) => Ok(false),
             Err(failure) => Err(failure),
@@ -140,7 +140,7 @@ impl UpstreamRepository {
             format!("manifests/{reference}"),
             patience,
         );
-        let (answer, host) = self.upstream.ask(&question).await?;
+        let (answer, host) = self.upstream.request(&question).await?;
         let read =
             timeout_at(self.trail.deadline(patience), read_manifest(answer, reference)).await;
         let read = read.unwrap_or_else(|_| {
@@ -161,7 +161,7 @@ impl UpstreamRepository {
             from,
             ..self.question(UpstreamRequestKind::Blob, format!("blobs/{digest}"), patience)
         };
-        let (answer, host) = self.upstream.ask(&question).await?;
+        let (answer, host) = self.upstream.request(&question).await?;
         let (first, size) = extent(&answer);
         let skipped = from.checked_sub(first).ok_or_else(|| {
             UpstreamFailure::unavailable("it sends a different range of the blob than requested")
@@ -215,7 +215,7 @@ pub(super) async fn read_manifest(
         ManifestReference::Digest(digest) => Some(*digest),
         ManifestReference::Tag(_) => header(answer.headers(), &DIGEST),
     };
-    let bytes = read_whole(answer, MANIFEST_BYTES_MAX).await?;
+    let bytes = read_body(answer, MANIFEST_BYTES_MAX).await?;
     let mut hasher =
         DigestHasher::new(promised.map_or(DigestAlgorithm::Sha256, |digest| digest.algorithm()));
     hasher.update(&bytes);

@@ -102,6 +102,6 @@ proptest! {
     fn a_range_is_as_long_as_its_bytes(first in 0..100_u64, last in 0..100_u64) {
         let range = ByteRange::new(first, last);
         prop_assert_eq!(range.map(ByteRange::length), (first <= last).then(|| (first..=last).count() as u64));
-        prop_assert_eq!(ByteRange::whole(last).map(ByteRange::length), (last > 0).then_some(last));
+        prop_assert_eq!(ByteRange::full(last).map(ByteRange::length), (last > 0).then_some(last));
     }
 }

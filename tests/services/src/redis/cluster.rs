@@ -4,7 +4,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{ask, pongs, room, spawn};
+use super::{pongs, query, room, spawn};
 use crate::{port, process::Process, wait};
 
 /// Three servers that share the keys.
@@ -64,7 +64,7 @@ impl RedisCluster {
     async fn serves(&self) {
         for (port, _) in &self.servers {
             wait::until("the cluster serves", async || {
-                ask(*port, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
+                query(*port, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
             })
             .await;
         }

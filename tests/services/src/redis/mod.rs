@@ -135,19 +135,19 @@ impl Redis {
     }
 
     /// Returns the answer of a server without a password to a command.
-    pub fn ask(&self, command: &[&str]) -> String {
-        ask(self.port, command)
+    pub fn query(&self, command: &[&str]) -> String {
+        query(self.port, command)
     }
 
     /// Returns all keys of a server without a password.
     pub fn keys(&self) -> Vec<String> {
-        self.ask(&["KEYS", "*"]).split_whitespace().map(str::to_owned).collect()
+        self.query(&["KEYS", "*"]).split_whitespace().map(str::to_owned).collect()
     }
 
     /// Makes a server without a password a replica of the one at a port. It then rejects writes.
     /// Connections stay open.
     pub fn follow(&self, primary: u16) {
-        ask(self.port, &["REPLICAOF", "127.0.0.1", &primary.to_string()]);
+        query(self.port, &["REPLICAOF", "127.0.0.1", &primary.to_string()]);
     }
 
     /// Kills it. This deletes its content, unless it is durable.
@@ -219,7 +219,7 @@ fn pongs(port: u16) -> bool {
 }
 
 /// Returns a server's answer to a command.
-fn ask(port: u16, command: &[&str]) -> String {
+fn query(port: u16, command: &[&str]) -> String {
     let output = Command::new("redis-cli")
         .arg("-p")
         .arg(port.to_string())

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use tempfile::TempDir;
 
-use super::{ask, pongs, room, spawn};
+use super::{pongs, query, room, spawn};
 use crate::{port, process::Process, wait};
 
 /// The primary's name at the sentinels.
@@ -39,7 +39,7 @@ impl RedisSentinels {
             ),
         ));
         wait::until("the replica follows", async || {
-            ask(replica, &["INFO", "replication"]).contains("master_link_status:up")
+            query(replica, &["INFO", "replication"]).contains("master_link_status:up")
         })
         .await;
         let ports = [(); 3].map(|()| port::free());
@@ -58,7 +58,8 @@ impl RedisSentinels {
 
     /// Returns the server that the first sentinel considers the primary.
     pub fn primary(&mut self) -> &mut Process {
-        let said = ask(self.sentinels[0].0, &["SENTINEL", "get-master-addr-by-name", MASTER_NAME]);
+        let said =
+            query(self.sentinels[0].0, &["SENTINEL", "get-master-addr-by-name", MASTER_NAME]);
         let port: u16 = said
             .lines()
             .nth(1)
@@ -91,7 +92,7 @@ fn sentinel(directory: &TempDir, port: u16, primary: u16) -> Process {
 }
 
 fn knows_all(port: u16) -> bool {
-    let said = ask(port, &["SENTINEL", "master", MASTER_NAME]);
+    let said = query(port, &["SENTINEL", "master", MASTER_NAME]);
     let lines: Vec<&str> = said.lines().collect();
     let says = |name: &str, value: &str| lines.windows(2).any(|pair| pair == [name, value]);
     says("num-slaves", "1") && says("num-other-sentinels", "2")

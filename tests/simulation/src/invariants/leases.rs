@@ -14,7 +14,7 @@ pub(crate) struct Leases {
 
 impl Leases {
     /// Checks the leases that processes hold at one moment.
-    pub(crate) fn look(&mut self, held: &[((usize, u64), u64)], history: &History) {
+    pub(crate) fn check(&mut self, held: &[((usize, u64), u64)], history: &History) {
         if held.len() > 1 {
             history.violate(format_args!("{} processes hold one job: {held:?}", held.len()));
         }

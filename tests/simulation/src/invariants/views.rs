@@ -17,7 +17,7 @@ pub(crate) struct Views {
 
 impl Views {
     /// Checks the view of a process.
-    pub(crate) fn look(&mut self, process: (&str, u64), view: &ClusterView, history: &History) {
+    pub(crate) fn check(&mut self, process: (&str, u64), view: &ClusterView, history: &History) {
         let newest = self.newest.entry((process.0.to_owned(), process.1)).or_default();
         if view.number < *newest {
             history.violate(format_args!(

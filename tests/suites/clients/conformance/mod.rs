@@ -143,7 +143,7 @@ async fn run(suite: &Suite, what: &str, set_up: impl FnOnce(&mut Command)) -> Op
         .unwrap_or_else(|| panic!("no counts in what the suite printed:\n{text}"));
     if counts.failed + counts.skipped > 0 {
         let lines: Vec<&str> =
-            text.lines().filter(|line| report::tells_of_a_failure(line)).collect();
+            text.lines().filter(|line| report::reports_a_failure(line)).collect();
         say(&lines.join("\n"));
     }
     say(&format!("conformance {what} ({}): {counts}", suite.version));

@@ -31,7 +31,7 @@ impl fmt::Display for Counts {
 }
 
 /// Returns whether a line names a test that did not pass.
-pub(super) fn tells_of_a_failure(line: &str) -> bool {
+pub(super) fn reports_a_failure(line: &str) -> bool {
     ["FAIL", ": Skip", ": Error", "[SKIPPED]"].iter().any(|word| line.contains(word))
 }
 

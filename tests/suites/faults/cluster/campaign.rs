@@ -3,7 +3,7 @@
 
 use std::{env, thread};
 
-use zot_tests::{Cluster, cluster::Services, skip::skip, tell};
+use zot_tests::{Cluster, cluster::Services, print_note, skip::skip};
 
 use super::{
     nemesis::Nemesis,
@@ -49,18 +49,18 @@ pub(super) async fn campaign(nemesis: Nemesis, times: usize) {
         cluster.all_nodes_up().await;
         load = running.stopped().await;
         gaps.push(probes.stop().await);
-        tell(&format!("{nemesis:?} {round}: {}", gaps[round - 1]));
+        print_note(&format!("{nemesis:?} {round}: {}", gaps[round - 1]));
         gaps[round - 1].check();
         load.resume_uploads(&front.client(), after).await;
         let checked = check(&load.model, &front.client()).await;
         push_to_every_repository(&load.model, &front.client(), rounds.random.next()).await;
-        tell(&format!(
+        print_note(&format!(
             "{nemesis:?} {round}: {} acknowledged, {} refused, {checked:?}",
             load.model.acknowledged(),
             load.model.refusals()
         ));
     }
-    tell(&format!("{nemesis:?}: {}", Distribution::of(&gaps)));
+    print_note(&format!("{nemesis:?}: {}", Distribution::of(&gaps)));
 }
 
 fn this_test() -> String {

@@ -51,12 +51,13 @@ impl Gaps {
 
 impl fmt::Display for Gaps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let told = |gap: Gap| format!("{:.1?} with {} failures in a row", gap.time, gap.failures);
+        let describe =
+            |gap: Gap| format!("{:.1?} with {} failures in a row", gap.time, gap.failures);
         write!(
             f,
             "the longest gap of reads was {}, of writes {}",
-            told(self.reads),
-            told(self.writes)
+            describe(self.reads),
+            describe(self.writes)
         )
     }
 }

@@ -9,8 +9,8 @@ use zot_tests::{
     Client, Cluster, Sandbox,
     browser::{REGISTRY, auth, callback},
     cluster::Services,
+    print_note,
     skip::skip,
-    tell,
 };
 
 use super::{
@@ -81,7 +81,7 @@ pub(super) async fn row(loss: Loss, expected: [Expected; 5], clean_up: CleanUp) 
     } else {
         "?".to_owned()
     }]);
-    tell(&format!("| {} | {} |", loss.name(), told.collect::<Vec<_>>().join(" | ")));
+    print_note(&format!("| {} | {} |", loss.name(), told.collect::<Vec<_>>().join(" | ")));
     loss.heal(&mut cluster, &mut way).await;
     recovered(&client, &cells).await;
     let runs_again = CleanUp::Runs.is_seen(&cluster).await;

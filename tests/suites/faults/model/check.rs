@@ -61,7 +61,7 @@ pub(crate) async fn check(model: &Model, client: &Client) -> Checked {
     }
     checked.blobs = needed.len();
     let whole: Vec<_> = stream::iter(needed)
-        .map(|blob| whole(client, blob))
+        .map(|blob| verify_blob(client, blob))
         .buffer_unordered(REQUESTS)
         .collect()
         .await;
@@ -189,7 +189,7 @@ async fn missing_referrers(
     missing
 }
 
-async fn whole(
+async fn verify_blob(
     client: &Client,
     (repository, digest, size): (String, String, u64),
 ) -> Result<usize, String> {

@@ -121,7 +121,7 @@ impl BucketLayouts {
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>> {
         // A shorter object is read to its end.
-        let Some(range) = ByteRange::whole(BYTES_MAX) else { return Ok(None) };
+        let Some(range) = ByteRange::full(BYTES_MAX) else { return Ok(None) };
         let Some((size, pieces)) =
             read::open_within(&self.store, self.store.keys.of(name), range).await?
         else {
@@ -301,7 +301,7 @@ impl LayoutStore for BucketLayouts {
     async fn is_intact(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool> {
         let Some(shown) = self.shown(repository, digest).await? else { return Ok(false) };
         let mut hasher = DigestHasher::new(digest.algorithm());
-        if let Some(range) = ByteRange::whole(shown.size) {
+        if let Some(range) = ByteRange::full(shown.size) {
             let key = self.store.keys.of(&self.holder(&shown).await?);
             let Some((size, mut pieces)) = read::open_within(&self.store, key, range).await? else {
                 return Ok(false);

@@ -78,7 +78,7 @@ impl StagedUpload {
 
     pub(super) async fn object(&self, place: &str, size: u64) -> Result<Pieces> {
         let damaged = |reason: &'static str| Error::damaged(format!("object {place}"), reason);
-        let range = ByteRange::whole(size).ok_or_else(|| damaged("it is empty"))?;
+        let range = ByteRange::full(size).ok_or_else(|| damaged("it is empty"))?;
         let opened = read::open(&self.store, self.store.keys.of(place), range).await?;
         let (found, pieces) = opened.ok_or_else(|| damaged("it is missing"))?;
         if found == size { Ok(pieces) } else { Err(damaged("it has a different size")) }

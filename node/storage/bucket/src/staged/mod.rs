@@ -155,7 +155,7 @@ impl StagedUpload {
         done
     }
 
-    fn whole(&self) -> Result<()> {
+    fn ensure_not_failed(&self) -> Result<()> {
         let lost = || {
             Error::remote(
                 format!("continue upload {}", self.upload),
@@ -220,7 +220,7 @@ impl StagedUpload {
 
     /// Stores the tail, which is the whole content, as an object. Returns its place.
     async fn complete_small(&mut self) -> Result<String> {
-        if let Some(place) = self.tail.whole() {
+        if let Some(place) = self.tail.complete_object() {
             return Ok(place.to_owned());
         }
         let place = keys::place(self.upload);
@@ -260,7 +260,7 @@ impl StagedUpload {
 #[async_trait::async_trait]
 impl StagedBytes for StagedUpload {
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {
-        self.whole()?;
+        self.ensure_not_failed()?;
         let opened = self.reopen().await;
         self.note(opened)?;
         let written = self.append(pieces).await;
@@ -268,7 +268,7 @@ impl StagedBytes for StagedUpload {
     }
 
     async fn flush(&mut self) -> Result<()> {
-        self.whole()?;
+        self.ensure_not_failed()?;
         let (sent, saved) = futures::join!(self.parts.settle(), self.tail.save());
         self.note(sent.and(saved))?;
         self.tail.rest();
@@ -306,7 +306,7 @@ impl StagedBytes for StagedUpload {
     }
 
     async fn read_back(&mut self) -> Result<Pieces> {
-        self.whole()?;
+        self.ensure_not_failed()?;
         if self.completed == 0 && self.parts.is_empty() {
             self.tail.load().await?;
             return Ok(cut(self.tail.bytes().pieces().collect()));
@@ -332,7 +332,7 @@ impl StagedBytes for StagedUpload {
     }
 
     async fn commit(&mut self, key: &BlobKey) -> Result<String> {
-        self.whole()?;
+        self.ensure_not_failed()?;
         let place = if self.completed > 0 {
             self.multipart.take().map(|(place, _)| place).unwrap_or_default()
         } else if self.parts.is_empty() {

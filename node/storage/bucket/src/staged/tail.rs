@@ -99,7 +99,7 @@ impl UploadTail {
     /// Returns the place of an object that holds the whole upload, if this process wrote one.
     ///
     /// An object of another process does not count, because that process may remove it.
-    pub(super) fn whole(&self) -> Option<&str> {
+    pub(super) fn complete_object(&self) -> Option<&str> {
         match self.fragments.as_slice() {
             [one] if self.first && self.saved == self.len() && self.wholes.contains(one) => {
                 Some(&one.name)
@@ -274,7 +274,7 @@ async fn fetch(
             "it is missing, or shorter than when it was written",
         )
     };
-    let range = ByteRange::whole(fragment.size).ok_or_else(damaged)?;
+    let range = ByteRange::full(fragment.size).ok_or_else(damaged)?;
     let (size, mut pieces) =
         read::open(store, store.keys.of(&fragment.name), range).await?.ok_or_else(damaged)?;
     if size < fragment.size {

@@ -56,6 +56,6 @@ pub fn key(bytes: &[u8]) -> BlobKey {
 
 /// Returns all bytes at an address.
 pub async fn read(store: &BucketBlobs, at: &BlobAddress, size: usize) -> Vec<u8> {
-    let opened = store.read(at, size as u64, ByteRange::whole(size as u64).unwrap()).await.unwrap();
+    let opened = store.read(at, size as u64, ByteRange::full(size as u64).unwrap()).await.unwrap();
     in_memory(opened).try_collect::<Vec<_>>().await.unwrap().concat()
 }

@@ -11,7 +11,7 @@ use zot_storage::{
 };
 
 use crate::{
-    available, one_table, open, options, proxy::Fault, proxy::Proxy, put, server, tag, told,
+    available, error_chain, one_table, open, options, proxy::Fault, proxy::Proxy, put, server, tag,
     version,
 };
 
@@ -147,11 +147,15 @@ async fn an_outcome_that_nobody_can_tell_is_neither_of_both() {
     put(&store, key.clone(), RowCondition::Anything, "theirs").await.unwrap();
     proxy.plan(&[Fault::LoseAnswer]);
     let error = put(&store, key.clone(), RowCondition::Version(first), "ours").await.unwrap_err();
-    assert!(matches!(error, Error::Unavailable { what: "metadata", .. }), "{}", told(&error));
     assert!(
-        told(&error).contains("it is not known whether the change was applied"),
+        matches!(error, Error::Unavailable { what: "metadata", .. }),
         "{}",
-        told(&error)
+        error_chain(&error)
+    );
+    assert!(
+        error_chain(&error).contains("it is not known whether the change was applied"),
+        "{}",
+        error_chain(&error)
     );
     assert_eq!(value(&store, &key).await.as_deref(), Some("theirs"));
 }
@@ -179,9 +183,9 @@ async fn an_unmet_condition_after_a_lost_attempt_is_a_conflict_only_if_it_stays_
     proxy.plan(&[Fault::Delay]);
     let error = put(&store, key.clone(), RowCondition::Absent, "2").await.unwrap_err();
     assert!(
-        told(&error).contains("it is not known whether the change was applied"),
+        error_chain(&error).contains("it is not known whether the change was applied"),
         "{}",
-        told(&error)
+        error_chain(&error)
     );
     delete(&store, key.clone(), RowCondition::Present).await.unwrap();
     proxy.deliver().await;
@@ -213,7 +217,7 @@ async fn refusals_that_pass_are_waited_for() {
     proxy.plan(&[Fault::Refuse(400, "AccessDeniedException")]);
     let error = put(&store, tag("passing", "v1"), RowCondition::Present, "2").await.unwrap_err();
     assert_eq!(
-        told(&error),
+        error_chain(&error),
         "call TransactWriteItems in DynamoDB: DynamoDB refused: AccessDeniedException: not now"
     );
     assert_eq!(store.calls().of(DynamoOperation::TransactWriteItems), 10);
@@ -235,7 +239,10 @@ async fn rows_that_a_batch_leaves_unread_are_not_taken_for_absent() {
     assert_eq!(store.calls().of(DynamoOperation::BatchGetItem), 3);
     proxy.plan(&vec![Fault::LeaveUnread; 10_000]);
     let error = store.get_many(&keys).await.unwrap_err();
-    assert_eq!(told(&error), "metadata is not available: DynamoDB processed only part of a batch");
+    assert_eq!(
+        error_chain(&error),
+        "metadata is not available: DynamoDB processed only part of a batch"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -255,7 +262,7 @@ async fn throttling_that_lasts_is_told_in_time_and_not_made_worse() {
         assert!(
             matches!(error, Error::Unavailable { what: "metadata", retry_after, .. } if !retry_after.is_zero()),
             "{}",
-            told(&error)
+            error_chain(&error)
         );
         assert!(!is_out_of_reach(&error), "other processes are throttled too");
     }
@@ -300,7 +307,7 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
         put(&store, tag("kept", "v2"), RowCondition::Absent, "2")
     );
     for error in [read.unwrap_err(), listed.unwrap_err(), written.unwrap_err()] {
-        assert!(is_out_of_reach(&error), "{}", told(&error));
+        assert!(is_out_of_reach(&error), "{}", error_chain(&error));
     }
     // This is much longer than two seconds and the last attempt, for machines under load. Without a
     // limit, the calls would never end.
@@ -325,9 +332,10 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
     server.kill();
     let error = store.get(&tag("kept", "v3")).await.unwrap_err();
     assert!(
-        matches!(error, Error::Unavailable { .. }) && told(&error).contains("did not respond"),
+        matches!(error, Error::Unavailable { .. })
+            && error_chain(&error).contains("did not respond"),
         "{}",
-        told(&error)
+        error_chain(&error)
     );
     server.restart().await;
     zot_services::wait::until("metadata is available again", async || {
@@ -376,7 +384,7 @@ async fn a_secret_that_is_wrong_is_not_a_clock_that_is() {
     let (made, got) =
         calls(&store, DynamoOperation::GetItem, store.get(&tag("secret", "v1"))).await;
     assert_eq!(made, 1, "nothing is gained by asking again");
-    assert!(told(&got.unwrap_err()).contains("InvalidSignatureException"));
+    assert!(error_chain(&got.unwrap_err()).contains("InvalidSignatureException"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

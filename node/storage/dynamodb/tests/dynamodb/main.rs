@@ -116,7 +116,7 @@ async fn version(store: &dyn MetadataStore, key: &RowKey) -> u64 {
 }
 
 /// Returns an error with all its causes.
-fn told(error: &dyn std::error::Error) -> String {
-    let source = error.source().map(|source| format!(": {}", told(source)));
+fn error_chain(error: &dyn std::error::Error) -> String {
+    let source = error.source().map(|source| format!(": {}", error_chain(source)));
     format!("{error}{}", source.unwrap_or_default())
 }

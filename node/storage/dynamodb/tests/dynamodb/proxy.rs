@@ -244,7 +244,7 @@ fn answer(status: u16, body: &str) -> Vec<u8> {
 }
 
 /// Makes a call without the SDK. It must succeed.
-pub(crate) async fn ask(endpoint: &str, operation: &str, body: &str) {
+pub(crate) async fn send(endpoint: &str, operation: &str, body: &str) {
     let server = endpoint.trim_start_matches("http://");
     let credential = "AWS4-HMAC-SHA256 Credential=id/20260101/us-east-1/dynamodb/aws4_request, SignedHeaders=host, Signature=0";
     let head = format!(

@@ -79,7 +79,7 @@ async fn a_walk_goes_on_after_pages_that_end_with_what_is_no_row() {
             format!(r#""Partition": {{"S": "stranger#{number}"}}, "Sort": {{"S": "x"}}"#),
             "x".repeat(390 << 10),
         );
-        proxy::ask(
+        proxy::send(
             &server.endpoint(),
             "PutItem",
             &format!(
@@ -96,7 +96,7 @@ async fn a_walk_goes_on_after_pages_that_end_with_what_is_no_row() {
     assert_eq!(found, blobs);
     // A row that this release cannot read is an error.
     let later = r#""Partition": {"S": "blobs#blake9:00"}, "Sort": {"S": "blob"}, "Value": {"B": ""}, "Version": {"N": "1"}"#;
-    proxy::ask(
+    proxy::send(
         &server.endpoint(),
         "PutItem",
         &format!(r#"{{"TableName": "{table}", "Item": {{{later}}}}}"#),
@@ -173,11 +173,18 @@ async fn what_is_too_much_for_one_call_is_refused_and_nothing_written() {
     };
     let store = open(&one_table(&server.endpoint())).await;
     let error = store.commit(many(0, 101, 1)).await.unwrap_err();
-    assert_eq!(crate::told(&error), "commit a transaction: it has 101 changes, the limit is 100");
+    assert_eq!(
+        crate::error_chain(&error),
+        "commit a transaction: it has 101 changes, the limit is 100"
+    );
     let error = put(&store, tag("large", "v1"), RowCondition::Anything, vec![0; 400 << 10])
         .await
         .unwrap_err();
-    assert!(crate::told(&error).contains("DynamoDB allows 409600"), "{}", crate::told(&error));
+    assert!(
+        crate::error_chain(&error).contains("DynamoDB allows 409600"),
+        "{}",
+        crate::error_chain(&error)
+    );
     let calls = store.calls();
     // DynamoDB accepts the largest row that the store allows.
     let largest =

@@ -11,7 +11,7 @@ use zot_dynamodb::{DynamoCallCounts, DynamoMetadata, DynamoOperation, DynamoOpti
 use zot_oci::Digest;
 use zot_storage::metadata::{MetadataStore, RowCondition, RowKey, RowRange};
 
-use crate::{open, options, proxy, put, server, tables, tag, told};
+use crate::{error_chain, open, options, proxy, put, server, tables, tag};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn processes_that_start_at_once_create_the_tables_together() {
@@ -51,13 +51,13 @@ async fn all_tables_of_another_program_are_named_at_the_start() {
         let table = format!(
             r#"{{"TableName": "{name}", {keys}, {attributes}, "BillingMode": "PAY_PER_REQUEST"}}"#
         );
-        proxy::ask(&server.endpoint(), "CreateTable", &table).await;
+        proxy::send(&server.endpoint(), "CreateTable", &table).await;
     }
     for refused in [
         DynamoMetadata::check(&config, options()).await,
         DynamoMetadata::open(&config, options()).await.map(drop),
     ] {
-        let error = told(&refused.unwrap_err());
+        let error = error_chain(&refused.unwrap_err());
         assert!(
             names
                 .iter()
@@ -94,7 +94,7 @@ async fn whoever_may_not_look_at_tables_may_still_use_them() {
 async fn names_that_are_missing_are_told_before_anything_is_created() {
     let config =
         Config { version_table: None, repository_table: None, ..tables("http://127.0.0.1:1") };
-    let error = told(&DynamoMetadata::open(&config, options()).await.unwrap_err());
+    let error = error_chain(&DynamoMetadata::open(&config, options()).await.unwrap_err());
     assert!(error.ends_with("names no table for: repoMetaTablename, versionTablename"), "{error}");
 }
 
@@ -105,7 +105,7 @@ async fn other_names_than_before_are_refused() {
     open(&config).await;
     let renamed =
         Config { repository_blobs_table: config.repository_table.clone(), ..config.clone() };
-    let error = told(&DynamoMetadata::open(&renamed, options()).await.unwrap_err());
+    let error = error_chain(&DynamoMetadata::open(&renamed, options()).await.unwrap_err());
     assert!(
         error.contains("its rows are in other tables: ") && error.contains("`versionTablename`"),
         "{error}"
@@ -137,7 +137,7 @@ fn a_start_without_region_or_credentials_says_what_is_missing() {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let open = |config, options| {
-        told(&runtime.block_on(DynamoMetadata::open(&config, options)).unwrap_err())
+        error_chain(&runtime.block_on(DynamoMetadata::open(&config, options)).unwrap_err())
     };
     let config = tables("http://127.0.0.1:1");
     let error = open(Config { region: None, ..config.clone() }, options());
@@ -177,7 +177,7 @@ fn refuse(client: std::net::TcpStream) -> std::io::Result<String> {
 fn the_proxy_of_the_environment_is_used() {
     if std::env::var_os(PROXIED).is_some() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let error = told(
+        let error = error_chain(
             &runtime
                 .block_on(DynamoMetadata::open(&tables("http://dynamodb.example.test"), options()))
                 .unwrap_err(),
@@ -212,7 +212,7 @@ async fn an_endpoint_of_https_is_spoken_to_in_tls() {
     let heard =
         tokio::spawn(async move { listener.accept().await.unwrap().0.read_u8().await.unwrap() });
     let once = DynamoOptions { call_timeout: Duration::ZERO, ..options() };
-    let error = told(&DynamoMetadata::open(&tables(&endpoint), once).await.unwrap_err());
+    let error = error_chain(&DynamoMetadata::open(&tables(&endpoint), once).await.unwrap_err());
     assert!(error.starts_with("metadata is not available: DynamoDB did not respond: "), "{error}");
     // The first byte of a TLS handshake (RFC 8446, 5.1).
     assert_eq!(heard.await.unwrap(), 22);
@@ -255,14 +255,14 @@ async fn calls_to_erase(
         put(&store, tag("a", &format!("t{number}")), RowCondition::Absent, "x").await.unwrap();
     }
     proxy.plan(&faults);
-    let (before, told) = (store.calls(), std::sync::Mutex::new(Vec::new()));
+    let (before, error_chain) = (store.calls(), std::sync::Mutex::new(Vec::new()));
     // The row with the names of the tables is deleted too.
     assert_eq!(
-        store.erase(&|done, all| told.lock().unwrap().push((done, all))).await.unwrap(),
+        store.erase(&|done, all| error_chain.lock().unwrap().push((done, all))).await.unwrap(),
         rows + 1
     );
     assert_eq!(store.scan(&RowRange::Tags("a".parse().unwrap(), None), 10).await.unwrap(), []);
-    assert_eq!(told.into_inner().unwrap().last().unwrap().0 as u64, rows + 1);
+    assert_eq!(error_chain.into_inner().unwrap().last().unwrap().0 as u64, rows + 1);
     Some(store.calls().since(&before))
 }
 

@@ -16,13 +16,13 @@ use zot_storage::{
     metadata::{MetadataStore, RowCondition},
 };
 
-use crate::{available, config, open, patient, put, schema, server, tag, told};
+use crate::{available, config, error_chain, open, patient, put, schema, server, tag};
 
 /// Ends the sessions of a user, and waits until they are gone.
 async fn disconnect(server: &Postgres, user: &str) {
     let sql =
         format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{user}'");
-    zot_services::wait::until("the sessions end", async || server.ask(&sql).is_empty()).await;
+    zot_services::wait::until("the sessions end", async || server.query(&sql).is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,10 +48,11 @@ async fn calls_that_are_not_polled_hold_no_connections() {
 async fn calls_share_the_open_connections_if_the_server_takes_no_more() {
     let test = "connections::calls_share_the_open_connections_if_the_server_takes_no_more";
     let Some(server) = server(test).await else { return };
-    server.ask("CREATE ROLE limited LOGIN CONNECTION LIMIT 1; GRANT CREATE ON DATABASE postgres TO limited");
+    server.query("CREATE ROLE limited LOGIN CONNECTION LIMIT 1; GRANT CREATE ON DATABASE postgres TO limited");
     let store =
         open(&schema(&format!("postgresql://limited@127.0.0.1:{}/postgres", server.port()))).await;
-    let session = || server.ask("SELECT min(pid) FROM pg_stat_activity WHERE usename = 'limited'");
+    let session =
+        || server.query("SELECT min(pid) FROM pg_stat_activity WHERE usename = 'limited'");
     let first = session();
     let writes =
         (0..40).map(|number| put(&store, tag(&format!("v{number}")), RowCondition::Absent, "x"));
@@ -59,7 +60,7 @@ async fn calls_share_the_open_connections_if_the_server_takes_no_more() {
         written.unwrap();
     }
     let alive = format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {first}");
-    assert_eq!(server.ask(&alive), "1", "a rejection does not close the open connection");
+    assert_eq!(server.query(&alive), "1", "a rejection does not close the open connection");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +68,7 @@ async fn the_password_file_is_read_for_each_connection() {
     let test = "connections::the_password_file_is_read_for_each_connection";
     let Some(()) = available(test) else { return };
     let server = Postgres::start().await;
-    server.ask(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
+    server.query(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, format!("{PASSWORD}\n")).unwrap();
     let url = format!(
@@ -79,12 +80,12 @@ async fn the_password_file_is_read_for_each_connection() {
         open(&PostgresConfig { password_file: Some(file.path().into()), ..config(&url) }).await;
     let key = tag("v1");
 
-    server.ask(&format!("ALTER ROLE {CAREFUL_USER} PASSWORD 'new'"));
+    server.query(&format!("ALTER ROLE {CAREFUL_USER} PASSWORD 'new'"));
     for read in join_all((0..8).map(|_| store.get(&key))).await {
         read.expect("the open connection still works");
     }
     disconnect(&server, CAREFUL_USER).await;
-    let refused = told(&store.get(&key).await.unwrap_err());
+    let refused = error_chain(&store.get(&key).await.unwrap_err());
     assert!(refused.contains("password authentication failed"), "{refused}");
     fs::write(&file, "new").unwrap();
     store.get(&key).await.unwrap();
@@ -101,7 +102,7 @@ async fn certificates_are_read_for_each_connection_and_may_have_only_a_common_na
         "connections::certificates_are_read_for_each_connection_and_may_have_only_a_common_name";
     let Some(()) = available(test) else { return };
     let mut server = Postgres::start().await;
-    server.ask("CREATE ROLE certified LOGIN; GRANT CREATE ON DATABASE postgres TO certified");
+    server.query("CREATE ROLE certified LOGIN; GRANT CREATE ON DATABASE postgres TO certified");
     let directory = server.directory().to_owned();
     let issue = |server_name: &str| {
         let mut params = CertificateParams::default();
@@ -130,7 +131,7 @@ async fn certificates_are_read_for_each_connection_and_may_have_only_a_common_na
 
     issue("elsewhere.example");
     server.restart().await;
-    let refused = told(&store.get(&tag("v1")).await.unwrap_err());
+    let refused = error_chain(&store.get(&tag("v1")).await.unwrap_err());
     assert!(refused.contains("not valid for name"), "{refused}");
 }
 
@@ -141,7 +142,7 @@ async fn the_options_of_a_url_take_effect() {
     };
     let check = async |query: &str| {
         let url = format!("{}?{query}", server.url("postgres"));
-        PostgresMetadata::check(&config(&url), patient()).await.map_err(|error| told(&error))
+        PostgresMetadata::check(&config(&url), patient()).await.map_err(|error| error_chain(&error))
     };
     let unknown = check("sslrootcert=system").await.unwrap_err();
     assert!(unknown.contains("certificate"), "{unknown}");
@@ -154,12 +155,12 @@ async fn the_options_of_a_url_take_effect() {
 async fn only_neon_is_safe_without_fsync() {
     let Some(()) = available("connections::only_neon_is_safe_without_fsync") else { return };
     let mut server = Postgres::start().await;
-    server.ask("ALTER SYSTEM SET fsync = off");
+    server.query("ALTER SYSTEM SET fsync = off");
     server.restart().await;
     let config = config(&server.url("postgres"));
     let risk = PostgresMetadata::check(&config, patient()).await.unwrap();
     assert!(risk.is_some_and(|risk| risk.contains("fsync")), "{risk:?}");
-    server.ask("ALTER DATABASE postgres SET neon.tenant_id = '9ef87a5bf0d92544f6fafeeb3239695c'");
+    server.query("ALTER DATABASE postgres SET neon.tenant_id = '9ef87a5bf0d92544f6fafeeb3239695c'");
     assert_eq!(PostgresMetadata::check(&config, patient()).await.unwrap(), None);
 }
 
@@ -181,6 +182,6 @@ async fn a_refused_login_is_no_outage() {
         let options =
             PostgresOptions { call_timeout: std::time::Duration::from_secs(4), ..patient() };
         let refused = PostgresMetadata::check(&config, options).await.unwrap_err();
-        assert!(matches!(refused, Error::Remote { .. }), "{url}: {}", told(&refused));
+        assert!(matches!(refused, Error::Remote { .. }), "{url}: {}", error_chain(&refused));
     }
 }

@@ -9,7 +9,7 @@ use zot_storage::{
     metadata::{CommitOutcome, MetadataStore, RowCondition, Transaction},
 };
 
-use crate::{available, config, open, patient, put, schema, server, tag, told};
+use crate::{available, config, error_chain, open, patient, put, schema, server, tag};
 
 /// Returns options with which a server that hangs is soon left.
 fn impatient() -> PostgresOptions {
@@ -24,7 +24,7 @@ async fn a_change_whose_answer_is_lost_is_made_once() {
     let proxy = Proxy::start(server.port()).await;
     let config = schema(&format!("postgresql://zot@127.0.0.1:{}/postgres", proxy.port()));
     let store = open(&config).await;
-    let outcomes = || server.ask(&format!("SELECT count(*) FROM {}.outcomes", config.schema()));
+    let outcomes = || server.query(&format!("SELECT count(*) FROM {}.outcomes", config.schema()));
     let lose = async |transaction| {
         let before = outcomes();
         proxy.set(Fault::LoseAnswers);
@@ -75,7 +75,11 @@ async fn a_standby_takes_over_and_the_old_primary_is_refused() {
     standby.kill();
     let refused = store.get(&tag("v2")).await.unwrap_err();
     assert!(matches!(refused, Error::Unavailable { .. }), "{refused:?}");
-    assert!(told(&refused).contains("another server was promoted"), "{}", told(&refused));
+    assert!(
+        error_chain(&refused).contains("another server was promoted"),
+        "{}",
+        error_chain(&refused)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,10 +95,10 @@ async fn a_change_is_acknowledged_only_when_the_standby_has_it() {
 
     let waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     let interrupted = async {
-        let count = || primary.ask(&format!("SELECT count(*) {waiting}"));
+        let count = || primary.query(&format!("SELECT count(*) {waiting}"));
         wait::until("the change waits for the standby", async || count() != "0").await;
         // The server now shows the change, and responds as if the standby had it.
-        primary.ask(&format!("SELECT pg_cancel_backend(pid) {waiting}"));
+        primary.query(&format!("SELECT pg_cancel_backend(pid) {waiting}"));
         wait::until("another attempt waits", async || count() != "0").await;
         assert!(store.get(&tag("v1")).await.unwrap().is_some(), "reads need no standby");
     };
@@ -120,21 +124,22 @@ async fn a_new_instance_is_used_once_its_dump_is_restored() {
     primary.kill();
     promoted.promote();
     // Without a superuser's rights, as at a managed service.
-    promoted.ask("CREATE ROLE plain LOGIN; GRANT CREATE ON DATABASE postgres TO plain");
-    fresh.ask("CREATE ROLE plain LOGIN");
+    promoted.query("CREATE ROLE plain LOGIN; GRANT CREATE ON DATABASE postgres TO plain");
+    fresh.query("CREATE ROLE plain LOGIN");
     let ports = [promoted.port(), fresh.port()];
     let url = format!("postgresql://plain@127.0.0.1:{},127.0.0.1:{}/postgres", ports[0], ports[1]);
     let store = open(&config(&url)).await;
     put(&store, tag("v1"), RowCondition::Absent, "1").await.unwrap();
 
     promoted.copy_section("pre-data", &fresh);
-    promoted.ask("ALTER ROLE plain NOLOGIN");
-    promoted.ask("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'plain'");
+    promoted.query("ALTER ROLE plain NOLOGIN");
+    promoted
+        .query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'plain'");
     let mut refused = String::new();
     wait::until("the old server is gone", async || {
         match store.get(&tag("v1")).await {
             Ok(row) => assert!(row.is_some(), "a row that is not restored yet looks absent"),
-            Err(error) => refused = told(&error),
+            Err(error) => refused = error_chain(&error),
         }
         !refused.is_empty()
     })

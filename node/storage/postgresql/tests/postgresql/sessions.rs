@@ -70,7 +70,7 @@ async fn a_save_whose_answer_is_lost_is_made_once() {
         let stored =
             format!("SELECT count(*) FROM {}.uploads WHERE revision = {revision}", config.schema());
         let arrived = async {
-            wait::until("the session arrives", async || server.ask(&stored) == "1").await;
+            wait::until("the session arrives", async || server.query(&stored) == "1").await;
             proxy.heal();
         };
         let (saved, ()) = tokio::join!(store.save(upload, &new, previous), arrived);

@@ -8,7 +8,7 @@ use zot_storage::{
     metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, RowRange, Transaction},
 };
 
-use crate::{open, patient, put, schema, server, tag, told};
+use crate::{error_chain, open, patient, put, schema, server, tag};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_with_tls_verifies_the_server() {
@@ -24,7 +24,7 @@ async fn a_login_with_tls_verifies_the_server() {
     let check = async |options: &str, cacert: &str| {
         let cacert = Some(cacert).filter(|path| !path.is_empty()).map(Into::into);
         let config = PostgresConfig { ca_certificates: cacert, ..with(options) };
-        PostgresMetadata::check(&config, patient()).await.map_err(|error| told(&error))
+        PostgresMetadata::check(&config, patient()).await.map_err(|error| error_chain(&error))
     };
     // The server accepts this user only with TLS.
     check("channel_binding=require", "").await.unwrap();
@@ -37,7 +37,11 @@ async fn a_login_with_tls_verifies_the_server() {
     assert!(plain.contains("pg_hba.conf rejects"), "{plain}");
     let wrong = PostgresConfig { password: Some(Secret::new("wrong")), ..with("sslmode=require") };
     let wrong = PostgresMetadata::open(&wrong, patient()).await.unwrap_err();
-    assert!(told(&wrong).contains("password authentication failed"), "{}", told(&wrong));
+    assert!(
+        error_chain(&wrong).contains("password authentication failed"),
+        "{}",
+        error_chain(&wrong)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,17 +50,17 @@ async fn daily_work_needs_few_rights() {
     let config = schema(&server.url("postgres"));
     let name = config.schema().to_owned();
     let user = format!("daily_{name}");
-    server.ask(&format!("CREATE ROLE {user} LOGIN"));
+    server.query(&format!("CREATE ROLE {user} LOGIN"));
     let url = format!("postgresql://{user}@127.0.0.1:{}/postgres", server.port());
     let daily = PostgresConfig { url: Some(Secret::new(url)), ..config.clone() };
 
-    let refused = told(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
+    let refused = error_chain(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
     assert!(refused.contains("permission denied") && refused.contains(&name), "{refused}");
     assert!(PostgresMetadata::existing(&daily, patient()).await.unwrap().is_none());
     open(&config).await;
     // These are the statements in the manual.
-    server.ask(&format!("GRANT USAGE ON SCHEMA {name} TO {user}"));
-    server.ask(&format!(
+    server.query(&format!("GRANT USAGE ON SCHEMA {name} TO {user}"));
+    server.query(&format!(
         "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {name} TO {user}"
     ));
     let store = open(&daily).await;
@@ -66,8 +70,8 @@ async fn daily_work_needs_few_rights() {
     assert_eq!(store.erase(&|_, _| {}).await.unwrap(), 1);
 
     // As after an upgrade that added a table: its owner has to grant the privileges again.
-    server.ask(&format!("REVOKE ALL ON {name}.uploads FROM {user}"));
-    let refused = told(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
+    server.query(&format!("REVOKE ALL ON {name}.uploads FROM {user}"));
+    let refused = error_chain(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
     assert!(refused.contains(&format!("{name}.uploads")) && refused.contains("GRANT"), "{refused}");
 }
 
@@ -79,11 +83,11 @@ async fn tables_of_the_first_version_get_what_they_lack() {
     let store = open(&config).await;
     put(&store, tag("v1"), RowCondition::Absent, "1").await.unwrap();
     let name = config.schema();
-    server.ask(&format!("UPDATE {name}.tables_version SET version = 1"));
-    server.ask(&format!("DROP TABLE {name}.uploads"));
+    server.query(&format!("UPDATE {name}.tables_version SET version = 1"));
+    server.query(&format!("DROP TABLE {name}.uploads"));
     let store = open(&config).await;
     assert!(store.get(&tag("v1")).await.unwrap().is_some());
-    assert_eq!(server.ask(&format!("SELECT count(*) FROM {name}.uploads")), "0");
+    assert_eq!(server.query(&format!("SELECT count(*) FROM {name}.uploads")), "0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,14 +97,14 @@ async fn tables_of_a_newer_release_are_used_if_they_allow_it() {
     let config = schema(&server.url("postgres"));
     open(&config).await;
     let set = |columns| {
-        server.ask(&format!("UPDATE {}.tables_version SET {columns}", config.schema()));
+        server.query(&format!("UPDATE {}.tables_version SET {columns}", config.schema()));
     };
     set("version = 1000");
     open(&config).await;
     set("oldest_reader = 1000");
     let refused = PostgresMetadata::open(&config, patient()).await.unwrap_err();
     assert!(matches!(refused, Error::Remote { .. }), "{refused:?}");
-    assert!(told(&refused).contains("use that release"), "{}", told(&refused));
+    assert!(error_chain(&refused).contains("use that release"), "{}", error_chain(&refused));
 }
 
 #[tokio::test(flavor = "multi_thread")]

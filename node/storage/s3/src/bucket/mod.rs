@@ -174,7 +174,7 @@ impl S3Bucket {
     async fn absent(&self, key: &str) -> Result<Option<u64>> {
         if self.is_head_denied.load(Ordering::Relaxed) {
             // The error of a `GET` says what is missing, and costs less than a listing.
-            let found = self.get_object(key, ByteRange::whole(1)).await?;
+            let found = self.get_object(key, ByteRange::full(1)).await?;
             return Ok(found.map(|object| object.size));
         }
         self.check()

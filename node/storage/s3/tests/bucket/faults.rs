@@ -86,7 +86,7 @@ async fn a_server_that_stopped_is_unavailable_and_then_there_again() {
     within(Box::pin(async { store.put(&at.key, bytes.clone()).await })).await;
     within(Box::pin(async { store.size(&at).await.map(drop) })).await;
     within(Box::pin(async {
-        store.read(&at, 1 << 20, zot_oci::ByteRange::whole(1 << 20).unwrap()).await.map(drop)
+        store.read(&at, 1 << 20, zot_oci::ByteRange::full(1 << 20).unwrap()).await.map(drop)
     }))
     .await;
     server.process().signal(Signal::CONT);

@@ -32,7 +32,7 @@ async fn a_body_that_breaks_off_is_taken_up() {
     let before = store.calls();
     proxy.cuts.cut(5, 300_000);
     let pieces: Vec<Bytes> = in_memory(
-        store.read(&at, bytes.len() as u64, ByteRange::whole(2 << 20).unwrap()).await.unwrap(),
+        store.read(&at, bytes.len() as u64, ByteRange::full(2 << 20).unwrap()).await.unwrap(),
     )
     .try_collect()
     .await
@@ -61,7 +61,7 @@ async fn a_body_that_never_gets_on_is_given_up() {
     store.put(&at.key, bytes.clone()).await.unwrap();
     proxy.cuts.cut(usize::MAX, 10_000);
     let read = async {
-        in_memory(store.read(&at, 1 << 20, ByteRange::whole(1 << 20).unwrap()).await?)
+        in_memory(store.read(&at, 1 << 20, ByteRange::full(1 << 20).unwrap()).await?)
             .try_collect::<Vec<Bytes>>()
             .await
     };

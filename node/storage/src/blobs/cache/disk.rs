@@ -27,10 +27,10 @@ const PARTS_OF_DISK: u64 = 8;
 const PARTS_OF_CONTENT: u64 = 8;
 
 /// How often the cache checks how full its disk is.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_EVERY: Duration = Duration::from_secs(5);
 
 /// How often the log says that others need the disk.
-const TOLD_EVERY: Duration = Duration::from_secs(10 * 60);
+const LOG_EVERY: Duration = Duration::from_secs(10 * 60);
 
 impl BlobCache {
     /// Returns the most bytes that a cache in `directory` may fill, however large it is configured.
@@ -61,7 +61,7 @@ impl BlobCache {
 
     fn adapt(&self, coming: u64, bytes_max: u64) -> Result<bool> {
         // Another thread would not see the space that this one frees, and free as much again.
-        let mut told = self.adapting.lock();
+        let mut logged = self.adapting.lock();
         let disk = self.directory.space()?;
         let mut evicted = Vec::new();
         let (fits, bytes) = {
@@ -76,9 +76,11 @@ impl BlobCache {
             self.directory.give_back();
         }
         // Before a fetch, the cache itself needs the room.
-        if !evicted.is_empty() && coming == 0 && told.is_none_or(|told| told.elapsed() > TOLD_EVERY)
+        if !evicted.is_empty()
+            && coming == 0
+            && logged.is_none_or(|logged| logged.elapsed() > LOG_EVERY)
         {
-            *told = Some(Instant::now());
+            *logged = Some(Instant::now());
             tracing::warn!(
                 removed = evicted.len(),
                 bytes,
@@ -90,18 +92,18 @@ impl BlobCache {
 }
 
 /// Checks how full the disk is until the cache is dropped.
-pub(super) async fn look(cache: Weak<BlobCache>) {
+pub(super) async fn monitor(cache: Weak<BlobCache>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
         let Some(cache) = cache.upgrade() else { return };
-        let looked = tokio::task::spawn_blocking(move || look_once(&cache)).await;
-        if looked.is_err() {
+        let checked = tokio::task::spawn_blocking(move || check_free_space(&cache)).await;
+        if checked.is_err() {
             return;
         }
     }
 }
 
-fn look_once(cache: &Arc<BlobCache>) {
+fn check_free_space(cache: &Arc<BlobCache>) {
     cache.load();
     if let Err(error) = cache.fit(0) {
         tracing::debug!(error = chain(&error), "could not measure the disk of the blob cache");

@@ -92,7 +92,7 @@ impl BlobFetch {
     ) -> std::result::Result<(), BlobFetchError> {
         let mut spool = self.make_room(source, path).await.map_err(BlobFetchError::Cache)?;
         // An empty blob is never read.
-        let Some(range) = ByteRange::whole(self.size) else { return Ok(()) };
+        let Some(range) = ByteRange::full(self.size) else { return Ok(()) };
         let mut pieces = in_memory(source.read(range).await.map_err(BlobFetchError::Remote)?);
         self.growing.set_size(self.size);
         while let Some(piece) = pieces.next().await {

@@ -97,7 +97,7 @@ impl BlobCache {
             Arc::new(Self { directory, state: Mutex::new(state), fetches, loaded, adapting });
         let loading = cache.clone();
         tokio::task::spawn_blocking(move || loading.load());
-        tokio::spawn(disk::look(Arc::downgrade(&cache)));
+        tokio::spawn(disk::monitor(Arc::downgrade(&cache)));
         Ok(cache)
     }
 
@@ -278,7 +278,7 @@ impl BlobStore for CachedBlobs {
     async fn read_copy(&self, at: &BlobAddress, size: u64) -> Result<Option<Opened>> {
         let name = self.name(at);
         let is_held = self.cache.state.lock().shelf.touch(&name) == Some(size);
-        match ByteRange::whole(size).filter(|_| is_held) {
+        match ByteRange::full(size).filter(|_| is_held) {
             Some(range) => {
                 read::read(self.cache.directory.path(&name), size, range).await.map(Some)
             }

@@ -67,7 +67,7 @@ pub(crate) fn create(path: &Path) -> Result<File> {
 
 /// Reads all of a file in pieces.
 pub(crate) fn read_pieces(file: File, path: &Path) -> Result<Pieces> {
-    read::whole(file, path)
+    read::entire_file(file, path)
 }
 
 /// Removes a file, if it exists.

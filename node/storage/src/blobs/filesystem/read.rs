@@ -56,7 +56,7 @@ pub(super) async fn read_aside(path: PathBuf, size: u64) -> Result<Opened> {
         let file = File::open(&path).map_err(Error::stored_file("open", &path))?;
         // Otherwise the kernel reads ahead, and it would look as if others had read the next bytes.
         fadvise(&file, 0, None, Advice::Random).ok();
-        let whole = ByteRange::whole(size).ok_or_else(|| {
+        let whole = ByteRange::full(size).ok_or_else(|| {
             Error::damaged(format!("file `{}`", path.display()), "it should have bytes")
         })?;
         BlobFileReader::of(file, path, size, whole)
@@ -76,7 +76,7 @@ pub(super) async fn read_aside(path: PathBuf, size: u64) -> Result<Opened> {
 }
 
 /// Reads all of `file`, from its start.
-pub(super) fn whole(file: File, path: &Path) -> Result<Pieces> {
+pub(super) fn entire_file(file: File, path: &Path) -> Result<Pieces> {
     let length = file.metadata().map_err(Error::file("stat", path))?.len();
     let left = FilePart { file: Arc::new(file), first: 0, length };
     Ok(in_memory(pieces(BlobFileReader { left, path: path.to_owned() }).boxed()))

@@ -168,7 +168,7 @@ impl StagedBytes for FileStaged {
         let path = self.path();
         blocking(move || {
             let file = File::open(&path).map_err(Error::file("open", &path))?;
-            read::whole(file, &path)
+            read::entire_file(file, &path)
         })
         .await
     }

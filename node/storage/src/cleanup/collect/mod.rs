@@ -125,7 +125,7 @@ impl GarbageCollector {
         &self,
         rules: &dyn RetentionRules,
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
-        tell: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
+        on_progress: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
     ) -> Result<GarbageCollectionResult> {
         let mut collected = GarbageCollectionResult::default();
         let Some(kept_for) = self.content.kept_for else { return Ok(collected) };
@@ -186,7 +186,7 @@ impl GarbageCollector {
                 match outcome {
                     Ok(some) => {
                         collected += some;
-                        tell(&repository, some);
+                        on_progress(&repository, some);
                     }
                     Err(error) => {
                         tracing::warn!(%repository, error = %chain(&error), "could not collect garbage of a repository; next try with the next run");

@@ -52,7 +52,7 @@ impl Engine {
                 digest: config.digest,
             });
         }
-        self.tell_of_refusal(cx, repository, push).await?;
+        self.write_refusal_events(cx, repository, push).await?;
         let annotations = missing.into_iter().cloned().collect();
         Err(RegistryError::AnnotationsMissing {
             manifest: push.digest,
@@ -62,7 +62,7 @@ impl Engine {
     }
 
     /// Writes the events of a refused push.
-    async fn tell_of_refusal(
+    async fn write_refusal_events(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,

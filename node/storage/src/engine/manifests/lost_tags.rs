@@ -69,7 +69,7 @@ impl Engine {
         cx: &CallContext,
         name: &RepositoryName,
         removed_since_unix_ms: Option<u64>,
-        tell: &(dyn Fn(usize, usize) + Send + Sync),
+        on_progress: &(dyn Fn(usize, usize) + Send + Sync),
     ) -> Result<RestoredTags> {
         let (lost, present) = self.lost_tags(name, removed_since_unix_ms).await?;
         let mut restored = RestoredTags { present, ..RestoredTags::default() };
@@ -84,7 +84,7 @@ impl Engine {
             let cx = CallContext { is_internal: is_copy, ..cx.clone() };
             async move {
                 let restored = self.restore_lost(&cx, name, digest, &tags).await;
-                tell(done.fetch_add(1, Ordering::Relaxed) + 1, all);
+                on_progress(done.fetch_add(1, Ordering::Relaxed) + 1, all);
                 restored
             }
         });

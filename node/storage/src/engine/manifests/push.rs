@@ -110,7 +110,7 @@ impl Engine {
             });
             rows.own.extend(events.repository_created());
         }
-        self.tell_of_push(&mut rows, &events, repository, push, &found)?;
+        self.add_push_events(&mut rows, &events, repository, push, &found)?;
         self.stamp_push(&mut rows, repository, push, row, &found).await?;
         // A client may push one of the tags at this moment.
         if cx.is_internal && !push.tags.is_empty() {
@@ -124,7 +124,7 @@ impl Engine {
         let outcome = if is_large {
             self.push_in_steps(rows, &mark, ending, push).await?
         } else {
-            let mut transaction = rows.whole();
+            let mut transaction = rows.into_transaction();
             transaction.changes.extend(ending);
             transaction.put(mark, RowCondition::Anything, Bytes::new());
             self.content.metadata.commit(transaction).await?
@@ -240,7 +240,7 @@ impl Engine {
     }
 
     /// Adds an event for each tag that the push moves, or one for a new manifest without a tag.
-    fn tell_of_push(
+    fn add_push_events(
         &self,
         rows: &mut PushRows,
         events: &NewEvents<'_>,

@@ -136,7 +136,7 @@ impl PushRows {
     }
 
     /// Returns all rows as one transaction.
-    pub(crate) fn whole(self) -> Transaction {
+    pub(crate) fn into_transaction(self) -> Transaction {
         let groups = self.tags.into_values().map(|tag| tag.changes).chain(self.needs.into_values());
         Transaction {
             changes: self.own.into_iter().chain(groups.flatten()).collect(),

@@ -25,7 +25,7 @@ pub(crate) struct UploadContent {
     pub(super) written: Option<LastUploadWrite>,
     /// The announced length of the last body, if it should have contained the whole blob;
     /// otherwise 0.
-    pub(super) whole: u64,
+    pub(super) announced_size: u64,
     /// Whether the stored bytes may differ from the hashed ones, because a failed write could not
     /// be undone.
     damaged: bool,
@@ -103,7 +103,7 @@ impl UploadContent {
             offset: 0,
             staging,
             written: None,
-            whole: 0,
+            announced_size: 0,
             damaged: false,
             bytes: UploadBytes::Inline(BytesMut::new()),
         }
@@ -140,8 +140,10 @@ impl UploadContent {
         let operation = OperationId::from_bytes(&saved.operation).ok();
         let written =
             operation.map(|operation| LastUploadWrite { operation, from: saved.operation_from });
-        let (hashing, offset, whole) = (UploadHasher::new(hasher), saved.offset, saved.whole);
-        let mut content = Self { hashing, offset, staging, written, whole, damaged: false, bytes };
+        let (hashing, offset, announced_size) =
+            (UploadHasher::new(hasher), saved.offset, saved.announced_size);
+        let mut content =
+            Self { hashing, offset, staging, written, announced_size, damaged: false, bytes };
         if !trusted {
             content.rehash(algorithm).await?;
         }
@@ -203,7 +205,7 @@ impl UploadContent {
             stage_state,
             operation,
             operation_from,
-            whole: self.whole,
+            announced_size: self.announced_size,
             ..Default::default()
         }
     }
@@ -432,13 +434,14 @@ mod tests {
         let mut content = hashed_by(DigestHasher::in_lanes(), &blobs);
         let (first, broken) =
             (pieces(1_200_000), || pieces(800_000).into_iter().chain([Err("broken off".into())]));
-        let whole = digest_of(&pieces(1_200_000).into_iter().chain(broken()).collect::<Vec<_>>());
+        let expected =
+            digest_of(&pieces(1_200_000).into_iter().chain(broken()).collect::<Vec<_>>());
         assert!(content.take_in(upload, &blobs, stream::iter(first), false).await.is_ok());
         for _ in 0..2 {
             let checkpoint = content.checkpoint();
             let taken = content.take_in(upload, &blobs, stream::iter(broken()), false).await;
             assert!(matches!(taken, Err(TakeError::Body(_))));
-            assert_eq!((content.offset(), content.digest()), (2_000_000, whole));
+            assert_eq!((content.offset(), content.digest()), (2_000_000, expected));
             content.go_back(checkpoint).await;
             assert_eq!(
                 (content.offset(), content.digest()),

@@ -31,7 +31,7 @@ pub(super) struct UploadHasher {
     hasher: DigestHasher,
     /// The threads that hash it, unless it is hashed at once.
     threads: Option<&'static HashingThreads>,
-    line: Arc<UploadBatches>,
+    stream: Arc<UploadBatches>,
     /// Receives the hasher after each batch that the threads have: the one they are hashing, and
     /// the next.
     ahead: VecDeque<oneshot::Receiver<DigestHasher>>,
@@ -47,7 +47,7 @@ impl UploadHasher {
             HashingThreads::start(half_of_processors, hash)
         });
         let threads = if hasher.goes_together() { THREADS.as_ref() } else { None };
-        Self { hasher, threads, line: Arc::default(), ahead: VecDeque::new() }
+        Self { hasher, threads, stream: Arc::default(), ahead: VecDeque::new() }
     }
 
     /// How many bytes to gather, at most `wanted`.
@@ -73,7 +73,7 @@ impl UploadHasher {
         }
         let (done, hashed) = oneshot::channel();
         let begin = self.ahead.is_empty().then(|| self.hasher.clone());
-        threads.hand_over(&self.line, begin, HashingBatch { pieces: pieces.to_vec(), done });
+        threads.hand_over(&self.stream, begin, HashingBatch { pieces: pieces.to_vec(), done });
         self.ahead.push_back(hashed);
         self.settle_but(1).await
     }
@@ -130,7 +130,7 @@ struct HashingBatch {
 
 /// A batch that is being hashed.
 struct HashingTask {
-    line: Arc<UploadBatches>,
+    stream: Arc<UploadBatches>,
     hasher: DigestHasher,
     batch: HashingBatch,
 }
@@ -157,7 +157,7 @@ impl UploadBatches {
             return None;
         };
         drop(waiting);
-        Some(HashingTask { line: self, hasher, batch })
+        Some(HashingTask { stream: self, hasher, batch })
     }
 }
 
@@ -165,14 +165,14 @@ impl HashingTask {
     /// Sends the hasher to the upload that waits for it. Returns the stream if it has another
     /// batch.
     fn finish(self) -> Option<Arc<UploadBatches>> {
-        let mut waiting = self.line.0.lock();
+        let mut waiting = self.stream.0.lock();
         waiting.hasher = Some(self.hasher.clone());
         waiting.queued = !waiting.batches.is_empty();
         let more = waiting.queued;
         drop(waiting);
         // The upload may have ended.
         self.batch.done.send(self.hasher).ok();
-        more.then_some(self.line)
+        more.then_some(self.stream)
     }
 }
 
@@ -182,7 +182,7 @@ struct HashingThreads(Arc<HashingQueue>);
 /// The streams with a waiting batch and none being hashed.
 #[derive(Default)]
 struct HashingQueue {
-    lines: Mutex<VecDeque<Arc<UploadBatches>>>,
+    streams: Mutex<VecDeque<Arc<UploadBatches>>>,
     came: Condvar,
 }
 
@@ -208,21 +208,21 @@ impl HashingThreads {
     /// Queues a batch. `begin` is the hasher for the first one of its stream.
     fn hand_over(
         &self,
-        line: &Arc<UploadBatches>,
+        stream: &Arc<UploadBatches>,
         begin: Option<DigestHasher>,
         batch: HashingBatch,
     ) {
-        if line.add(begin, batch) {
-            self.0.push([Arc::clone(line)]);
+        if stream.add(begin, batch) {
+            self.0.push([Arc::clone(stream)]);
         }
     }
 }
 
 impl HashingQueue {
-    fn push(&self, lines: impl IntoIterator<Item = Arc<UploadBatches>>) {
-        let mut waiting = self.lines.lock();
-        for line in lines {
-            waiting.push_back(line);
+    fn push(&self, streams: impl IntoIterator<Item = Arc<UploadBatches>>) {
+        let mut waiting = self.streams.lock();
+        for stream in streams {
+            waiting.push_back(stream);
             self.came.notify_one();
         }
     }
@@ -230,10 +230,10 @@ impl HashingQueue {
     /// Waits for a stream, and takes all that are there by then, up to the number that can be
     /// hashed together.
     fn next(&self) -> Vec<Arc<UploadBatches>> {
-        let mut lines = self.lines.lock();
-        self.came.wait_while(&mut lines, |lines| lines.is_empty());
-        let count = lines.len().min(STREAMS_TOGETHER);
-        lines.drain(..count).collect()
+        let mut streams = self.streams.lock();
+        self.came.wait_while(&mut streams, |streams| streams.is_empty());
+        let count = streams.len().min(STREAMS_TOGETHER);
+        streams.drain(..count).collect()
     }
 
     fn work(&self, hash: fn(&mut [HashingTask])) -> ! {
@@ -245,7 +245,7 @@ impl HashingQueue {
             } else {
                 // Dropping the batches notifies the uploads that wait for them.
                 for work in works {
-                    *work.line.0.lock() = UploadBatchesState::default();
+                    *work.stream.0.lock() = UploadBatchesState::default();
                 }
             }
         }
@@ -331,7 +331,7 @@ mod tests {
         for (number, upload) in uploads.iter_mut().enumerate() {
             assert!(matches!(hash_once(upload).now_or_never(), Some(Ok(()))));
             // The first batch is taken alone.
-            while number == 0 && !threads.0.lines.lock().is_empty() {
+            while number == 0 && !threads.0.streams.lock().is_empty() {
                 thread::yield_now();
             }
         }

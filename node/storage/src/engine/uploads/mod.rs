@@ -162,7 +162,8 @@ fn doubted<T>(answer: Result<T>, doubt: Option<RegistryError>) -> Result<T> {
 fn begin(content: &UploadContent, body: &UploadBody, last: bool) -> u64 {
     // After 408 and 503, containerd and regctl send the whole blob again, and do not ask how much
     // of it was kept.
-    let is_whole_again = last && content.whole > 0 && content.whole == body.appended();
+    let is_whole_again =
+        last && content.announced_size > 0 && content.announced_size == body.appended();
     if is_whole_again {
         0
     } else {
@@ -360,7 +361,7 @@ impl Engine {
         }
         content.written =
             body.operation.map(|operation| LastUploadWrite { operation: operation.id, from });
-        let whole = if last && from == 0 { body.appended() } else { 0 };
+        let announced_size = if last && from == 0 { body.appended() } else { 0 };
         body.skip_stored(expected - from);
         let mut refused = None;
         let taken = {
@@ -378,7 +379,7 @@ impl Engine {
         room.is_interrupted = taken.is_err() && content.offset() > expected;
         // A chunk without bytes only asks whether there is room.
         if last || content.offset() > expected {
-            content.whole = whole;
+            content.announced_size = announced_size;
         }
         taken.map_err(|error| match error {
             TakeError::Body(error) => refused.unwrap_or(RegistryError::BodyBroken(error)),

@@ -227,7 +227,7 @@ pub(crate) struct FindingsRow {
     pub(crate) brief: Bytes,
     /// The findings; empty before the first scan has ended.
     #[prost(bytes = "bytes", tag = "3")]
-    pub(crate) whole: Bytes,
+    pub(crate) full: Bytes,
     /// The time until which a process of an earlier release may scan the manifest. Others use
     /// [`ScanRow`].
     #[prost(uint64, tag = "4")]

@@ -155,10 +155,7 @@ fn builder(config: &SyncRegistry, tls: ClientConfig) -> ClientBuilder {
 }
 
 /// Reads a whole response. Fails if it has more than `most` bytes.
-pub(super) async fn read_whole(
-    mut answer: Response,
-    most: usize,
-) -> Result<Bytes, UpstreamFailure> {
+pub(super) async fn read_body(mut answer: Response, most: usize) -> Result<Bytes, UpstreamFailure> {
     let mut whole = BytesMut::new();
     while let Some(piece) =
         answer.chunk().await.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?

@@ -57,7 +57,7 @@ pub(super) struct HostLogin {
     /// The credentials that the host accepted last, by repository.
     accepted: Mutex<LruCache<String, UpstreamAuthorization>>,
     /// Warnings that were logged already, by repository or token service.
-    told: Mutex<LruCache<String, ()>>,
+    warned: Mutex<LruCache<String, ()>>,
 }
 
 impl UpstreamLogins {
@@ -93,7 +93,7 @@ impl HostLogin {
             demanded: Mutex::default(),
             actions: "pull",
             accepted: Mutex::new(LruCache::new(TOKENS_MAX)),
-            told: Mutex::new(LruCache::new(TOKENS_MAX)),
+            warned: Mutex::new(LruCache::new(TOKENS_MAX)),
         }
     }
 
@@ -177,17 +177,17 @@ impl HostLogin {
         shown: Option<&UpstreamAuthorization>,
     ) -> Result<(), HostFailure> {
         if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-            self.told.lock().pop(repository);
+            self.warned.lock().pop(repository);
             return Ok(());
         }
         let host = host_and_port(&self.host);
         match shown.map(|shown| (shown.is_password, shown.user.as_deref())) {
             Some((true, Some(user))) => return Err(HostFailure::refused(&host, user, status)),
-            Some((false, Some(user))) => self.tell_once(repository, || {
+            Some((false, Some(user))) => self.warn_once(repository, || {
                 tracing::warn!(host, "{host} accepts the credentials of {user}, but has no {repository} that this user may pull");
             }),
             None if self.credentials.is_some() && *self.demanded.lock() == Some(UpstreamChallenge::Basic) => {
-                self.tell_once(repository, || {
+                self.warn_once(repository, || {
                     tracing::warn!(host, "{host} requires a password for {repository}, and `credentialsFile` has no entry `{host}`");
                 })
             }
@@ -228,8 +228,8 @@ impl HostLogin {
     }
 
     /// Logs a warning about a repository or a host once. A successful request allows it again.
-    fn tell_once(&self, about: &str, log: impl FnOnce()) {
-        if self.told.lock().put(about.to_owned(), ()).is_none() {
+    fn warn_once(&self, about: &str, log: impl FnOnce()) {
+        if self.warned.lock().put(about.to_owned(), ()).is_none() {
             log();
         }
     }

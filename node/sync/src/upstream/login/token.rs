@@ -17,7 +17,7 @@ use super::{
 use crate::{
     failure::UpstreamFailure,
     upstream::{
-        client::{UpstreamClient, host_and_port, read_whole},
+        client::{UpstreamClient, host_and_port, read_body},
         host_failure::{HostFailure, HostFailureScope},
     },
 };
@@ -116,7 +116,7 @@ impl HostLogin {
             }
         }
         let answer: RegistryTokenResponse =
-            serde_json::from_slice(&read_whole(answer, ANSWER_BYTES_MAX).await?).map_err(|_| {
+            serde_json::from_slice(&read_body(answer, ANSWER_BYTES_MAX).await?).map_err(|_| {
                 UpstreamFailure::unavailable(format!(
                     "the token service {name} sends a response that is not a token"
                 ))
@@ -149,7 +149,7 @@ impl HostLogin {
             }
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, user) => {
                 if let Some(user) = user {
-                    self.tell_once(repository, || {
+                    self.warn_once(repository, || {
                         tracing::warn!(
                             service,
                             "{service} issues no token for {repository} to {user}: {status}. Either the credentials are wrong, or there is no such repository for this user"
@@ -180,7 +180,7 @@ impl HostLogin {
             return Ok(Some(account));
         }
         let (host, service) = (host_and_port(&self.host), host_and_port(realm));
-        self.tell_once(&service, || {
+        self.warn_once(&service, || {
             tracing::warn!(
                 host,
                 service,

@@ -20,7 +20,7 @@ pub use self::{
 };
 use super::{
     InvalidUpstreamRegistry,
-    client::{UpstreamClient, host_and_port, read_whole},
+    client::{UpstreamClient, host_and_port, read_body},
     host_failure::HostFailure,
     login::{UpstreamAuthorization, UpstreamCredentialHelper, UpstreamCredentials, UpstreamLogins},
 };
@@ -175,7 +175,7 @@ impl PeerRequests {
         if status.is_success() {
             return Ok(answer);
         }
-        let body = read_whole(answer, REFUSAL_BYTES_MAX).await.unwrap_or_default();
+        let body = read_body(answer, REFUSAL_BYTES_MAX).await.unwrap_or_default();
         let reason = format!("{host} responds with {status}{}", explanation(&body));
         Err(match status {
             StatusCode::FORBIDDEN => PeerError::Denied(format!(

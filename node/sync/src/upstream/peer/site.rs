@@ -17,7 +17,7 @@ use crate::{
     download::{RunningDownload, RunningDownloads, prepare_directory},
     upstream::{
         CacheChain, InvalidUpstreamRegistry, UpstreamDeadlines, UpstreamRegistry,
-        UpstreamRepository, client::read_whole, repository::MANIFEST_BYTES_MAX,
+        UpstreamRepository, client::read_body, repository::MANIFEST_BYTES_MAX,
         request::UpstreamRequestKind,
     },
 };
@@ -180,7 +180,7 @@ impl SiteLink for SiteClient {
             }
             answer => answer?,
         };
-        read_whole(answer, ANSWER_BYTES_MAX)
+        read_body(answer, ANSWER_BYTES_MAX)
             .await
             .map_err(|failure| PeerError::unreachable(PeerError::from(failure).to_string()))
     }
@@ -205,8 +205,8 @@ impl SiteLink for SiteClient {
         // As a blob, so that neither statistics nor the rules for pulls concern it.
         let question =
             source.question(UpstreamRequestKind::Blob, format!("blobs/{digest}"), patience);
-        let (answer, _) = self.upstream.ask(&question).await?;
-        Ok(read_whole(answer, MANIFEST_BYTES_MAX).await?)
+        let (answer, _) = self.upstream.request(&question).await?;
+        Ok(read_body(answer, MANIFEST_BYTES_MAX).await?)
     }
 
     async fn referrers(

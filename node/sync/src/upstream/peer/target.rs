@@ -28,7 +28,7 @@ use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use super::{PeerError, PeerRequests};
 use crate::upstream::{
     InvalidUpstreamRegistry,
-    client::read_whole,
+    client::read_body,
     host::{DIGEST, sent_on},
     repository::MANIFEST_BYTES_MAX,
     request::MANIFESTS,
@@ -80,10 +80,11 @@ impl TargetClient {
         let Some(answer) = self.find(Method::HEAD, repository, &path, accept).await? else {
             return Ok(None);
         };
-        let told = answer.headers().get(DIGEST).and_then(|value| value.to_str().ok()?.parse().ok());
-        match (told, reference) {
+        let announced =
+            answer.headers().get(DIGEST).and_then(|value| value.to_str().ok()?.parse().ok());
+        match (announced, reference) {
             (_, ManifestReference::Digest(digest)) => Ok(Some(*digest)),
-            (Some(told), _) => Ok(Some(told)),
+            (Some(announced), _) => Ok(Some(announced)),
             (None, ManifestReference::Tag(tag)) => {
                 Ok(self.manifest(repository, tag).await?.map(|bytes| Digest::sha256(&bytes)))
             }
@@ -98,7 +99,7 @@ impl TargetClient {
     ) -> Result<Option<Bytes>, PeerError> {
         let accept = |request: RequestBuilder| request.header(ACCEPT, MANIFESTS);
         match self.find(Method::GET, repository, &format!("manifests/{tag}"), accept).await? {
-            Some(answer) => Ok(Some(read_whole(answer, MANIFEST_BYTES_MAX).await?)),
+            Some(answer) => Ok(Some(read_body(answer, MANIFEST_BYTES_MAX).await?)),
             None => Ok(None),
         }
     }

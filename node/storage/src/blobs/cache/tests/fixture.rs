@@ -138,7 +138,7 @@ impl Fixture {
     }
 
     pub(super) async fn open(&self, at: &BlobAddress, size: u64) -> Result<Pieces> {
-        self.blobs.read(at, size, ByteRange::whole(size).unwrap()).await.map(in_memory)
+        self.blobs.read(at, size, ByteRange::full(size).unwrap()).await.map(in_memory)
     }
 
     /// Reads a blob until it is in the cache, and waits for the end of the fetch.

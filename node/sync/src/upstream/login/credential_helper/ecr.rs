@@ -12,7 +12,7 @@ use zot_config::Secret;
 use super::{TemporaryPassword, UpstreamAccount};
 use crate::{
     failure::UpstreamFailure,
-    upstream::client::{ClientError, read_whole, service_client},
+    upstream::client::{ClientError, read_body, service_client},
 };
 
 const SERVICE: JsonService =
@@ -73,12 +73,12 @@ impl EcrCredentialHelper {
             .requests
             .get_or_init(|| JsonRequests::new(SERVICE, &self.region, self.endpoint.clone()))
             .await;
-        let mut answer = self.ask(requests).await?;
+        let mut answer = self.request_password(requests).await?;
         if answer.status().is_client_error() && requests.is_late(answer.headers()) {
-            answer = self.ask(requests).await?;
+            answer = self.request_password(requests).await?;
         }
         let status = answer.status();
-        let text = read_whole(answer, ANSWER_BYTES_MAX).await?;
+        let text = read_body(answer, ANSWER_BYTES_MAX).await?;
         if !status.is_success() {
             let reason: String = String::from_utf8_lossy(&text).chars().take(300).collect();
             return Err(UpstreamFailure::unavailable(format!(
@@ -103,7 +103,10 @@ impl EcrCredentialHelper {
         ))
     }
 
-    async fn ask(&self, requests: &JsonRequests) -> Result<reqwest::Response, UpstreamFailure> {
+    async fn request_password(
+        &self,
+        requests: &JsonRequests,
+    ) -> Result<reqwest::Response, UpstreamFailure> {
         let request = requests
             .sign("GetAuthorizationToken", "{}".to_owned())
             .await

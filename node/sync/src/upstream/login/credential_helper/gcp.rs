@@ -24,14 +24,14 @@ pub(super) struct GcpCredentialHelper(OnceCell<Arc<dyn TokenProvider>>);
 
 impl GcpCredentialHelper {
     pub(super) async fn issue(&self) -> Result<TemporaryPassword, UpstreamFailure> {
-        let told = |error: gcp_auth::Error| {
+        let to_error = |error: gcp_auth::Error| {
             UpstreamFailure::unavailable(format!(
                 "Google issued no access token: {}",
                 chain(&error)
             ))
         };
-        let provider = self.0.get_or_try_init(gcp_auth::provider).await.map_err(told)?;
-        let token = provider.token(&SCOPES).await.map_err(told)?;
+        let provider = self.0.get_or_try_init(gcp_auth::provider).await.map_err(to_error)?;
+        let token = provider.token(&SCOPES).await.map_err(to_error)?;
         Ok(TemporaryPassword::new(
             UpstreamAccount { name: USER.to_owned(), password: Secret::new(token.as_str()) },
             VALID_FOR,

@@ -14,7 +14,7 @@ use zot_config::{Secret, extensions::OAuth2CredentialHelper};
 use super::{TemporaryPassword, UpstreamAccount, statement::sign};
 use crate::{
     failure::UpstreamFailure,
-    upstream::client::{ClientError, host_and_port, read_whole, service_client},
+    upstream::client::{ClientError, host_and_port, read_body, service_client},
 };
 
 const CLIENT_CREDENTIALS: &str = "client_credentials";
@@ -65,7 +65,7 @@ impl OAuth2 {
             .await;
         let answer = sent.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?;
         let status = answer.status();
-        let text = read_whole(answer, ANSWER_BYTES_MAX).await?;
+        let text = read_body(answer, ANSWER_BYTES_MAX).await?;
         if !status.is_success() {
             let reason: String = String::from_utf8_lossy(&text).chars().take(300).collect();
             return Err(UpstreamFailure::unavailable(format!(

@@ -80,17 +80,17 @@ pub async fn verify_backups(
     if backups.is_empty() {
         return Err(format!("`{}` has no complete backup", place.path().display()).into());
     }
-    let telling = parking_lot::Mutex::new(take);
-    let tell = |answer| telling.lock()(answer);
+    let output = parking_lot::Mutex::new(take);
+    let on_progress = |answer| output.lock()(answer);
     let progress = |done: usize, all: usize| {
-        tell(ControlResponse::Progress(ControlProgress {
+        on_progress(ControlResponse::Progress(ControlProgress {
             doing: "reading backups".to_owned(),
             done: done as u64,
             all: all as u64,
         }));
     };
     let checked = CheckedBackups::read(files.as_ref(), &backups, &progress).await?;
-    tell(ControlResponse::Remark(format!(
+    on_progress(ControlResponse::Remark(format!(
         "read {} files with {} MB",
         checked.files,
         checked.bytes / 1_000_000

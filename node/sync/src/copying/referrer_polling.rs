@@ -13,15 +13,15 @@ const PAUSE_MAX: u64 = 24 * 60 * 60;
 /// The pause is at most this part of the time since which an image is here.
 const PART_OF_AGE: u64 = 8;
 
-/// Whether the referrers of a manifest are looked for `now`, if they were at `looked_at`. The
+/// Whether the referrers of a manifest are looked for `now`, if they were at `checked_at`. The
 /// manifest is here since it `arrived`. It counts as old if that is not known.
 ///
 /// The checks are at fixed times that depend on the digest, so that the requests are spread, and a
 /// new process needs no memory of the last check.
-pub(super) fn is_time_to_look(
+pub(super) fn is_lookup_due(
     digest: &Digest,
     arrived: Option<SystemTime>,
-    looked_at: SystemTime,
+    checked_at: SystemTime,
     now: SystemTime,
 ) -> bool {
     let age = arrived.map(|arrived| now.duration_since(arrived).unwrap_or_default());
@@ -32,7 +32,7 @@ pub(super) fn is_time_to_look(
     let pauses = |at: SystemTime| {
         (at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() + offset) / pause
     };
-    pauses(looked_at) < pauses(now)
+    pauses(checked_at) < pauses(now)
 }
 
 /// Returns the pause between two checks, in seconds: the longest one, halved until it is short
@@ -62,7 +62,7 @@ mod tests {
         let at = |age| arrived + Duration::from_secs(age);
         let copies = (1..=until / interval).map(|number| number * interval);
         copies
-            .filter(|age| is_time_to_look(&digest, Some(arrived), at(age - interval), at(*age)))
+            .filter(|age| is_lookup_due(&digest, Some(arrived), at(age - interval), at(*age)))
             .collect()
     }
 
@@ -100,12 +100,12 @@ mod tests {
         let (digest, now) = (Digest::sha256(b"an image"), SystemTime::now());
         let ago = |seconds| now - Duration::from_secs(seconds);
         assert!(
-            is_time_to_look(&digest, None, ago(DAY), now)
-                && is_time_to_look(&digest, None, UNIX_EPOCH, now)
+            is_lookup_due(&digest, None, ago(DAY), now)
+                && is_lookup_due(&digest, None, UNIX_EPOCH, now)
         );
         assert_eq!(
             (1..=24)
-                .filter(|hour| is_time_to_look(
+                .filter(|hour| is_lookup_due(
                     &digest,
                     None,
                     ago(hour * HOUR),

@@ -76,7 +76,7 @@ impl From<OpenStoreError> for ControlError {
 /// Has a request executed by the process that runs with this configuration on this host, or here if
 /// there is none. Calls `take` with each response.
 #[boxed]
-pub async fn ask(
+pub async fn send_request(
     config: &Config,
     request: &ControlRequest,
     take: &mut (dyn FnMut(ControlResponse) + Send),
@@ -84,15 +84,15 @@ pub async fn ask(
     let Some((directory, stream)) = connect(config).await? else {
         return here::execute(config, request, take).await;
     };
-    let outcome = ask_process(stream, request, take)
+    let outcome = call_process(stream, request, take)
         .await
         .map_err(|source| ControlError::Lost { directory, source })?;
     outcome.map_err(|reason| ControlError::Failed(reason.into()))
 }
 
-/// Like [`ask`], but only until `work` has ended, which takes place here meanwhile. Fails if the
+/// Like [`send_request`], but only until `work` has ended, which takes place here meanwhile. Fails if the
 /// request ends before.
-pub(super) async fn ask_during<T>(
+pub(super) async fn send_request_during<T>(
     config: &Config,
     request: &ControlRequest,
     take: &mut (dyn FnMut(ControlResponse) + Send),
@@ -108,7 +108,7 @@ pub(super) async fn ask_during<T>(
     };
     tokio::select! {
         done = work => Ok(done),
-        asked = ask_process(stream, request, take) => match asked {
+        asked = call_process(stream, request, take) => match asked {
             Ok(outcome) => Err(outcome.map_or_else(|reason| ControlError::Failed(reason.into()), |()| early())),
             Err(source) => Err(ControlError::Lost { directory, source }),
         },
@@ -131,7 +131,7 @@ pub(super) async fn connect(
 
 /// Sends a request to a process, and takes its responses. The inner error is the reason that the
 /// process gives.
-pub(super) async fn ask_process(
+pub(super) async fn call_process(
     stream: UnixStream,
     request: &ControlRequest,
     take: &mut (dyn FnMut(ControlResponse) + Send),

@@ -4,6 +4,6 @@ use std::io::{self, Write as _};
 
 /// Prints a line. A printing macro would not do: the test harness hides the output of tests that
 /// pass.
-pub fn tell(text: &str) {
+pub fn print_note(text: &str) {
     writeln!(io::stderr().lock(), "{text}").ok();
 }
