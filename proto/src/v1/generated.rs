@@ -23,7 +23,7 @@ pub struct Context {
     /// The client's request; absent if no event is sent about it.
     #[prost(message, optional, tag = "7")]
     pub client: ::core::option::Option<ClientRequest>,
-    /// The other registry whose content the client wants; absent if it names none.
+    /// The upstream whose content the client wants; absent if it names none.
     #[prost(string, optional, tag = "8")]
     pub origin: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -36,7 +36,7 @@ pub struct ClientRequest {
     /// The HTTP method.
     #[prost(string, tag = "2")]
     pub method: ::prost::alloc::string::String,
-    /// The name of the client's program; empty if it sent none.
+    /// The client's user agent; empty if it sent none.
     #[prost(string, tag = "3")]
     pub user_agent: ::prost::alloc::string::String,
 }
@@ -56,7 +56,7 @@ pub struct Routed {
     /// The number of the view that it went by.
     #[prost(uint64, tag = "1")]
     pub view: u64,
-    /// Whether whoever is asked shall serve if it can, though another one may own the repository: those who come before did not answer, or the
+    /// Whether whoever is asked shall serve if it can, though another one may own the repository: those who come before did not respond, or the
     /// call was sent on already.
     #[prost(bool, tag = "2")]
     pub failover: bool,
@@ -87,7 +87,7 @@ pub struct ReadBlobRequest {
     /// Absent for the whole blob.
     #[prost(message, optional, tag = "4")]
     pub range: ::core::option::Option<ByteRange>,
-    /// Whether the answer may be where the whole blob can be read instead of its bytes. Who knows nothing of this sends the bytes.
+    /// Whether the response may be a presigned URL instead of the blob's bytes. A node that does not know this field sends the bytes.
     #[prost(bool, tag = "5")]
     pub elsewhere: bool,
 }
@@ -99,7 +99,7 @@ pub struct ByteRange {
     #[prost(uint64, tag = "2")]
     pub last: u64,
 }
-/// The first message is a header, every other one is data; or there is one message that tells where to read. Less data than was asked for is a broken stream, whatever the status says.
+/// The first message is a header, every other one is data; or there is one message with a presigned URL. Less data than was asked for is a broken stream, whatever the status says.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadBlobResponse {
     #[prost(oneof = "read_blob_response::Part", tags = "1, 2, 3")]
@@ -1477,7 +1477,7 @@ pub struct UpstreamActivity {
     #[prost(uint64, optional, tag = "8")]
     pub requests_left: ::core::option::Option<u64>,
 }
-/// A tag whose new image at another registry waits.
+/// A tag whose new upstream image is in cooldown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldBackTag {
     #[prost(string, tag = "1")]
@@ -3498,10 +3498,10 @@ pub struct ManifestInfo {
     /// In bytes.
     #[prost(uint64, tag = "3")]
     pub size: u64,
-    /// Whether a client pushed it, as far as known. Otherwise it may be a copy from another registry.
+    /// Whether a client pushed it, as far as known. Otherwise it may be a copy from an upstream.
     #[prost(bool, tag = "4")]
     pub is_pushed: bool,
-    /// An index that lists it, while it comes from another registry and is not stored yet.
+    /// An index that lists it, while it comes from an upstream and is not stored yet.
     #[prost(string, optional, tag = "5")]
     pub listed_by: ::core::option::Option<::prost::alloc::string::String>,
     /// A remark on the image for the client.
@@ -3554,7 +3554,7 @@ pub struct ManifestPush {
     /// Tags that may be moved and not made.
     #[prost(string, repeated, tag = "6")]
     pub existing_tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether another registry serves it, so that the rules for pushes do not apply.
+    /// Whether an upstream serves it, so that the rules for pushes do not apply.
     #[prost(bool, tag = "7")]
     pub from_registry: bool,
 }
@@ -4269,8 +4269,8 @@ pub mod manifest_service_server {
     }
 }
 /// A request over a lane: a connection for the bytes of blobs and for frequent small requests (see `src/lanes/`).
-/// The answer to a ReadBlobRequest is a ReadBlobHeader and the data, or a BlobElsewhere. Other requests get the answer of the call with the same
-/// name. If a request fails, its answer is Details.
+/// The response to a ReadBlobRequest is a ReadBlobHeader and the data, or a BlobElsewhere. Other requests get the response of the call with the same
+/// name. If a request fails, its response is Details.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LaneRequest {
     #[prost(oneof = "lane_request::Kind", tags = "1, 2, 3, 4")]
