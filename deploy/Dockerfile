@@ -1,9 +1,9 @@
-# One image with the three programs; the command says which one runs:
+# One image with the three binaries; the command says which one runs:
 #   zot serve FILE | zot-gateway serve FILE | zot-node serve FILE
 # Like zot's image, it also takes `serve FILE` alone, and starts without a configuration: at port 5000, with images in /var/lib/registry.
 #
 #   docker build -f deploy/Dockerfile -t localhost/zot .                        compiles them
-#     --build-arg REVISION=$(git rev-parse HEAD)                                so that they tell their commit
+#     --build-arg REVISION=$(git rev-parse HEAD)                                so that they report their commit
 #   docker build -f deploy/Dockerfile -t localhost/zot --target prebuilt DIR    takes them from DIR
 #
 # deploy/release makes a smaller image without Docker. It reads the configuration and the lines from USER to HEALTHCHECK here.
@@ -20,7 +20,7 @@ LABEL org.opencontainers.image.title="zot, clustered" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION"
-# Authorities to trust S3 and DynamoDB by, directories that any user may write to, and the configuration and the program of zot's image.
+# CA certificates for S3 and DynamoDB, directories that any user may write to, and the configuration and binary paths of zot's image.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
@@ -34,11 +34,11 @@ USER 10001:10001
 WORKDIR /var/lib/zot
 VOLUME /var/lib/zot
 EXPOSE 5000 8080 9090
-# zot's image takes arguments without the program's name. So its users write `docker run IMAGE serve FILE`.
+# zot's image takes arguments without the binary's name. So its users write `docker run IMAGE serve FILE`.
 ENTRYPOINT ["sh", "-c", "case $1 in serve|verify|verify-feature|scrub|schema|-*) set -- zot \"$@\" ;; esac; exec \"$@\"", "sh"]
 CMD ["zot", "serve", "/etc/zot/config.json"]
-# For the command above; gateways and nodes ask their own program, as compose.yaml does. Images without metadata have to be adopted first,
-# however many there are. A start that fails ends the process by itself.
+# For the command above; gateways and nodes use their own binary, as compose.yaml does. Images without metadata have to be adopted first,
+# however many there are. If startup fails, the process exits on its own.
 HEALTHCHECK --interval=10s --timeout=15s --start-period=24h CMD ["zot", "ready", "/etc/zot/config.json"]
 
 FROM base AS prebuilt
@@ -55,7 +55,7 @@ WORKDIR /source
 COPY --from=skeleton /skeleton .
 RUN cargo build --profile dist --locked -p zot -p zot-gateway -p zot-node
 COPY . .
-# The repository is not here, so the programs cannot find out their commit themselves.
+# The repository is not here, so the binaries cannot find out their commit themselves.
 ARG REVISION=unknown
 ENV ZOT_COMMIT=$REVISION
 # Sources must be younger than what was compiled of their skeleton.

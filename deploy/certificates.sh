@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Makes certificates for trying out compose.tls.yaml: for clients to trust (ca.pem), for gateways (server.*), and for members of the cluster (member.*).
-# In production they come from your own authority, and no key is readable by everybody.
+# In production they come from your own CA, and no key is readable by everybody.
 #
-#   deploy/certificates.sh [DIRECTORY]      deploy/certificates unless said otherwise; what is there stays
+#   deploy/certificates.sh [DIRECTORY]      default: deploy/certificates; existing files are kept
 set -euo pipefail
 directory="${1:-"$(dirname "$0")/certificates"}"
 days=365
@@ -29,12 +29,12 @@ issue() { # FILE AUTHORITY USAGE NAME…
 {
   authority ca "trying out: clients"
   issue server ca serverAuth localhost gateway1 gateway2
-  # An authority of its own: no certificate that a client may have opens the internal plane.
+  # A separate CA, so that no client certificate gives access to the internal plane.
   authority members-ca "trying out: members"
   issue member members-ca serverAuth,clientAuth node1 node2 node3 node4 gateway1 gateway2 localhost
 } 2>/dev/null
 # For haproxy.tls.cfg, which wants both in one file.
 cat server.pem server.key >haproxy.pem
-# The programs run as another user than whoever calls this.
+# The containers run as a different user than the caller.
 chmod 0644 ./*.pem server.key member.key
 chmod 0600 ca.key members-ca.key

@@ -24,7 +24,7 @@ services:
   redis:
     image: redis:7-bookworm
     restart: unless-stopped
-    # Without protected mode, which lets nobody in from other containers; the official image has it off, others do not. Only `back` leads here.
+    # Without protected mode, which refuses connections from other containers; the official image has it off, others do not. It is only on `back`.
     command: ["redis-server", "--protected-mode", "no", "--save", "", "--appendonly", "no", "--maxmemory", "200mb", "--maxmemory-policy", "allkeys-lru"]
     tmpfs: ["/data"]
     mem_limit: 256m

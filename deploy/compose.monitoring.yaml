@@ -9,7 +9,7 @@ services:
     image: prom/prometheus:v2.55.1
     restart: unless-stopped
     command: ["--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus", "--storage.tsdb.retention.time=15d"]
-    # Nobody has to log in: only this machine is let in.
+    # No authentication: the ports are published on localhost only.
     ports: ["127.0.0.1:9091:9090"]
     volumes:
       - ./monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro

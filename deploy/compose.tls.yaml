@@ -1,10 +1,10 @@
-# compose.yaml with TLS everywhere: gateways serve HTTPS, the load balancer passes it through, members prove themselves to each other.
+# compose.yaml with TLS everywhere: gateways serve HTTPS, the load balancer passes it through, members use mutual TLS.
 #
 #   deploy/certificates.sh
 #   docker compose -f deploy/compose.yaml -f deploy/compose.tls.yaml up -d
 #   curl --cacert deploy/certificates/ca.pem https://localhost:8443/v2/
 #
-# To end TLS at the load balancer instead, give `lb` haproxy.tls.cfg and certificates/haproxy.pem. In `http` of the configuration, remove `tls`
+# To terminate TLS at the load balancer instead, give `lb` haproxy.tls.cfg and certificates/haproxy.pem. In `http` of the configuration, remove `tls`
 # and set `port` to 8080.
 
 x-member: &member

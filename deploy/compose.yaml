@@ -11,7 +11,7 @@ x-member: &member
   image: localhost/zot
   build: {context: .., dockerfile: deploy/Dockerfile, args: {REVISION: "${REVISION:-unknown}"}}
   restart: unless-stopped
-  # More than `http.limits.drainTimeout`, so that requests under way can finish.
+  # More than `http.limits.drainTimeout`, so that requests in progress can finish.
   stop_grace_period: 75s
   read_only: true
   cap_drop: [ALL]
@@ -22,7 +22,7 @@ x-gateway: &gateway
   <<: *member
   command: ["zot-gateway", "serve", "/etc/zot/config.json"]
   volumes: ["./config.json:/etc/zot/config.json:ro"]
-  # Gateways keep nothing. Without this, each would get a volume that `down` leaves behind.
+  # Gateways are stateless. Without this, each would get a volume that `down` leaves behind.
   tmpfs: ["/var/lib/zot"]
   networks: [front, back]
   depends_on:
@@ -49,14 +49,14 @@ x-node: &node
   healthcheck:
     <<: *health
     test: ["CMD-SHELL", "zot cluster status /etc/zot/config.json --node $$HOSTNAME:9090 --ready"]
-    # Images without metadata have to be adopted first, however many there are. A start that fails ends the process by itself.
+    # Images without metadata have to be adopted first, however many there are. If startup fails, the process exits on its own.
     start_period: 24h
 
 services:
   lb:
     image: haproxy:3.0
     restart: unless-stopped
-    # Clients need no login, so only this machine may connect. Add logins before you set ZOT_LISTEN to another address.
+    # There is no authentication, so only this machine may connect. Configure it before you set ZOT_LISTEN to another address.
     ports: ["${ZOT_LISTEN:-127.0.0.1}:8080:8080", "127.0.0.1:8404:8404"]
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
     networks: [front]
@@ -95,7 +95,7 @@ services:
     command: ["zot-node", "serve", "/etc/zot/config.json", "--advertise", "node4:9090"]
     volumes: ["./config.json:/etc/zot/config.json:ro", "node4:/var/lib/zot"]
 
-  # A stand-in for Amazon's S3; in production, take that or what speaks its protocol.
+  # A stand-in for Amazon's S3; in production, use S3 or a compatible service.
   s3:
     image: chrislusf/seaweedfs:4.48
     hostname: s3
@@ -110,7 +110,7 @@ services:
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8333/healthz"]
-  # Metadata, uploads under way and sessions. It lets in everybody without a password, but only `back` leads here.
+  # Metadata, uploads in progress and sessions. It needs no password, but is reachable only on the `back` network.
   postgres:
     image: postgres:17-bookworm
     restart: unless-stopped
@@ -120,7 +120,7 @@ services:
     networks: [back]
     healthcheck:
       <<: *health
-      # At this address, it answers only once its database is made.
+      # At this address, it responds only once its database is created.
       test: ["CMD", "pg_isready", "-q", "-h", "127.0.0.1", "-U", "zot"]
 
 networks:

@@ -11,7 +11,7 @@ use crate::{cluster, control, mirror_config::MirrorArguments};
 #[derive(Debug, Parser)]
 #[command(name = "zot", disable_version_flag = true)]
 pub(crate) struct ZotArguments {
-    /// Show the versions of the program and of the OCI distribution specification.
+    /// Show the versions of this binary and of the OCI distribution specification.
     #[arg(short = 'v', long, global = true)]
     pub(crate) version: bool,
     #[command(subcommand)]
@@ -25,16 +25,15 @@ pub(crate) enum ZotCommand {
     Serve {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
-        /// Accepted for compatibility with zot; this registry never walks the storage at its start.
+        /// Accepted for compatibility with zot; this registry never walks the storage at startup.
         #[arg(long, hide = true)]
         force_reparse: bool,
     },
-    /// Check a configuration file, and the files and services that it names. Nothing is changed.
+    /// Validate a configuration file, and the files and services that it names. Changes nothing.
     Verify(VerifyArguments),
-    /// Print the JSON Schema of configuration files, with which editors complete and check them.
+    /// Print the JSON Schema of the configuration file, for completion and validation in editors.
     Schema,
-    /// Exit with 0 if the registry on this host is ready for requests. For health checks that run a
-    /// command.
+    /// Exit with 0 if the registry on this host is ready for requests. For exec health checks.
     Ready {
         /// The configuration file that the registry was started with.
         config: PathBuf,
@@ -44,38 +43,38 @@ pub(crate) enum ZotCommand {
         #[command(subcommand)]
         command: cluster::ClusterCommand,
     },
-    /// Delete the metadata and build them again from the image layouts in the storage. Stop the
-    /// registry first.
+    /// Delete the metadata and rebuild it from the image layouts in the storage. Stop the registry
+    /// first.
     Rebuild {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
     },
-    /// Say that a bucket and its metadata belong together from now on, after one of them was moved,
-    /// copied or restored. Stop the registry first.
+    /// Pair a bucket with its metadata after one of them was moved, copied or restored. Stop the
+    /// registry first.
     Pair {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
     },
-    /// Copy all images and users to a directory, as far as an earlier backup there does not have
-    /// them. Works while the registry runs, and while it is stopped.
+    /// Back up all images and users to a directory, incrementally. Works whether the registry is
+    /// running or stopped.
     Backup(control::backup::BackupArguments),
-    /// Bring back what the registry lacks from a backup. Works while the registry runs, and while
-    /// it is stopped.
+    /// Restore missing images and users from a backup. Works whether the registry is running or
+    /// stopped.
     Restore(control::restore::RestoreArguments),
-    /// Write images with their signatures and SBOMs to a tar file, for a registry that no network
-    /// reaches. skopeo, oras and `docker load` read it too.
+    /// Export images with their signatures and SBOMs to a tar archive, for an air-gapped registry.
+    /// skopeo, oras and `docker load` read it too.
     Export(control::export::ExportArguments),
-    /// Add the images of an archive of `zot export`. Continues after an interruption, and is safe to
+    /// Import the images of a `zot export` archive. Resumes after an interruption, and is safe to
     /// repeat.
     Import(control::import::ImportArguments),
-    /// Show what garbage collection removes, or run it now. Works while the registry runs, and
-    /// while it is stopped.
+    /// Show what garbage collection will remove, or run it now. Works whether the registry is
+    /// running or stopped.
     Gc {
         #[command(subcommand)]
         command: control::garbage::GarbageCommand,
     },
-    /// Show what the policies of `storage.retention` keep. Works while the registry runs, and while
-    /// it is stopped.
+    /// Show what the retention policies (`storage.retention`) keep. Works whether the registry is
+    /// running or stopped.
     Retention {
         #[command(subcommand)]
         command: control::retention::RetentionCommand,
@@ -85,32 +84,32 @@ pub(crate) enum ZotCommand {
         #[command(subcommand)]
         feature: control::verify_feature::VerifyFeature,
     },
-    /// Show the known vulnerabilities of an image. Works while the registry runs, and while it is
+    /// Show the known vulnerabilities of an image. Works whether the registry is running or
     /// stopped.
     Scan(control::scan::ScanArguments),
-    /// Show which images clients can pull by the rules of `http.accessControl`, and why. Works while
-    /// the registry runs, and while it is stopped.
+    /// Show which images the pull policies in `http.accessControl` allow, and why. Works whether
+    /// the registry is running or stopped.
     Rules {
         #[command(subcommand)]
         command: control::rules::RulesCommand,
     },
-    /// Check everything that is stored, and show which images are damaged. Works while the registry
-    /// runs, and while it is stopped.
+    /// Verify all stored content, and show which images are damaged. Works whether the registry is
+    /// running or stopped.
     Scrub(control::ControlArguments),
-    /// Show how copying from other registries goes, or copy images now.
+    /// Show the status of the pull-through cache and scheduled sync, or sync images now.
     Sync {
         #[command(subcommand)]
         command: control::sync::SyncCommand,
     },
-    /// Show how far other sites and targets of `extensions.replication` are.
+    /// Show the status of replication to other sites and targets (`extensions.replication`).
     Replication {
         #[command(subcommand)]
         command: control::replication::ReplicationCommand,
     },
-    /// Print the files with which a machine pulls images of other registries through this one.
+    /// Print the configuration that makes a container runtime use this registry as its mirror.
     MirrorConfig(MirrorArguments),
-    /// Show earlier values of tags, and restore them. Works while the registry runs, and while it
-    /// is stopped.
+    /// Show the history of tags, and restore earlier values. Works whether the registry is running
+    /// or stopped.
     Tags {
         #[command(subcommand)]
         command: control::tags::TagsCommand,

@@ -20,17 +20,18 @@ use zot_process::output;
 /// The arguments.
 #[derive(Debug, Args)]
 pub(crate) struct MirrorArguments {
-    /// The program that pulls images on the machine.
+    /// The container runtime to configure.
     #[arg(value_enum)]
     program: MirrorClient,
     /// The configuration file of the registry.
     #[arg(value_name = "FILE")]
     config: PathBuf,
-    /// The URL at which machines reach the registry; by default `http.externalUrl`, or the name of
-    /// this machine.
+    /// The URL at which clients reach the registry; by default `http.externalUrl`, or this host's
+    /// name.
     #[arg(long)]
     url: Option<String>,
-    /// Write the files below this directory instead of printing them; `/` for this machine.
+    /// Write the files below this directory instead of printing them; `/` to install them on this
+    /// host.
     #[arg(long, value_name = "DIRECTORY")]
     write: Option<PathBuf>,
 }
@@ -38,9 +39,9 @@ pub(crate) struct MirrorArguments {
 /// A program that pulls images, and can use mirrors.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum MirrorClient {
-    /// containerd, also that of Kubernetes.
+    /// containerd, including in Kubernetes.
     Containerd,
-    /// CRI-O, also that of OpenShift.
+    /// CRI-O, including in OpenShift.
     Crio,
     /// Podman, Buildah and Skopeo.
     Podman,
@@ -134,7 +135,7 @@ fn mirrored(config: &Config) -> anyhow::Result<Vec<MirroredRegistry>> {
         config.extensions.sync.iter().filter(|sync| sync.enable).flat_map(|sync| &sync.registries);
     let used = registries.filter(|registry| registry.is_used());
     let mirrored = |registry: &SyncRegistry| {
-        let host = registry.namespace().context("find the host of a registry")?.to_owned();
+        let host = registry.namespace().context("find the host of an upstream")?.to_owned();
         Ok(MirroredRegistry { host, names: RepositoryNames::new(&registry.content)?.beginnings() })
     };
     let all = used.map(mirrored).collect::<anyhow::Result<Vec<_>>>()?;
@@ -242,7 +243,7 @@ fn docker(
         vec!["add these settings to those in /etc/docker/daemon.json, and restart Docker"];
     if has_own_names {
         remarks.push(
-            "`content` gives images of Docker Hub other names here, which only Docker with the containerd image store finds; for others, leave `destination` out",
+            "`content` gives images of Docker Hub other names here, which only Docker with the containerd image store finds; for others, omit `destination`",
         );
     }
     Ok((vec![MachineFile { path: "/etc/docker/daemon.json".to_owned(), text }], remarks))

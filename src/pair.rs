@@ -15,7 +15,7 @@ pub(crate) fn pair(path: &Path) -> ExitCode {
         Ok(stores) => {
             for (store, is_empty) in stores {
                 let next = if is_empty {
-                    ". They are empty: the next start reads them from the image layouts"
+                    ". The metadata is empty: the next start rebuilds it from the image layouts"
                 } else {
                     ""
                 };
@@ -38,7 +38,7 @@ fn run(mut config: Config) -> anyhow::Result<BTreeMap<String, bool>> {
     let paired = tokio::runtime::Runtime::new()?.block_on(zot_node::pair(&config))?;
     ensure!(
         !paired.is_empty(),
-        "no store of this configuration has its images in a bucket, so that there is nothing to pair"
+        "no store of this configuration has its images in a bucket, so there is nothing to pair"
     );
     Ok(paired)
 }

@@ -97,7 +97,7 @@ async fn serve_members(
     node: &Arc<StorageNode>,
     ownership: &RepositoryOwnership,
 ) -> anyhow::Result<()> {
-    front.is_doing("opening the state of the cluster");
+    front.is_doing("opening the cluster state");
     let opened = process
         .unless_signalled(ClusteredNode::open(process, cluster, starting, node, ownership))
         .await;

@@ -1,26 +1,26 @@
-# The values of this chart. All above `cluster` are those of zot's own chart, with the same meaning.
+# The values of this chart. All values above `cluster` are the same as in zot's own chart, with the same meaning.
 # README.md beside this file explains how to start.
 
-# Number of registries. More than one need a store that they share.
+# Number of replicas. More than one requires shared storage.
 replicaCount: 1
 
 image:
-  # That of this chart's release, if it is empty or names zot's own image. In a checkout, that is localhost/zot.
+  # Defaults to the image of this chart's release, also if it names zot's own image. In a checkout, that is localhost/zot.
   repository: ""
   pullPolicy: IfNotPresent
   # The chart's `appVersion`, if empty. A released chart takes VERSION-trivy if the configuration in these values has `cve`.
   tag: ""
 
 imagePullSecrets: []
-# Parts of the names of all objects.
+# Override the names of all objects.
 nameOverride: ""
 fullnameOverride: ""
-# That of the release, if empty.
+# Defaults to the release's namespace.
 namespace: ""
 
 serviceAccount:
   create: true
-  # A role for S3, for example.
+  # For example, an IAM role for S3.
   annotations: {}
   name: ""
 
@@ -35,17 +35,17 @@ service:
   externalTrafficPolicy: ""
   trafficDistribution: ""
 
-# Gives each registry a name of its own, with `persistence`.
+# Gives each replica its own DNS name, with `persistence`.
 serviceHeadless:
   enabled: false
   port: 5000
   annotations: {}
 
-# Leads clients from outside to the registry. Set up logins first.
+# Exposes the registry outside the cluster. Set up authentication first.
 ingress:
   enabled: false
   className: nginx
-  # Whatever the controller: bodies of any size, passed on while they arrive, and two minutes for the next bytes.
+  # Configure your controller for bodies of any size, no request buffering, and an idle timeout of two minutes.
   annotations: {}
   pathtype: ImplementationSpecific
   hosts:
@@ -54,24 +54,24 @@ ingress:
         - path: /
   tls: []
 
-# The same by the Gateway API.
+# The same with the Gateway API.
 httproute:
   enabled: false
   annotations: {}
   labels: {}
-  # The gateways that lead here: `name`, and perhaps `namespace` and `sectionName`.
+  # The Gateways to attach to: `name`, and optionally `namespace` and `sectionName`.
   parentRefs: []
-  # Or a gateway for this registry alone: a class that `kubectl get gatewayclass` shows, and the Secret with the certificate of `hostnames`.
+  # Or a dedicated Gateway: a class that `kubectl get gatewayclass` shows, and the Secret with the certificate of `hostnames`.
   gateway:
     className: ""
     tlsSecret: ""
   hostnames: []
   pathType: PathPrefix
   path: /
-  # Rules of your own, in place of one for `path`. They always lead to the registry.
+  # Custom rules, in place of the one for `path`. Their backend is always the registry.
   rules: []
 
-# Listeners that are added to a gateway of others.
+# Listeners to add to an existing Gateway.
 listenerset:
   enabled: false
   annotations: {}
@@ -83,17 +83,17 @@ listenerset:
     namespace: ""
   listeners: []
 
-# How Kubernetes asks for the registry's health. With `http.tls` in a configuration outside `cluster.config`, set the scheme to HTTPS.
+# The health probes. With `http.tls` in a configuration outside `cluster.config`, set the scheme to HTTPS.
 httpGet:
   scheme: HTTP
   port: 5000
-# The first start over images of zot reads all of them, however many there are: it may take a day. A start that fails ends the process by itself.
+# The first start on zot's data adopts all images, which may take a day. If startup fails, the process exits on its own.
 startupProbe:
   initialDelaySeconds: 5
   periodSeconds: 10
   failureThreshold: 8640
 
-# Mounts the ConfigMap RELEASE-config at /etc/zot. It has `configFiles`. If that is empty, you make the ConfigMap.
+# Mounts the ConfigMap RELEASE-config at /etc/zot. It contains `configFiles`. If that is empty, you create the ConfigMap.
 mountConfig: false
 configFiles:
   config.json: |-
@@ -102,18 +102,18 @@ configFiles:
       "http": {"address": "0.0.0.0", "port": "5000"}
     }
 
-# Mounts the Secret RELEASE-secret at /secret. It has `secretFiles`. If that is empty, you make the Secret.
+# Mounts the Secret RELEASE-secret at /secret. It contains `secretFiles`. If that is empty, you create the Secret.
 mountSecret: false
 # For example `htpasswd`, with lines that `printf 'alice:%s\n' "$(openssl passwd -6)"` prints. There are no users unless you name them.
 secretFiles: {}
 
-# Secrets of others: `secretName`, and the `mountPath` where the registry sees its files.
+# Existing Secrets: `secretName`, and the `mountPath` where the registry sees its files.
 externalSecrets: []
 
-# A volume at /var/lib/registry that outlives its pod.
+# A persistent volume at /var/lib/registry.
 persistence: false
 pvc:
-  # Without `create`, `name` is a claim that exists.
+  # Without `create`, `name` is an existing PersistentVolumeClaim.
   create: true
   name: null
   accessModes: [ReadWriteOnce]
@@ -150,7 +150,7 @@ topologySpreadConstraints: []
 nodeSelector: {}
 affinity: {}
 tolerations: []
-# Starts all pods again with each upgrade.
+# Restarts all pods on each upgrade.
 forceRoll: false
 
 podDisruptionBudget:
@@ -171,19 +171,19 @@ metrics:
       secretName: basic-auth
       usernameKey: username
       passwordKey: password
-  # Alerts. Not among the values of zot's chart.
+  # Alerting rules. zot's chart does not have these values.
   prometheusRule:
     enabled: false
     labels: {}
 
-# The image of `helm test`. It has `wget`.
+# The image of `helm test`. It must contain `wget`.
 test:
   image:
     repository: alpine
     tag: "3.22"
 
 # A cluster of gateways and nodes, in place of the single registry. `image`, `service`, `ingress`, `httproute`, `env`, `externalSecrets`, `metrics`
-# and what places pods are good for both. Gateways and nodes spread over machines and zones, unless `topologySpreadConstraints` says otherwise.
+# and the scheduling values apply to both. Gateways and nodes spread over hosts and zones, unless `topologySpreadConstraints` says otherwise.
 cluster:
   enabled: false
 
@@ -195,16 +195,16 @@ cluster:
   #    cacheDriver: {name: postgresql, url: "postgresql://zot@db.example.com/zot", password: ""}
   #  http: {externalUrl: "https://registry.example.com"}
 
-  # The first users, as lines that `printf 'alice:%s\n' "$(openssl passwd -6)"` prints. Leave it empty if `config.http.auth` has another login.
+  # The first users, as lines that `printf 'alice:%s\n' "$(openssl passwd -6)"` prints. Leave it empty if `config.http.auth` has another authentication method.
   users: ""
-  # What gateways and nodes know each other by: `openssl rand -hex 32`.
+  # The cluster secret, with which gateways and nodes authenticate each other: `openssl rand -hex 32`.
   claimKey: ""
-  # Or a Secret that exists, with the files `config.json`, `claim.key` and `htpasswd`. Then the three above are not read.
+  # Or an existing Secret, with the files `config.json`, `claim.key` and `htpasswd`. Then the three above are not read.
   existingSecret: ""
   # A Secret with AWS_ACCESS_KEY_ID and other variables, if there is no role for the service account of the nodes.
   credentialsSecret: ""
-  # A Secret with `tls.crt`, `tls.key` and `ca.crt`, good for `*.NAME-node.NAMESPACE.svc`, where NAME-node is the StatefulSet. Gateways and nodes
-  # then only talk to each other with it.
+  # A Secret with `tls.crt`, `tls.key` and `ca.crt`, valid for `*.NAME-node.NAMESPACE.svc`, where NAME-node is the StatefulSet. Gateways and nodes
+  # then use it for mutual TLS.
   tlsSecret: ""
   # Overrides keys in the security context of gateways and nodes, such as `runAsUser`, `runAsGroup` and `fsGroup` (10001).
   podSecurityContext: {}
@@ -227,17 +227,17 @@ cluster:
       limits: {memory: 1Gi}
 
   node:
-    # To have fewer, remove the last ones from the cluster first: docs/operations/high-availability.md.
+    # To scale down, remove the last ones from the cluster first: docs/operations/high-availability.md.
     replicas: 3
-    # Keeps what nodes agreed on, and hot blobs. Images are in the bucket.
+    # Holds the cluster state and the blob cache. Images are in the bucket.
     storage: 20Gi
     storageClassName: null
-    # How much of it hot blobs may take; none if empty.
+    # Size of the blob cache; no cache if empty.
     blobCache: 10GiB
     serviceAccountAnnotations: {}
     resources:
       requests: {cpu: 500m, memory: 256Mi}
-      # Scans for known vulnerabilities may use half of it. Raise it if they run out of memory.
+      # Vulnerability scans may use half of it. Raise it if they run out of memory.
       limits: {memory: 2Gi}
 
   # Lets only gateways and nodes reach the internal plane.

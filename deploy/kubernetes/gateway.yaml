@@ -10,7 +10,7 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: zot-gateway}
 ---
-# Gateways keep nothing: any number of them, anywhere.
+# Gateways are stateless: any number of them, anywhere.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -28,7 +28,7 @@ spec:
         app.kubernetes.io/name: zot-gateway
     spec:
       automountServiceAccountToken: false
-      # More than preStop and `http.limits.drainTimeout` together, so that requests under way can finish.
+      # More than preStop and `http.limits.drainTimeout` together, so that requests in progress can finish.
       terminationGracePeriodSeconds: 75
       securityContext:
         runAsGroup: 10001
@@ -71,7 +71,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # Until every proxy has heard that this pod is going.
+            # Until every proxy has removed this pod from its endpoints.
             preStop:
               exec: {command: ["sleep", "5"]}
           resources:

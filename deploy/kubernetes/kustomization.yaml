@@ -5,8 +5,8 @@
 #
 # With PostgreSQL in place of DynamoDB and Redis, replace `config.json` below by `config.json=config.postgresql.json`.
 #
-# To be made, in this directory. kubectl refuses to start a cluster without them:
-#   openssl rand -hex 32 >claim.key                              the secret that gateways and nodes share
+# Create these files in this directory. kubectl refuses to start a cluster without them:
+#   openssl rand -hex 32 >claim.key                              the cluster secret
 #   printf 'alice:%s\n' "$(openssl passwd -6)" >htpasswd         the users; asks for the password of the first one
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

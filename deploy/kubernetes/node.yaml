@@ -16,7 +16,7 @@ metadata:
   name: zot-node
   namespace: zot
 ---
-# Gives every node a name. Nodes look for each other before any of them is ready.
+# Gives every node a DNS name. Nodes must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,20 +29,20 @@ spec:
   ports:
     - {name: plane, port: 9090, targetPort: plane}
 ---
-# Nodes agree among themselves who serves what; their disks hold that agreement and a cache. Images are in the bucket, their names in the database.
+# Nodes agree on membership with Raft; their disks hold that state and the blob cache. Images are in the bucket, their metadata in the database.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: zot-node
   namespace: zot
 spec:
-  # More than `cluster.nodes` names is fine: who is not among them joins by itself. When going below it, `zot cluster remove` the last ones: scaled
+  # More than `cluster.nodes` names is fine: a node that is not listed joins by itself. When going below it, `zot cluster remove` the last ones: scaled
   # up again, with the same volumes, they join as new ones.
   replicas: 3
   serviceName: zot-node
-  # A majority must be up before any of them is ready.
+  # A quorum must be up before any of them is ready.
   podManagementPolicy: Parallel
-  # A new pod has a new address, and caches of DNS may give the old one for this long. Until then, an update leaves the next node alone.
+  # A new pod has a new address, and DNS caches may give the old one for this long. Until then, an update leaves the next node alone.
   minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: zot-node}
@@ -71,7 +71,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine would be lost together, and with them the majority.
+          # Two nodes on one machine would be lost together, and with them the quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -89,7 +89,7 @@ spec:
           ports:
             - {name: plane, containerPort: 9090}
             - {name: metrics, containerPort: 9464}
-          # A day: what there is may have to be adopted first, however much that is. A start that fails ends the process by itself.
+          # A day: existing images may have to be adopted first, however many there are. If startup fails, the process exits on its own.
           startupProbe:
             exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.zot-node:9090 --ready"]}
             periodSeconds: 2

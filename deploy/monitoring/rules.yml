@@ -7,8 +7,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          action: Look at its log and start it again. The others serve its repositories meanwhile, unless it has a disk of its own.
+          summary: "{{ $labels.instance }} is not responding"
+          action: Check its log and restart it. With shared storage, the other nodes serve its repositories meanwhile.
 
       - alert: ZotFailsRequests
         expr: sum(rate(zot_http_requests_total{code=~"5.."}[5m])) / sum(rate(zot_http_requests_total[5m])) > 0.01
@@ -16,33 +16,33 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of all requests fail"
-          action: Search the logs of the gateways for `request failed`, which names the cause. Then look at the stores below.
+          action: Search the gateway logs for `request failed`, which names the cause. Then check the storage services.
 
       - alert: ZotHasNoLeader
         expr: min(zot_cluster_has_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The nodes cannot agree on a leader"
-          action: More than half of the nodes must run and reach each other. Run `zot cluster status` on each, and start those that are missing.
+          summary: "The cluster has no leader"
+          action: A quorum (more than half of the nodes) must run and reach each other. Run `zot cluster status` on each, and start those that are missing.
 
       - alert: ZotNodeMissing
         expr: max(zot_cluster_members{state="down"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes of the cluster are down"
-          action: Start them again, or remove them with `zot cluster remove`, so that the cluster survives the loss of the next one.
+          summary: "{{ $value }} cluster nodes are down"
+          action: Restart them, or remove them with `zot cluster remove`, so that the cluster survives the loss of the next one.
 
       - alert: ZotDiskFull
         expr: min by (instance, directory) (zot_disk_free_bytes / zot_disk_size_bytes) < 0.1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The disk below {{ $labels.directory }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} left"
+          summary: "The disk of {{ $labels.directory }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} left"
           action: >-
-            Pushes fail when it is full. Run `zot gc plan` to see what can go, add retention rules, or give it a larger disk. A blob cache has
-            given its room back already, so something else fills its disk.
+            Pushes fail when it is full. Run `zot gc plan` to see what can be removed, add retention policies, or enlarge the disk. A blob cache has
+            already released its space, so something else is filling its disk.
 
       - alert: ZotStoreFails
         expr: sum by (store) (rate(zot_store_errors_total[5m])) / sum by (store) (rate(zot_store_call_seconds_count[5m])) > 0.1
@@ -50,7 +50,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.store }} fail"
-          action: See whether the service is up and answers in time. The logs name the calls that were given up.
+          action: Check that the service is up and responds in time. The logs name the calls that failed after all retries.
 
       - alert: ZotSecondWriter
         expr: max by (store) (zot_store_second_writer) > 0
@@ -69,42 +69,42 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} has failed for an hour"
-          action: Its last error is in the logs of the nodes. Until it works, space may not be freed.
+          summary: "{{ $labels.name }} has been failing for an hour"
+          action: Its last error is in the node logs. Until it works, space may not be freed.
 
       - alert: ZotRetentionHeld
         expr: sum by (instance, store) (zot_retention_held_repositories) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Retention would remove most tags of {{ $value }} repositories in {{ $labels.store }}, and waits"
-          action: Run `zot retention plan` to see them. Correct `storage.retention` and restart the registry, or run `zot retention confirm` if the rules are right.
+          summary: "Retention would remove most tags of {{ $value }} repositories in {{ $labels.store }}, and is on hold"
+          action: Run `zot retention plan` to see them. Correct `storage.retention` and restart the registry, or run `zot retention confirm` if the policies are right.
 
       - alert: ZotCopiesFail
         expr: sum by (registry) (zot_copies_failing) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "Repositories of {{ $labels.registry }} are not copied as planned"
-          action: Run `zot sync status` on each node, which names them and says why. Until it works, their copies here grow old.
+          summary: "Scheduled sync from {{ $labels.registry }} is failing"
+          action: Run `zot sync status` on each node, which shows the repositories and the cause. Until it works, the mirrored images go stale.
 
       - alert: ZotReplicationBehind
         expr: max by (site) (zot_replication_waiting_seconds) > 900
         labels: {severity: warning}
         annotations:
-          summary: "Changes have waited for {{ $labels.site }} for {{ $value | humanizeDuration }}"
-          action: Run `zot replication status` on each node, which names the repositories and says why. Until they arrive, only this site has them.
+          summary: "Replication to {{ $labels.site }} lags by {{ $value | humanizeDuration }}"
+          action: Run `zot replication status` on each node, which shows the repositories and the cause. Until the changes arrive, only this site has them.
 
       - alert: ZotReplicationFails
         expr: max by (site) (zot_replication_failing) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Replication with {{ $labels.site }} fails"
-          action: Run `zot replication status` on each node, which says why. Until it works, the two may have different images.
+          summary: "Replication with {{ $labels.site }} is failing"
+          action: Run `zot replication status` on each node, which shows the cause. Until it works, the two sites may have different images.
 
       - alert: ZotUpstreamLimit
         expr: min by (registry) (zot_upstream_requests_left / zot_upstream_requests_limit) < 0.1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.registry }} allows few more pulls for now"
-          action: Give `extensions.sync` a login of that registry with a higher limit, or a longer `manifestCheckInterval`.
+          summary: "The rate limit of {{ $labels.registry }} is almost used up"
+          action: Give `extensions.sync` credentials for that upstream with a higher rate limit, or a longer `manifestCheckInterval`.

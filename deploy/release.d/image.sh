@@ -6,7 +6,7 @@ dockerfile() {
   grep -m1 "^$1 " "$source/deploy/Dockerfile" | cut -d' ' -f2-
 }
 
-# The layer "base" for the processor $1: the C library, authorities, a configuration, and a shell for the entry point and the probes of Kubernetes.
+# The layer "base" for the architecture $1: the C library, CA certificates, a configuration, and a shell for the entry point and the probes of Kubernetes.
 base_files() {
   local root="$work/$1/base" all="$work/$1/debian" libraries="lib/$1-linux-gnu" name package file
   mkdir -p "$all" "$root"/{etc/{ssl/certs,zot},usr/bin,var/lib/dpkg/status.d}
@@ -17,7 +17,7 @@ base_files() {
     # Scanners look here for the versions.
     dpkg-deb --field "${package[0]}" >"$root/var/lib/dpkg/status.d/$name"
   done
-  [ "$(processor_of "$all/bin/busybox")" = "$1" ] || fail "the packages in $debs/$1 are for another processor"
+  [ "$(processor_of "$all/bin/busybox")" = "$1" ] || fail "the packages in $debs/$1 are for another architecture"
   (cd "$all" && cp --parents --dereference -t "$root" bin/busybox etc/{os-release,debian_version} usr/share/doc/{busybox,ca-certificates,libc6}/copyright \
     usr/share/common-licenses/{GPL-2,GPL-3,LGPL-2.1} "$libraries"/{ld-linux-*,libc.so.6,libm.so.6,libresolv.so.2,libgcc_s.so.1})
   # Programs name their loader by these paths.
@@ -37,7 +37,7 @@ base_files() {
   install -d -m 1777 "$root"/{tmp,var/lib/zot,var/lib/registry}
 }
 
-# The layer "programs" for the processor $1, from the directory $2. Without symbols, zot is a sixth smaller. Called by the name of another
+# The layer "programs" for the architecture $1, from the directory $2. Without symbols, zot is a sixth smaller. Called by the name of another
 # program, it acts as that one.
 program_files() {
   local root="$work/$1/programs" program
@@ -86,7 +86,7 @@ image_config() {
     }' "$2"
 }
 
-# Prints the descriptor of the image for the processor $1. The other arguments name its layers.
+# Prints the descriptor of the image for the architecture $1. The other arguments name its layers.
 image_manifest() {
   local processor=$1 architecture name config
   architecture=$(architecture_of "$processor") && shift

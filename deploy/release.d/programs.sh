@@ -21,29 +21,29 @@ need() {
   done
 }
 
-# Prints the name that Debian and OCI images have for the processor $1.
+# Prints the name that Debian and OCI images have for the architecture $1.
 architecture_of() {
   case $1 in
     x86_64) echo amd64 ;;
     aarch64) echo arm64 ;;
     "$(uname -m)") dpkg --print-architecture ;;
-    *) fail "'$1' is not a processor. Name x86_64 or aarch64" ;;
+    *) fail "'$1' is not a supported architecture. Name x86_64 or aarch64" ;;
   esac
 }
 
-# Prints the processor of the program $1, from the magic number and the field e_machine of its ELF header.
+# Prints the architecture of the binary $1, from the magic number and the field e_machine of its ELF header.
 processor_of() {
   [ -f "$1" ] || fail "$1 is missing"
   case $(od -An -tx1 -N20 "$1" | tr -d ' \n') in
     7f454c46*3e00) echo x86_64 ;;
     7f454c46*b700) echo aarch64 ;;
-    # deploy/package also works on machines with other processors.
+    # deploy/package also works on other architectures.
     7f454c46*"$(od -An -tx1 -j18 -N2 "$BASH" | tr -d ' ')") uname -m ;;
-    *) fail "$1 is not a Linux program for x86_64 or aarch64" ;;
+    *) fail "$1 is not a Linux binary for x86_64 or aarch64" ;;
   esac
 }
 
-# Runs the program $1 with its arguments, under emulation if it is for another processor.
+# Runs the binary $1 with its arguments, under emulation if it is for another architecture.
 start() {
   local processor
   processor=$(processor_of "$1")
@@ -55,11 +55,11 @@ start() {
   fi
 }
 
-# Prints "VERSION COMMIT" as the program $1 tells them. Everything else takes them from here, so no label can differ from its program.
+# Prints "VERSION COMMIT" as the binary $1 reports them. Everything else takes them from here, so no label can differ from its binary.
 version_of() {
   local told
   told=$(start "$1" --version)
-  [[ $told =~ \"version\":\"([^\"]+)\".*\"commit\":\"([^\"]+)\" ]] || fail "$1 --version tells no version and commit: $told"
+  [[ $told =~ \"version\":\"([^\"]+)\".*\"commit\":\"([^\"]+)\" ]] || fail "$1 --version reports no version and commit: $told"
   echo "${BASH_REMATCH[1]} ${BASH_REMATCH[2]}"
 }
 

@@ -1,4 +1,4 @@
-# The programs that deploy/release, deploy/publish and tests/release call, as far as Debian 12 lacks them. Their versions decide on the bytes of a release.
+# The tools that deploy/release, deploy/publish and tests/release call, as far as Debian 12 lacks them. Their versions decide on the bytes of a release.
 # signing-tools pins three of them by checksum too.
 #
 #   micromamba create -f deploy/release.d/tools.yml && micromamba activate zot-release

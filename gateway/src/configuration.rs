@@ -99,7 +99,7 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
         .filter(|metrics| metrics.enable && is_endpoint(&metrics.prometheus.path));
     let metrics = metrics.map(|metrics| ConfigProblem {
         path: KeyPath::of("extensions.metrics.prometheus.path"),
-        message: format!("{} is the path of something else", metrics.prometheus.path),
+        message: format!("{} is already the path of another endpoint", metrics.prometheus.path),
     });
     // Other checks report a file that cannot be read.
     let root = SigstoreRoots::configured(config).err();

@@ -144,7 +144,7 @@ impl GatewayServer {
         served: ServedRegistry,
     ) -> anyhow::Result<()> {
         let ServedRegistry { registry, changes, lacks, overlook } = served;
-        self.is_doing("opening logins and access rules");
+        self.is_doing("loading authentication and access control");
         let claims = sealer(process)?;
         let (logins, renew) = (Arc::new(MemoryStore::of_logins()), Arc::default());
         let keys = process.claim_keys().ok();
@@ -284,13 +284,13 @@ impl AccessReloader {
                     if let Ok(options) = GatewayOptions::configured(&config) {
                         gateway.replace_options(options);
                     }
-                    tracing::info!("logins and access rules of the new configuration apply");
+                    tracing::info!("applied the new authentication and access control settings");
                     std::mem::replace(&mut keepers, tasks).shutdown(KEEPERS_MAY_TAKE).await;
                     has_failed = false;
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut has_failed, true) {
-                        tracing::error!(error = %chain(&error), "could not apply the new logins and access rules, trying again; the old ones stay until then");
+                        tracing::error!(error = %chain(&error), "could not apply the new authentication and access control settings, retrying; the old ones stay in use");
                     }
                 }
             }

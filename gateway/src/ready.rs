@@ -28,14 +28,14 @@ pub async fn ready(http: &HttpConfig) -> anyhow::Result<()> {
         Some(files) => {
             ask(connect_to_itself(&files, socket)
                 .await
-                .with_context(|| format!("speak tls to {address}"))?)
+                .with_context(|| format!("complete the tls handshake with {address}"))?)
             .await
         }
     };
-    let answer = answer.with_context(|| format!("ask {address}"))?;
+    let answer = answer.with_context(|| format!("send a request to {address}"))?;
     let status = answer.split(' ').nth(1).unwrap_or_default();
     if status != "200" {
-        bail!("{address} answers {status} to /readyz");
+        bail!("{address} returned {status} for /readyz");
     }
     Ok(())
 }

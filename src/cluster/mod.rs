@@ -26,19 +26,19 @@ pub(crate) enum ClusterCommand {
         /// Print JSON instead of tables.
         #[arg(long)]
         json: bool,
-        /// Fail unless the node that answers is up and hears the leader. For health checks.
+        /// Fail unless the responding node is up and in contact with the leader. For health checks.
         #[arg(long)]
         ready: bool,
     },
-    /// Add a node that is in no cluster yet.
+    /// Add a node that is not in a cluster yet.
     Join {
         #[command(flatten)]
         cluster: ClusterArguments,
         /// The host:port at which the node listens for other nodes.
         address: String,
     },
-    /// Move the repositories of a node to the others, for example before an update. Needs storage
-    /// that all nodes share.
+    /// Move the repositories of a node to the others, for example before an upgrade. Needs shared
+    /// storage.
     Drain {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -70,7 +70,7 @@ pub(crate) enum ClusterCommand {
 pub(crate) struct ClusterArguments {
     /// The configuration file of any node or gateway of the cluster.
     config: PathBuf,
-    /// Ask the node at this host:port instead of those in the file.
+    /// Connect to the node at this host:port instead of those in the file.
     #[arg(long = "node", value_name = "HOST:PORT")]
     asked: Option<String>,
 }

@@ -115,7 +115,7 @@ impl NewestStatus {
     pub(super) fn expect_up(&self) -> anyhow::Result<()> {
         match self.status.view.member(self.status.node) {
             Some(Member { name, .. }) if self.status.leader.is_none() => bail!(
-                "{name} hears no leader: it must reach most nodes of its cluster. Its log says why it does not"
+                "{name} has no contact with a leader: it must reach a quorum of its cluster. Its log has the cause"
             ),
             Some(Member { state: MemberState::Up, .. }) => Ok(()),
             Some(Member { name, state, .. }) => bail!("{name} is {state}"),
@@ -220,7 +220,7 @@ impl StatusResponses {
         let Some((client, status, _)) = newest else {
             let reasons: Vec<String> =
                 failed.iter().map(|(address, error)| explain(address, error, config)).collect();
-            bail!("no node answered:\n  {}", reasons.join("\n  "));
+            bail!("no node responded:\n  {}", reasons.join("\n  "));
         };
         let refusals = failed
             .into_iter()

@@ -24,8 +24,8 @@ pub(crate) struct BackupArguments {
     command: Option<BackupCommand>,
     #[command(flatten)]
     control: Option<ControlArguments>,
-    /// The directory for backups, which has to exist and belongs on another disk, or a JSON file
-    /// that names a bucket like `storageDriver`.
+    /// The backup directory, which must exist and should be on another disk, or a JSON file that
+    /// names a bucket like `storageDriver`.
     #[arg(value_name = "DIRECTORY", required = true)]
     directory: Option<PathBuf>,
     /// Remove this registry's backups there but the last N, and the content that only they had.
@@ -36,17 +36,17 @@ pub(crate) struct BackupArguments {
 /// The commands on backups.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Show the backups in a directory.
+    /// List the backups in a directory.
     List {
-        /// The directory with the backups.
+        /// The backup directory.
         directory: PathBuf,
         /// Print JSON instead of text.
         #[arg(long)]
         json: bool,
     },
-    /// Read and hash everything that the backups in a directory have.
+    /// Verify the checksums of all content in the backups in a directory.
     Verify {
-        /// The directory with the backups.
+        /// The backup directory.
         directory: PathBuf,
         /// Verify only this backup, by its name in `zot backup list`.
         #[arg(long, value_name = "BACKUP")]
@@ -153,7 +153,7 @@ fn draw(finished: &FinishedBackup) -> String {
     }
     let (untagged, tagged): (Vec<_>, Vec<_>) = incomplete.iter().partition(|image| image.untagged);
     let lists = [
-        (tagged, "The registry could not read a part of these images."),
+        (tagged, "The registry could not read part of these images."),
         (
             untagged,
             "Note: these untagged images are damaged in the registry. No tag depends on them.",
@@ -199,7 +199,7 @@ fn draw_list(listed: &[ListedBackup]) -> String {
 
 fn draw_damaged(damaged: &[DamagedBackup], are_removed: bool) -> String {
     if damaged.is_empty() {
-        return "everything is as it was copied\n".to_owned();
+        return "no damage found\n".to_owned();
     }
     let mut rows = vec![["BACKUP", "OF", "DAMAGED", "REASON"].map(str::to_owned)];
     rows.extend(damaged.iter().map(|DamagedBackup { backup, of, digest, reason }| {
@@ -210,6 +210,6 @@ fn draw_damaged(damaged: &[DamagedBackup], are_removed: bool) -> String {
     text + if are_removed {
         "\nremoved the damaged files; the next backup copies them again if the registry still has them\n"
     } else {
-        "\nadd `--remove-damaged`, and make a backup, which copies them again if the registry still has them\n"
+        "\nadd `--remove-damaged`, and run a backup, which copies them again if the registry still has them\n"
     }
 }

@@ -47,17 +47,17 @@ pub(crate) struct ExportArguments {
     /// Write parts of this size, such as `4GB` or `700MiB`, as `ARCHIVE.001-of-005` and so on.
     #[arg(long, value_name = "SIZE", requires = "output", value_parser = part_size)]
     part_size: Option<NonZeroU64>,
-    /// Leave out what the other side has: an earlier archive, its list, or everything pushed before
-    /// a time such as `2026-12-01`, `2026-12-01T17:00:00Z` or `48h`.
+    /// Leave out what the destination already has: an earlier archive, its list, or everything
+    /// pushed before a time such as `2026-12-01`, `2026-12-01T17:00:00Z` or `48h`.
     #[arg(long, value_name = "LAST")]
     since: Option<PathBuf>,
-    /// Also write the list of content to this file, for the next `--since`.
+    /// Also write the content list to this file, for the next `--since`.
     #[arg(long, value_name = "LIST", conflicts_with = "dry_run")]
     list: Option<PathBuf>,
-    /// Sign the list of content with this private key in PEM: P-256 or Ed25519.
+    /// Sign the content list with this private key in PEM: P-256 or Ed25519.
     #[arg(long, value_name = "KEY")]
     sign: Option<PathBuf>,
-    /// Show what the archive would have and its size, and write nothing.
+    /// Show what the archive would contain and its size, and write nothing.
     #[arg(long)]
     dry_run: bool,
 }
@@ -101,7 +101,7 @@ fn options(arguments: &ExportArguments) -> anyhow::Result<ExportOptions> {
             );
             ensure!(
                 *dry_run || !control.json,
-                "`--json` needs `--output`, because standard output has the archive"
+                "`--json` needs `--output`, because the archive goes to standard output"
             );
             let open = io::stdout().as_fd().try_clone_to_owned().context("open standard output")?;
             ArchiveDestination::Open(File::from(open))
@@ -128,7 +128,7 @@ fn earlier_export(last: &Path) -> anyhow::Result<EarlierExport> {
         Some(time) => Ok(EarlierExport::Time(time)),
         None => {
             let list = ArchiveReader::list_in(last).context(
-                "`--since` needs a whole archive, its list, or a time like `2026-12-01` or `48h`",
+                "`--since` needs a complete archive, its list, or a time like `2026-12-01` or `48h`",
             )?;
             Ok(EarlierExport::List(Box::new(list)))
         }
@@ -159,7 +159,10 @@ fn draw(finished: &FinishedExport, is_dry_run: bool) -> String {
         text += &format!("{} parts, from {first} to {last}\n", files.len());
     }
     if *unchanged_tags > 0 {
-        text += &format!("left out {} that the other side has\n", count(*unchanged_tags, "tag"));
+        text += &format!(
+            "left out {} that the destination already has\n",
+            count(*unchanged_tags, "tag")
+        );
     }
     if *sparse_indexes > 0 {
         let images = count(*sparse_indexes, "image");

@@ -18,10 +18,10 @@ use crate::{
 /// The commands on garbage.
 #[derive(Debug, Subcommand)]
 pub(crate) enum GarbageCommand {
-    /// Show what garbage collection removes from each repository, now and later, and the bytes that
-    /// become free. Changes nothing.
+    /// Show what garbage collection will remove from each repository, now and later, and the space
+    /// that it frees. Changes nothing.
     Plan(ControlArguments),
-    /// Collect the garbage of all repositories now, at any time of day.
+    /// Run garbage collection on all repositories now, at any time of day.
     Run(ControlArguments),
 }
 

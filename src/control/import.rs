@@ -30,11 +30,11 @@ pub(crate) struct ImportArguments {
     /// The archive, one of its parts, or all of them in any order; standard input by default.
     #[arg(value_name = "ARCHIVE")]
     archive: Vec<PathBuf>,
-    /// Refuse the archive unless its list of content is signed for this public key in PEM.
+    /// Refuse the archive unless this public key in PEM verifies the signature of its content list.
     #[arg(long, value_name = "KEY")]
     key: Option<PathBuf>,
-    /// Also move tags that clients or newer archives have set here. Their present images can be
-    /// brought back with `zot tags restore`.
+    /// Also move tags that clients or newer archives have set here. `zot tags restore` can undo
+    /// this.
     #[arg(long)]
     replace_tags: bool,
     /// Read and check the whole archive, show what would be imported, and change nothing.
@@ -126,7 +126,7 @@ fn draw(finished: &FinishedImport, is_dry_run: bool) -> String {
 fn lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String {
     let mut text: String = items.iter().take(NAMED_MAX).map(|item| line(item) + "\n").collect();
     if items.len() > NAMED_MAX {
-        text += &format!("and {} more, which `--json` names\n", items.len() - NAMED_MAX);
+        text += &format!("and {} more, which `--json` lists\n", items.len() - NAMED_MAX);
     }
     text
 }

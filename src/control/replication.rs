@@ -11,7 +11,7 @@ use crate::{readable::ago, table::align};
 /// The commands on replication.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReplicationCommand {
-    /// Show what waits for each site and target, and what fails. Exits with 1 if anything fails.
+    /// Show pending changes and failures for each site and target. Exits with 1 if anything fails.
     /// Needs a running registry; in a cluster, each node shows its repositories.
     Status(ControlArguments),
 }

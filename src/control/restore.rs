@@ -21,7 +21,7 @@ use crate::{
 pub(crate) struct RestoreArguments {
     #[command(flatten)]
     control: ControlArguments,
-    /// The directory with the backups.
+    /// The backup directory.
     #[arg(value_name = "DIRECTORY")]
     directory: PathBuf,
     /// Restore only these repositories, and no users.
@@ -30,8 +30,7 @@ pub(crate) struct RestoreArguments {
     /// The backup, by its name in `zot backup list`; this registry's last one by default.
     #[arg(long, value_name = "BACKUP")]
     from: Option<String>,
-    /// Replace tags that clients have pushed since. Their present images can be brought back with
-    /// `zot tags restore`.
+    /// Replace tags that clients have pushed since. `zot tags restore` can undo this.
     #[arg(long)]
     replace_tags: bool,
     /// Show what would be restored, and change nothing.

@@ -22,20 +22,19 @@ const DIGEST_SHOWN: usize = 19;
 /// The commands on retention.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Show which tags stay and which go with the next run of garbage collection, and why. Changes
-    /// nothing.
+    /// Show which tags the next garbage collection run keeps and removes, and why. Changes nothing.
     Plan {
         #[command(flatten)]
         control: ControlArguments,
         /// Show only this repository.
         repository: Option<RepositoryName>,
     },
-    /// Let the next run remove what it is held for, because the rules are as they should be. `plan`
-    /// shows what that is.
+    /// Confirm a changed policy and release its retention hold. `plan` shows what the next run then
+    /// removes.
     Confirm {
         #[command(flatten)]
         control: ControlArguments,
-        /// Confirm the rules for this repository only.
+        /// Confirm the policy for this repository only.
         repository: Option<RepositoryName>,
     },
 }
@@ -69,7 +68,7 @@ fn draw_confirmed(confirmed: &[ConfirmedRetention]) -> String {
             String::new()
         };
         format!(
-            "{repository}: {tags} of {} go with the next run{untagged}\n",
+            "{repository}: the next run removes {tags} of {}{untagged}\n",
             count(*all_tags, "tag")
         )
     };

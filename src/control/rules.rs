@@ -15,8 +15,8 @@ use crate::{readable::ago, table::align};
 /// The commands on rules for pulls.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RulesCommand {
-    /// Show which rules of this file an image meets, and why. Fails if one refuses it. The registry
-    /// need not use the file yet, so that you can try rules.
+    /// Check an image against the pull policies in this file, and show the reasons. Fails if one
+    /// refuses it. The registry need not use the file yet, so you can try out policies.
     Check {
         #[command(flatten)]
         control: ControlArguments,
@@ -24,7 +24,7 @@ pub(crate) enum RulesCommand {
         #[arg(value_name = "REPOSITORY[:TAG]")]
         image: NamedImage,
     },
-    /// List the images that users have pulled and that the rules refuse by now, because of a new
+    /// List the images that users have pulled and that pull policies now refuse, because of a new
     /// vulnerability or a removed key.
     Refused(ControlArguments),
 }
@@ -88,7 +88,7 @@ fn report<T: Serialize + serde::de::DeserializeOwned + Send>(
 
 fn draw(rules: &[CheckedRule]) -> String {
     if rules.is_empty() {
-        return "no rule for pulls is about this repository\n".to_owned();
+        return "no pull policy applies to this repository\n".to_owned();
     }
     let mut rows = vec![["PLATFORM", "RULE", "VERDICT", "REASON"].map(str::to_owned)];
     rows.extend(rules.iter().map(
@@ -149,7 +149,7 @@ linux/amd64  signature        allowed            signed by ann
 linux/amd64  vulnerabilities  allowed (dry run)  CVE-2026-1
 ";
         assert_eq!(draw(&rules), expected);
-        assert_eq!(draw(&[]), "no rule for pulls is about this repository\n");
+        assert_eq!(draw(&[]), "no pull policy applies to this repository\n");
     }
 
     #[test]

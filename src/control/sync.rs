@@ -20,18 +20,18 @@ use crate::{
 /// The commands on copies of other registries' images.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SyncCommand {
-    /// Show what is copied by schedule, when it is due next, and what failed. Needs a running
-    /// registry; in a cluster, each node shows its repositories.
+    /// Show the status of scheduled sync: what is synced, when it is next due, and what failed.
+    /// Needs a running registry; in a cluster, each node shows its repositories.
     Status(ControlArguments),
-    /// Copy images now, for example before a roll-out.
+    /// Sync images now, for example before a rollout.
     Now {
         #[command(flatten)]
         control: ControlArguments,
-        /// Repositories, or tags, as clients pull them from here. Without any, all that is copied
-        /// by schedule.
+        /// Repositories or tags, by their local names. Without any, everything that scheduled sync
+        /// covers.
         #[arg(value_name = "REPOSITORY[:TAG]", value_parser = repository_or_tag)]
         images: Vec<(RepositoryName, Option<Tag>)>,
-        /// Let an image in that waits because it is new (`cooldown`), and copy it. May be repeated.
+        /// Accept an image that is in `cooldown`, and sync it. May be repeated.
         #[arg(
             long,
             value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST",
@@ -119,7 +119,7 @@ fn draw_status(copies: &[CopiedRepository], now: SystemTime) -> String {
 
 /// Adds the tags whose new images wait.
 fn draw_waiting(text: &mut String, copies: &[CopiedRepository], now: SystemTime) {
-    let mut rows = vec![["WAITS", "NEW IMAGE", "CLIENTS GET IT"].map(str::to_owned)];
+    let mut rows = vec![["TAG", "NEW IMAGE", "AVAILABLE"].map(str::to_owned)];
     let waiting = copies.iter().flat_map(|copied| &copied.waiting);
     rows.extend(waiting.map(|WaitingTag { image, digest, until_unix_ms }| {
         let until = until_unix_ms
@@ -143,7 +143,7 @@ fn allowance(copied: &CopiedRepository) -> Option<String> {
 
 fn draw_results(results: &[CopyResult]) -> String {
     if results.is_empty() {
-        return "nothing to copy\n".to_owned();
+        return "nothing to sync\n".to_owned();
     }
     let mut rows =
         vec![["IMAGE", "FROM", "COPIED", "BYTES", "UNCHANGED", "PROBLEM"].map(str::to_owned)];
@@ -164,11 +164,9 @@ fn draw_results(results: &[CopyResult]) -> String {
         problems.extend(
             (*pushed > 0).then(|| format!("{} pushed here, which stays", count_tags(*pushed))),
         );
-        problems.extend(
-            (*waiting > 0).then(|| {
-                format!("{} with a new image that waits (`--accept`)", count_tags(*waiting))
-            }),
-        );
+        problems.extend((*waiting > 0).then(|| {
+            format!("{} with a new image in cooldown (`--accept`)", count_tags(*waiting))
+        }));
         [
             image.clone(),
             upstream.clone(),
@@ -235,7 +233,7 @@ docker.io  -                           -          on demand
 ghcr.io    team/app    12      41 MB   1 min ago  in 59 min
 ghcr.io    team/db     12      41 MB   -          in 59 min  no answer
 
-WAITS     NEW IMAGE  CLIENTS GET IT
+TAG       NEW IMAGE  AVAILABLE
 alpine:3  sha256:12  in 2 d
 new:1     sha256:12  after `zot sync now --accept`
 

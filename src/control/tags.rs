@@ -24,7 +24,7 @@ const COLLECTED: &str = "garbage collection removes deleted tags and their image
 /// The commands on tags.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TagsCommand {
-    /// Show the manifests to which tags pointed before, as long as garbage collection keeps them.
+    /// Show the manifests that tags pointed to earlier, as long as garbage collection keeps them.
     History {
         #[command(flatten)]
         control: ControlArguments,
@@ -32,7 +32,7 @@ pub(crate) enum TagsCommand {
         #[arg(value_name = "REPOSITORY[:TAG]", value_parser = repository_or_tag)]
         of: (RepositoryName, Option<Tag>),
     },
-    /// Bring deleted tags back, or an overwritten one.
+    /// Restore deleted tags, or an overwritten one.
     Restore {
         #[command(flatten)]
         control: ControlArguments,
@@ -44,7 +44,7 @@ pub(crate) enum TagsCommand {
         /// or before the deletion.
         #[arg(long, conflicts_with = "removed_since")]
         digest: Option<Digest>,
-        /// Bring back only what retention has removed since the run at this time, such as
+        /// Restore only what retention has removed since the run at this time, such as
         /// `2026-12-24T17:00:00Z`, or within this time, such as `90m`.
         #[arg(long, value_name = "TIME", value_parser = time)]
         removed_since: Option<SystemTime>,
@@ -112,7 +112,7 @@ fn draw_restored(restored: &[RestoredTagCounts]) -> String {
     for RestoredTagCounts { repository, tags, present, lost, refused, .. } in restored {
         let mut parts = vec![format!("{repository}: {} restored", count(*tags, "tag"))];
         let others = [
-            (present, "exist already and stay as they are"),
+            (present, "already exist and are unchanged"),
             (lost, "lost, because garbage collection has removed their images"),
             (refused, "refused by a rule or quota, which the log names"),
         ];
@@ -134,7 +134,7 @@ fn draw_restored(restored: &[RestoredTagCounts]) -> String {
 fn held(until_unix_ms: Option<u64>) -> String {
     let text = |until| {
         format!(
-            "retention had removed them, and removes nothing there until {}: correct `storage.retention` before\n",
+            "retention had removed them, and removes nothing there until {}: correct `storage.retention` before then\n",
             date(until)
         )
     };
@@ -215,9 +215,9 @@ mod tests {
             held_until_unix_ms: Some(0),
         };
         let expected = "\
-apps/web: 40 tags restored; 1 exist already and stay as they are; 2 lost, because garbage collection has removed their images
+apps/web: 40 tags restored; 1 already exist and are unchanged; 2 lost, because garbage collection has removed their images
 garbage collection removes deleted tags and their images for good; `zot restore FILE DIRECTORY REPOSITORY` restores them from a backup
-retention had removed them, and removes nothing there until 1970-01-01 00:00 UTC: correct `storage.retention` before
+retention had removed them, and removes nothing there until 1970-01-01 00:00 UTC: correct `storage.retention` before then
 ";
         assert_eq!(draw_restored(&[restored]), expected);
     }

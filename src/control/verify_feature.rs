@@ -18,8 +18,8 @@ use crate::readable::SHOWN_MAX_MS;
 /// The features.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VerifyFeature {
-    /// Log which tags the policies of `storage.retention` keep, and which they remove. Changes
-    /// nothing.
+    /// Log which tags the retention policies (`storage.retention`) keep, and which they remove.
+    /// Changes nothing.
     Retention {
         /// The configuration file: JSON, YAML or TOML.
         #[arg(value_name = "FILE")]
@@ -27,12 +27,11 @@ pub(crate) enum VerifyFeature {
         /// Write the log to this file instead of standard output.
         #[arg(short, long, value_name = "FILE")]
         log_file: Option<PathBuf>,
-        /// The pause before all tags are looked at again, like `30s`; by default
-        /// `storage.gcInterval`.
+        /// The interval between passes over all tags, like `30s`; by default `storage.gcInterval`.
         #[arg(short = 'i', long, value_name = "DURATION", value_parser = zot_config::duration)]
         gc_interval: Option<Duration>,
-        /// End after this time, like `5m`, but not before all tags were looked at once. By default,
-        /// only a signal ends the command.
+        /// Exit after this time, like `5m`, but not before one complete pass. By default, only a
+        /// signal ends the command.
         #[arg(short, long, value_name = "DURATION", value_parser = zot_config::duration)]
         timeout: Option<Duration>,
     },
@@ -72,7 +71,7 @@ async fn verify(config: &Config, interval: Duration, timeout: Duration) -> anyho
                 ControlResponse::Item(item) => match serde_json::from_value(item) {
                     Ok(decided) => log(&decided),
                     Err(error) => {
-                        tracing::warn!(%error, "the running registry is of another release; restart it")
+                        tracing::warn!(%error, "the running registry is a different release; restart it")
                     }
                 },
                 ControlResponse::Remark(remark) => tracing::info!("{remark}"),

@@ -87,14 +87,14 @@ fn a_service_that_does_not_answer_is_a_warning() {
         json!({"name": "s3", "bucket": "b", "region": "r", "regionendpoint": closed});
     let output = verify(&config);
     assert_eq!(output.code, Some(0), "{output:?}");
-    let warning = message(&output, &format!("{closed} does not answer: connection refused"));
+    let warning = message(&output, &format!("{closed} does not respond: connection refused"));
     assert_eq!(
         (&warning["level"], &warning["key"]),
         (&json!("warn"), &json!("storage.storageDriver.regionendpoint"))
     );
     let (_directory, path) = file("config.json", &config.to_string());
     assert!(
-        !run(&["verify", "--offline", path.to_str().unwrap()]).stdout.contains("does not answer")
+        !run(&["verify", "--offline", path.to_str().unwrap()]).stdout.contains("does not respond")
     );
 }
 

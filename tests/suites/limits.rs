@@ -173,11 +173,7 @@ async fn idle_connections_leave_descriptors_for_blobs() {
         first.send(&format!("GET /v2/a/blobs/{digest} HTTP/1.1\r\nHost: r\r\n\r\n")).await;
         assert_eq!(status(&first.read_until(&blob).await), 200);
     }
-    let said = async || {
-        sandbox
-            .logs()
-            .text()
-            .contains("connectionsMax` is more than the limit on open files allows")
-    };
+    let said =
+        async || sandbox.logs().text().contains("connectionsMax` exceeds the limit on open files");
     wait::until("the setting is warned of", said).await;
 }

@@ -36,7 +36,7 @@ in_both_shapes!(
             (303, "/login?back=%2Foperations")
         );
         let refused = page("alice").await.expect(403).text();
-        let why = "Operations is for administrators.";
+        let why = "The Operations page is for administrators.";
         assert!(refused.contains(why) && refused.contains("<strong>alice</strong>"), "{refused}");
         let mut said = String::new();
         let came = wait::within(wait::PATIENCE, async || {

@@ -35,7 +35,7 @@ impl ClusterConfig {
         let secrets = of_file(read(file)?.trim());
         if secrets.iter().any(is_short) {
             let message = format!(
-                "must hold a secret of at least {SECRET_CHARS_MIN} characters. A second line may begin with `{OLD}` and hold the one that it replaces"
+                "must contain a secret of at least {SECRET_CHARS_MIN} characters. An optional second line begins with `{OLD}` and contains the previous secret"
             );
             let problems = vec![ConfigProblem { path: KeyPath::root(), message }];
             return Err(ConfigError::Invalid { path: file.clone(), problems });
@@ -49,13 +49,13 @@ impl ClusterConfig {
             if self.claim_key.is_some() {
                 report.problem(
                     &path.key("claimKeyFile"),
-                    "exclusive with `claimKey`: keep one of the two",
+                    "cannot be used with `claimKey`: keep one of the two",
                 );
             }
             if self.old_claim_key.is_some() {
                 report.problem(
                     &old,
-                    format!("goes with `claimKey`: in `claimKeyFile`, the old secret is a second line that begins with `{OLD}`"),
+                    format!("requires `claimKey`: in `claimKeyFile`, put the old secret on a second line that begins with `{OLD}`"),
                 );
             }
         }

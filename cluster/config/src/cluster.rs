@@ -15,23 +15,23 @@ const HASH_KEY_BYTES: usize = 16;
 pub const PLANE_PORT_OFFSET: u16 = 10_000;
 
 section! {
-    /// The processes that serve as one registry.
+    /// The processes that form one registry.
     pub struct ClusterConfig {
         /// HTTP addresses (`host:port`) of all processes, in the same order in every file. For
         /// processes that are gateway and node in one.
         "members" => members: Vec<String> = Vec::new();
-        /// Addresses (`host:port`) of the nodes' internal planes. Nodes form the cluster with them,
-        /// and gateways find it.
+        /// Internal plane addresses (`host:port`) of the nodes. Nodes use them to form the cluster,
+        /// and gateways to find it.
         "nodes" => nodes: Vec<String> = Vec::new();
         /// Key that distributes repositories over the nodes, 16 characters, the same in every file.
         "hashKey" => hash_key: Secret = Secret::default();
-        /// Secret that gateways sign their decisions with, at least 16 characters, the same in
-        /// every file; `hashKey` if absent.
+        /// Cluster secret with which gateways and nodes authenticate each other: at least 16
+        /// characters, the same in every file; `hashKey` if absent.
         "claimKey" => claim_key: Option<Secret> = None;
-        /// Secret that `claimKey` replaces. Members accept both, so that they can change one after
-        /// the other.
+        /// Previous cluster secret. Members accept both, so that the secret can be rotated one
+        /// member at a time.
         "oldClaimKey" => old_claim_key: Option<Secret> = None;
-        /// File with that secret, instead of `claimKey`. Changes apply without a restart.
+        /// File with the cluster secret, instead of `claimKey`. Changes apply without a restart.
         "claimKeyFile" => claim_key_file: Option<PathBuf> = None;
         /// Name of this node in logs; the host name if absent.
         "name" => name: Option<String> = None;
@@ -41,26 +41,26 @@ section! {
         /// `host:port` at which other nodes reach this one; if absent, the node in the file that is
         /// on this host.
         "advertise" => advertise: Option<String> = None;
-        /// Local directory for the state of the cluster; if absent, `_cluster` in the root
-        /// directory of the storage, or with `members`, `_members/PORT/_cluster` there.
+        /// Local directory for the cluster state; if absent, `_cluster` in the root directory of
+        /// the storage, or with `members`, `_members/PORT/_cluster` there.
         "directory" => directory: Option<PathBuf> = None;
-        /// Certificates for connections between members.
+        /// Certificates for mutual TLS between members.
         "tls" => tls: Option<ClusterTls> = None;
         /// Redis for uploads in progress, so that any node can continue them, and for browser
-        /// sessions and rate limits. Needless with metadata in PostgreSQL.
+        /// sessions and rate limits. Not needed with metadata in PostgreSQL.
         "redis" => redis: Option<RedisConfig> = None;
     }
 }
 
 section! {
-    /// Certificates for connections between members.
+    /// Certificates for mutual TLS between members.
     pub struct ClusterTls {
-        /// File with the certificate for other members; without it and its key, those of
-        /// `http.tls`.
+        /// Certificate file for connections to other members; without it and its key, those of
+        /// `http.tls` are used.
         "cert" => cert: Option<PathBuf> = None;
-        /// File with the key of that certificate.
+        /// Private key file of that certificate.
         "key" => key: Option<PathBuf> = None;
-        /// File with the authority of the other members' certificates.
+        /// CA certificate file that verifies other members.
         "cacert" => cacert: Option<PathBuf> = None;
     }
 }
@@ -106,7 +106,7 @@ impl ClusterConfig {
     #[must_use]
     pub fn warn_of_lost(&self, lost: &[String], members: &[String]) -> ConfigWarning {
         let message = format!(
-            "{} of {} are no members of the cluster any more ({}): replace the list by {}",
+            "{} of {} are no longer members of the cluster ({}): replace the list with {}",
             lost.len(),
             self.node_addresses().len(),
             lost.join(", "),
@@ -198,7 +198,7 @@ fn check_addresses(addresses: &[String], path: &KeyPath, report: &ConfigReport) 
         let path = path.index(index);
         check_address(Some(address), &path, report);
         if addresses[..index].contains(address) {
-            report.problem(&path, format!("{address} is in the list twice"));
+            report.problem(&path, format!("{address} is listed twice"));
         }
     }
 }

@@ -63,13 +63,13 @@ pub const DIST_SPEC_VERSION: &str = "1.1.1";
 const NOT_SETTINGS: &[&str] = &["$schema", "goVersion", "commit", "releaseTag", "binaryType"];
 
 section! {
-    /// A whole configuration, checked.
+    /// A complete, validated configuration.
     pub struct Config {
         /// Version of the distribution specification for which the file was written.
         "distSpecVersion" => dist_spec_version: String = DIST_SPEC_VERSION.to_owned();
-        /// The stores of images.
+        /// Image storage.
         "storage" => storage: StorageConfig = StorageConfig::default();
-        /// Address, timeouts, limits, logins and access rules.
+        /// Address, timeouts, limits, authentication and access control.
         "http" => http: HttpConfig = HttpConfig::default();
         /// Level, format and files of the logs.
         "log" => log: LogConfig = LogConfig::default();

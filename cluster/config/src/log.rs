@@ -14,9 +14,9 @@ section! {
     pub struct LogConfig {
         /// Lowest level that is logged.
         "level" => level: LogLevelConfig = LogLevelConfig::Debug;
-        /// Format of the lines; if absent, text on a terminal and JSON elsewhere.
+        /// Log format; if absent, text on a terminal and JSON elsewhere.
         "format" => format: Option<LogFormatConfig> = None;
-        /// File to which lines are appended; standard output if absent.
+        /// Log file; standard output if absent.
         "output" => output: Option<PathBuf> = None;
         /// File for the audit log; if absent, there is none.
         "audit" => audit: Option<PathBuf> = None;

@@ -17,7 +17,7 @@ pub(crate) fn check_repositories(
         report.problem(path, format!("syntax error in pattern {pattern:?}: {error}"));
     } else if pattern_use == PatternUse::List && pattern.contains(char::is_uppercase) {
         let message = format!(
-            "{pattern:?} has upper-case letters, which match nothing: names of repositories are in lower case"
+            "{pattern:?} has upper-case letters, which match nothing: repository names are lower case"
         );
         report.warning(path, message);
     }

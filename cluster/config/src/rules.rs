@@ -64,9 +64,9 @@ fn check_local_parts(
     for (path, store) in storage.stores().filter(|(_, store)| store.has_no_directory()) {
         let path = path.key("rootDirectory");
         if store.database().is_none() {
-            report.problem(&path, "is needed for the metadata: name a local directory, or keep them in a database with `cacheDriver`");
+            report.problem(&path, "is needed for the metadata: name a local directory, or keep it in a database with `cacheDriver`");
         } else if !store.shares_uploads(cluster) {
-            let message = "is not set: uploads in progress are kept in a temporary directory, and start again when this process does";
+            let message = "is not set: uploads in progress are kept in a temporary directory, and are lost when this process restarts";
             report.warning(&path, message);
         }
     }
@@ -88,7 +88,7 @@ fn check_extensions(
     if serves_metrics
         && http.access_control.as_ref().is_some_and(|rules| rules.metrics.is_for_nobody())
     {
-        let message = "nobody may read them: name `users` or an `anonymousPolicy` in `http.accessControl.metrics`, or set `prometheus.listen`";
+        let message = "nobody may read the metrics: name `users` or an `anonymousPolicy` in `http.accessControl.metrics`, or set `prometheus.listen`";
         report.warning(&path.key("metrics"), message);
     }
     if let Some(replication) = extensions.enabled_replication()
@@ -163,8 +163,7 @@ fn check_cache_size(
         );
     }
     if size == SpaceShare::Size(ByteSize::of_bytes(0)) {
-        report
-            .problem(path, "must be greater than zero: leave the key out for a cache of any size");
+        report.problem(path, "must be greater than zero: omit the key for an unlimited cache");
     }
     for (at, _) in storage.stores().filter(|(_, store)| !store.gc) {
         report.warning(
@@ -195,7 +194,7 @@ fn check_cluster_directory(
     report: &ConfigReport,
 ) {
     if cluster.directory.is_none() && storage.default.has_no_directory() {
-        let message = "every node needs a local directory for the state of the cluster: set this, or `storage.rootDirectory`";
+        let message = "every node needs a local directory for the cluster state: set this, or `storage.rootDirectory`";
         report.problem(&KeyPath::of("cluster.directory"), message);
     }
 }
@@ -221,7 +220,7 @@ fn check_cluster_storage(cluster: &ClusterConfig, storage: &StorageConfig, repor
                        while that node is down";
         report.warning(&KeyPath::of("cluster"), message);
     } else if !storage.stores().all(|(_, store)| store.shares_uploads(Some(cluster))) {
-        let message = "is not set: an upload is lost when its node stops, and its data stay in the storage. With metadata in PostgreSQL, this needs no Redis";
+        let message = "is not set: an upload is lost when its node stops, and its data stays in the storage. With metadata in PostgreSQL, this needs no Redis";
         report.warning(&KeyPath::of("cluster.redis"), message);
     }
 }

@@ -5,7 +5,7 @@ use crate::setting::section::section;
 section! {
     /// Limits on background work.
     pub struct SchedulerConfig {
-        /// Most background jobs at a time; 0 for four for each processor, and at least 16.
+        /// Maximum number of concurrent background jobs; 0 for four per CPU, and at least 16.
         "numWorkers" => workers: u32 = 0;
     }
 }

@@ -29,7 +29,7 @@ const NOTHING_IS_COPIED: &str = "objects are never copied";
 
 /// Keys without an effect: their sections, the values for which users are warned, and the reason.
 const NO_EFFECT: &[(&[&str], &str, EnablingValues, &str)] = &[
-    (&["storage"], "fastRestart", EnablingValues::If(true), "a start is always fast"),
+    (&["storage"], "fastRestart", EnablingValues::If(true), "startup is always fast"),
     (
         STORES,
         "hydrateBlobOnRead",

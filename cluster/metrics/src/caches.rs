@@ -4,15 +4,12 @@ use crate::{Counters, Gauges};
 
 static READS: Counters<2> = Counters::new(
     "zot_cache_reads_total",
-    "Reads that a cache answered (hit) or not (miss): images of other registries (images), and content of S3 on the local disk (disk).",
+    "Cache lookups by result (hit, miss), for the pull-through cache (images) and the blob cache (disk).",
     ["cache", "result"],
 );
 
-static BYTES: Gauges<1> = Gauges::new(
-    "zot_cache_bytes",
-    "Content in a cache: content of S3 on the local disk (disk).",
-    ["cache"],
-);
+static BYTES: Gauges<1> =
+    Gauges::new("zot_cache_bytes", "Size of cached content, for the blob cache (disk).", ["cache"]);
 
 /// A cache.
 #[derive(Clone, Copy, Debug)]

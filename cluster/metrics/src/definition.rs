@@ -34,7 +34,11 @@ impl<V: Collector + Clone + 'static, const LABELS: usize> MetricDefinition<V, LA
             register(vector.clone()).map(|()| vector)
         };
         let made = || {
-            registered().inspect_err(|error| tracing::error!(metric = self.name, %error, "a metric cannot be served")).ok()
+            registered()
+                .inspect_err(
+                    |error| tracing::error!(metric = self.name, %error, "cannot register a metric"),
+                )
+                .ok()
         };
         self.vector.get_or_init(made).as_ref()
     }

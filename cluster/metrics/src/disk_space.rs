@@ -12,12 +12,12 @@ use crate::Gauges;
 
 static FREE: Gauges<1> = Gauges::new(
     "zot_disk_free_bytes",
-    "Space that is left on the disk of a local directory of this process.",
+    "Free space on the file system of a local directory of this process.",
     ["directory"],
 );
 static SIZE: Gauges<1> = Gauges::new(
     "zot_disk_size_bytes",
-    "Size of the disk of a local directory of this process.",
+    "Size of the file system of a local directory of this process.",
     ["directory"],
 );
 

@@ -19,26 +19,36 @@ pub(crate) fn write(text: &mut String) {
     let page = rustix::param::page_size() as f64;
     let open = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
     let metrics = [
-        ("process_cpu_seconds_total", "counter", "Processor time in seconds.", cpu),
+        (
+            "process_cpu_seconds_total",
+            "counter",
+            "Total user and system CPU time, in seconds.",
+            cpu,
+        ),
         (
             "process_resident_memory_bytes",
             "gauge",
-            "Memory in use.",
+            "Resident memory size, in bytes.",
             field(&stat, 24).map(|pages| pages * page),
         ),
-        ("process_virtual_memory_bytes", "gauge", "Memory that is reserved.", field(&stat, 23)),
+        (
+            "process_virtual_memory_bytes",
+            "gauge",
+            "Virtual memory size, in bytes.",
+            field(&stat, 23),
+        ),
         ("process_threads", "gauge", "Threads.", field(&stat, 20)),
-        ("process_open_fds", "gauge", "Open files and connections.", open),
+        ("process_open_fds", "gauge", "Number of open file descriptors.", open),
         (
             "process_max_fds",
             "gauge",
-            "Limit on open files and connections.",
+            "Maximum number of open file descriptors.",
             getrlimit(Resource::Nofile).current.map(|most| most as f64),
         ),
         (
             "process_start_time_seconds",
             "gauge",
-            "Start of the process, in seconds since 1970.",
+            "Start time of the process, in seconds since the Unix epoch.",
             *START,
         ),
     ];

@@ -13,16 +13,10 @@ static SECONDS_OF_CALLS: Histograms<2> = Histograms::new(
     ["store", "call"],
     SECONDS,
 );
-static ERRORS: Counters<2> = Counters::new(
-    "zot_store_errors_total",
-    "Calls that failed, by store and call.",
-    ["store", "call"],
-);
-static RETRIES: Counters<1> = Counters::new(
-    "zot_store_retries_total",
-    "Calls that were made again after a failure, by store.",
-    ["store"],
-);
+static ERRORS: Counters<2> =
+    Counters::new("zot_store_errors_total", "Failed calls, by store and call.", ["store", "call"]);
+static RETRIES: Counters<1> =
+    Counters::new("zot_store_retries_total", "Retried calls, by store.", ["store"]);
 
 /// A disk or service that holds data.
 #[derive(Clone, Copy, Debug)]

@@ -91,7 +91,7 @@ impl ClaimSecrets {
         {
             tracing::error!(
                 error,
-                "could not use the new `cluster.claimKeyFile`: the secrets that this process knows stay valid, correct the file"
+                "could not load the new `cluster.claimKeyFile`: the current secrets stay valid, correct the file"
             );
         }
     }
@@ -107,7 +107,7 @@ impl ClaimSecrets {
             .is_some_and(|newest| valid.iter().all(|known| known.secret != *newest))
         {
             tracing::info!(
-                "this process has the new secret of the cluster, and still accepts the old one"
+                "this process has the new cluster secret, and still accepts the old one"
             );
         }
         let mut next: Vec<ValidSecret> =
@@ -119,7 +119,7 @@ impl ClaimSecrets {
             if known.ends.is_none() {
                 let hours = VALID_AFTERWARDS.as_secs() / 3600;
                 tracing::info!(
-                    "the secret that `cluster.claimKeyFile` named before ends in this process in {hours} hours, or when it restarts"
+                    "the previous secret from `cluster.claimKeyFile` expires in this process in {hours} hours, or when it restarts"
                 );
             }
             next.push(ValidSecret { ends: known.ends.or(Some(now + VALID_AFTERWARDS)), ..known });
@@ -137,7 +137,7 @@ impl ClaimSecrets {
         valid.retain(|known| known.ends.is_none_or(|ends| ends > now));
         if valid.len() < before {
             self.keys.replace(valid.iter().map(|known| key(&known.secret)));
-            tracing::info!("a former secret of the cluster has ended in this process");
+            tracing::info!("a previous cluster secret has expired in this process");
         }
     }
 }

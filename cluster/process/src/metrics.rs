@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// zot has these labels too.
 static INFO: Gauges<4> = Gauges::new(
     "zot_info",
-    "The version and the commit of this program, which is 1.",
+    "Version and commit of this binary. The value is always 1.",
     ["binaryType", "version", "commit", "goVersion"],
 );
 
@@ -53,15 +53,14 @@ pub(crate) async fn serve(
     let Some(address) = &metrics.prometheus.listen else {
         if part == ServerProgram::Node {
             tracing::warn!(
-                "this node has no port for its metrics: set `extensions.metrics.prometheus.listen`"
+                "this node has no metrics port: set `extensions.metrics.prometheus.listen`"
             );
         }
         return Ok(());
     };
     let listener = bind(address).await.and_then(|socket| socket.listen(BACKLOG));
-    let listener = listener.with_context(|| {
-        format!("listen on {address}, as `extensions.metrics.prometheus.listen` says")
-    })?;
+    let listener = listener
+        .with_context(|| format!("listen on {address} (`extensions.metrics.prometheus.listen`)"))?;
     let path: Arc<str> = metrics.prometheus.path.as_str().into();
     tracing::info!("serving metrics at http://{}{path}", listener.local_addr()?);
     let stop = tasks.stop();
@@ -83,7 +82,7 @@ async fn accept(listener: TcpListener, path: Arc<str>) {
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "could not accept a connection for metrics");
+                tracing::debug!(%error, "could not accept a metrics connection");
                 sleep(PAUSE).await;
             }
         }
@@ -97,7 +96,7 @@ async fn answer(connection: TcpStream, path: &str) {
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_WITHIN);
     if let Err(error) = builder.serve_connection(TokioIo::new(connection), service).await {
-        tracing::debug!(%error, "a connection for metrics broke");
+        tracing::debug!(%error, "a metrics connection failed");
     }
 }
 

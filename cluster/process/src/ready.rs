@@ -24,7 +24,7 @@ pub fn ready(path: &Path, ask: impl AsyncFnOnce(Config) -> anyhow::Result<()>) -
     let asked = runtime.context("start a thread").and_then(|runtime| {
         let answer =
             runtime.block_on(async { tokio::time::timeout(ANSWER_WITHIN, ask(config)).await });
-        answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no answer within {ANSWER_WITHIN:?}")))
+        answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {ANSWER_WITHIN:?}")))
     });
     match asked {
         Ok(()) => ExitCode::SUCCESS,

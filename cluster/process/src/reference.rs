@@ -12,16 +12,15 @@ use crate::output;
 /// The commands that describe a program.
 #[derive(Debug, Subcommand)]
 pub enum ReferenceCommand {
-    /// Print what a shell needs to complete the command line. For bash, for example: source
-    /// <(zot completions bash)
+    /// Print a shell completion script. For bash, for example: source <(zot completions bash)
     Completions {
         /// The shell.
         shell: Shell,
     },
-    /// Write the manual pages of the program and of its commands to a directory.
+    /// Write the man pages of all commands to a directory.
     #[command(hide = true)]
     Manual {
-        /// The directory, which is made if it is missing.
+        /// The directory, which is created if it is missing.
         directory: PathBuf,
     },
 }

@@ -90,7 +90,7 @@ impl ConfigWatcher {
         let path = self.path.clone();
         match tokio::task::spawn_blocking(move || Config::load(&path)).await {
             Ok(loaded) => self.take(loaded),
-            Err(error) => tracing::error!(%error, "could not read the configuration again"),
+            Err(error) => tracing::error!(%error, "could not reload the configuration"),
         }
     }
 

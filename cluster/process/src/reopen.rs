@@ -25,8 +25,8 @@ pub(crate) fn on_hangup(
             let reopened = logs.reopen().and_then(|()| audit.as_ref().map_or(Ok(()), AuditLog::reopen));
             reload.notify_one();
             match reopened {
-                Ok(()) => tracing::info!("opened the log files again"),
-                Err(error) => tracing::error!(error = %telemetry::chain(&error), "could not open the log files again"),
+                Ok(()) => tracing::info!("reopened the log files"),
+                Err(error) => tracing::error!(error = %telemetry::chain(&error), "could not reopen the log files"),
             }
         }
     });

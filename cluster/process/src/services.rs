@@ -35,7 +35,7 @@ impl AnsweringServices {
     }
 }
 
-/// Connects to every service. A service that does not answer is only a warning, because it may run
+/// Connects to every service. A service that does not respond is only a warning, because it may run
 /// when the registry starts.
 pub(crate) async fn ask(services: Vec<ExternalService>) -> (AnsweringServices, Vec<ConfigWarning>) {
     let asked: Vec<_> = services
@@ -60,11 +60,11 @@ async fn connect(address: String) -> Result<(), String> {
             .await
             .map_err(|_| format!("the host of {address} cannot be resolved"))?
             .collect();
-        let refused = |error: io::Error| format!("{address} does not answer: {}", error.kind());
+        let refused = |error: io::Error| format!("{address} does not respond: {}", error.kind());
         TcpStream::connect(resolved.as_slice()).await.map(drop).map_err(refused)
     });
     connected.await.unwrap_or_else(|_| {
-        Err(format!("{address} does not answer within {} seconds", ANSWER_WITHIN.as_secs()))
+        Err(format!("{address} does not respond within {} seconds", ANSWER_WITHIN.as_secs()))
     })
 }
 
@@ -91,7 +91,7 @@ mod tests {
         assert!(answering.is_at(&KeyPath::of("a")) && !answering.is_at(&KeyPath::of("b")));
         assert_eq!(
             warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            [format!("b: {address} does not answer: connection refused")]
+            [format!("b: {address} does not respond: connection refused")]
         );
     }
 }

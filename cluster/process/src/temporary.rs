@@ -12,7 +12,7 @@ pub fn provide_temporary_directory(config: &mut Config) -> anyhow::Result<Option
     }
     let directory = tempfile::Builder::new().prefix("zot-").tempdir();
     let directory = directory
-        .context("make a temporary directory; `storage.rootDirectory` can name another one")?;
+        .context("create a temporary directory; `storage.rootDirectory` can name another one")?;
     config.storage.keep_locally_in(directory.path());
     Ok(Some(directory))
 }

@@ -49,7 +49,7 @@ impl TraceExporter {
         let exporter = match exporter(&settings.collector()?) {
             Ok(exporter) => LoggingExporter { exporter, is_failing: AtomicBool::new(false) },
             Err(error) => {
-                tracing::warn!(error = %chain(error.as_ref()), "no traces are sent until this is mended and the registry starts again");
+                tracing::warn!(error = %chain(error.as_ref()), "tracing is disabled until this is fixed and the registry restarts");
                 return None;
             }
         };
@@ -70,7 +70,7 @@ impl TraceExporter {
 impl Drop for TraceExporter {
     fn drop(&mut self) {
         if let Err(error) = self.0.shutdown_with_timeout(FLUSH_WITHIN) {
-            tracing::debug!(%error, "could not send the last traces");
+            tracing::debug!(%error, "could not export the last traces");
         }
     }
 }
@@ -164,11 +164,11 @@ impl TraceHttpClient {
             .as_deref()
             .map(Url::parse)
             .transpose()
-            .context("use the URL of the collector")?;
+            .context("use the collector URL")?;
         if let Some(url) = &url {
             anyhow::ensure!(
                 ["http", "https"].contains(&url.scheme()),
-                "the URL of the collector must begin with http:// or https://"
+                "the collector URL must begin with http:// or https://"
             );
         }
         // The proxy of the environment cannot reach this machine's loopback addresses.
@@ -205,9 +205,9 @@ impl opentelemetry_sdk::trace::SpanExporter for LoggingExporter {
         let was_failing = self.is_failing.swap(sent.is_err(), Ordering::Relaxed);
         match &sent {
             Err(error) if !was_failing => {
-                tracing::warn!(%error, "the collector takes no traces: they are dropped until it does")
+                tracing::warn!(%error, "cannot export traces to the collector: they are dropped until it recovers")
             }
-            Ok(()) if was_failing => tracing::info!("the collector takes traces again"),
+            Ok(()) if was_failing => tracing::info!("exporting traces to the collector again"),
             _ => {}
         }
         sent

@@ -52,7 +52,7 @@ impl ConfigFindings {
 pub struct VerifyArguments {
     /// The configuration file: JSON, YAML or TOML.
     pub config: PathBuf,
-    /// Do not connect to the services that the file names.
+    /// Do not connect to the configured services.
     #[arg(long)]
     pub offline: bool,
 }

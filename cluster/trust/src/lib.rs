@@ -158,7 +158,7 @@ pub enum InvalidTrustedKey {
     NoCertificate,
     /// The text is a private key.
     #[error(
-        "this is a private key, which belongs to the signer alone; upload the public key or the certificate"
+        "this is a private key, which only the signer should have; upload the public key or the certificate"
     )]
     Private,
     /// The key has an unknown type.

@@ -46,7 +46,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $image.repository | default .Chart.Annotations.image }}:{{ $image.tag | default $tag }}
 {{- end }}
 
-{{/* What clients are led to: the gateways of a cluster, or the single registry. */}}
+{{/* The pods that serve clients: the gateways of a cluster, or the single registry. */}}
 {{- define "zot.clientSelector" -}}
 {{- if .Values.cluster.enabled -}}
 app.kubernetes.io/name: {{ include "zot.fullname" . }}-gateway

@@ -1,7 +1,7 @@
 {{- if .Values.httproute.enabled }}
 {{- $own := .Values.httproute.gateway }}
 {{- if not (or .Values.httproute.parentRefs $own.className) }}
-{{- fail "httproute.parentRefs: name the gateway that leads here, such as [{name: my-gateway}], or have one made with `httproute.gateway`" }}
+{{- fail "httproute.parentRefs: name the gateway to attach to, such as [{name: my-gateway}], or create one with `httproute.gateway`" }}
 {{- end }}
 {{- $backend := list (dict "name" (include "zot.fullname" .) "port" .Values.service.port) }}
 {{- if $own.className }}

@@ -1,6 +1,6 @@
 {{- if and .Values.metrics.enabled .Values.metrics.serviceMonitor.enabled }}
 {{- range .Values.cluster.enabled | ternary (list "gateway" "node") list }}
-# Leads Prometheus to each {{ . }}, whether it is ready or not.
+# Lets Prometheus scrape each {{ . }}, whether it is ready or not.
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,7 +37,7 @@ spec:
       interval: {{ .interval }}
       path: {{ .path }}
       {{- if $.Values.metrics.prometheusRule.enabled }}
-      # The alerts ask for this name.
+      # The alerts select this job name.
       relabelings: [{targetLabel: job, replacement: zot}]
       {{- end }}
       {{- with .scrapeTimeout }}

@@ -24,13 +24,13 @@ pub enum AuthOpenError {
     #[error(transparent)]
     Bearer(#[from] BearerError),
     /// The rules of `http.accessControl` are wrong.
-    #[error("compile the rules: {}", one_line(.problems))]
+    #[error("compile the access control policies: {}", one_line(.problems))]
     Rules {
         /// Each problem.
         problems: Vec<ConfigProblem>,
     },
     /// The store of sessions cannot be opened.
-    #[error("open the store of sessions")]
+    #[error("open the session store")]
     Sessions(#[source] BoxError),
     /// The keys for the cookies of sessions cannot be read.
     #[error("read http.auth.sessionKeysFile")]

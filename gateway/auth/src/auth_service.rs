@@ -106,7 +106,7 @@ impl AuthService {
         let issued = tokens.issue(login, SystemTime::now());
         issued
             .map(Some)
-            .map_err(|source| LoginRejection::Unavailable { what: "the cipher for tokens", source })
+            .map_err(|source| LoginRejection::Unavailable { what: "the token cipher", source })
     }
 
     /// Adds logins at other providers.

@@ -29,13 +29,13 @@ pub enum EgressError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The client cannot be made.
-    #[error("make a client")]
+    #[error("create an HTTP client")]
     Client(#[source] reqwest::Error),
     /// The request is malformed.
-    #[error("make a request")]
+    #[error("build a request")]
     Request(#[source] reqwest::Error),
     /// There was no answer, or it broke off.
-    #[error("ask {host}")]
+    #[error("contact {host}")]
     Unreachable {
         /// The host of the service.
         host: String,
@@ -44,7 +44,7 @@ pub enum EgressError {
         source: reqwest::Error,
     },
     /// The answer was too large.
-    #[error("ask {host}: the answer is larger than {ANSWER_BYTES_MAX} bytes")]
+    #[error("contact {host}: the response is larger than {ANSWER_BYTES_MAX} bytes")]
     TooLarge {
         /// The host of the service.
         host: String,

@@ -22,7 +22,7 @@ pub(crate) fn own_key(root: &Path) -> Key {
     }
     let path = root.join(FILE);
     read_or_create(&path).unwrap_or_else(|error| {
-        tracing::warn!(path = %path.display(), %error, "could not keep the key of tokens: docker has to log in again after a restart");
+        tracing::warn!(path = %path.display(), %error, "could not save the token key: docker has to log in again after a restart");
         *OF_THIS_PROCESS
     })
 }

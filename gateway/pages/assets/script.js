@@ -18,7 +18,7 @@ async function change(method, path, headers, body) {
 async function reason(answer) {
   const body = await answer.json().catch(() => ({}));
   const error = (body.errors || [])[0] || {};
-  return (error.detail && error.detail.reason) || error.message || `The registry answered ${answer.status}.`;
+  return (error.detail && error.detail.reason) || error.message || `The registry responded with ${answer.status}.`;
 }
 
 function tell(form, text) {
@@ -27,7 +27,7 @@ function tell(form, text) {
   place.hidden = !text;
 }
 
-// Browsers lend the clipboard only to pages with TLS. On others, an older command copies a selected text.
+// Browsers offer the clipboard API only to HTTPS pages. On others, an older command copies a selected text.
 async function copy(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   const field = document.createElement("textarea");
@@ -48,7 +48,7 @@ showButtons(document);
 // Loads the page again when the search knows of a change, which takes a moment.
 const reloadSoon = () => setTimeout(() => location.reload(), 1000);
 
-// Deletes tags, then shows their repository with a button that brings them back.
+// Deletes tags, then shows their repository with a button that restores them.
 async function deleteTags(repository, tags) {
   if (!confirm(`Delete ${tags.length === 1 ? `${repository}:${tags[0]}` : `${tags.length} tags of ${repository}: ${tags.join(", ")}`}?`)) return;
   const deleted = [];
@@ -65,7 +65,7 @@ async function restoreTags(repository, values) {
   const path = `/v2/${repository}/manifests/`;
   for (let at = 0; at < values.length; at += 2) {
     const image = await ask("GET", path + values[at + 1], { Accept: "*/*" });
-    if (!image.ok) return alert(`The image of ${values[at]} was deleted too. An administrator can bring it back with: zot tags restore`);
+    if (!image.ok) return alert(`The image of ${values[at]} was deleted too. An administrator can restore it with: zot tags restore`);
     const answer = await change("PUT", path + values[at], { "Content-Type": image.headers.get("Content-Type") }, await image.arrayBuffer());
     if (!answer.ok) return alert(`${values[at]}: ${await reason(answer)}`);
   }
@@ -93,7 +93,7 @@ document.addEventListener("click", async (event) => {
     button.closest("tr")?.remove();
     reloadSoon();
   } else if (data.accept) {
-    if (!confirm(`Let clients have the new image of ${data.name} now?`)) return;
+    if (!confirm(`Accept the new image of ${data.name} now?`)) return;
     const answer = await change("PUT", data.accept);
     if (answer.ok) button.closest("tr").remove();
     else alert(await reason(answer));
@@ -161,7 +161,7 @@ function whyNoSession(form) {
       + "If it has no such address, an administrator must turn off http.auth.secureSession.";
   }
   if (!navigator.cookieEnabled) return "Your browser blocks cookies, which a login needs. Allow them for this registry.";
-  return "Your password is right, but no session started, probably because the registry's session store does not answer. "
+  return "Your password is right, but no session started, probably because the registry's session store does not respond. "
     + "Try again in a few seconds. If it still fails, an administrator finds the reason in the registry's log.";
 }
 
@@ -171,7 +171,7 @@ for (const form of all("form[data-login]")) {
     const bytes = new TextEncoder().encode(`${form.user.value}:${form.password.value}`);
     const credentials = btoa(String.fromCharCode(...bytes));
     const answer = await ask("GET", "/v2/", { Authorization: `Basic ${credentials}` });
-    if (!answer.ok) return tell(form, answer.status === 401 ? "The name or the password is wrong." : await reason(answer));
+    if (!answer.ok) return tell(form, answer.status === 401 ? "The user name or password is wrong." : await reason(answer));
     // Without a session, the next page would only lead back to this one.
     const { status } = await ask("GET", "/zot/auth/sessions");
     if (status === 401 || status === 503) tell(form, whyNoSession(form));

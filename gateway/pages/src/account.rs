@@ -58,7 +58,7 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
                         @for session in &account.sessions {
                             @let browser = browser(&session.user_agent);
                             tr {
-                                td title=(session.user_agent) { (browser) @if session.is_own { span.badge { "this one" } } }
+                                td title=(session.user_agent) { (browser) @if session.is_own { span.badge { "current" } } }
                                 td { (format::ago(session.begun_unix_ms, frame.now_unix_ms)) }
                                 td {
                                     @if !session.is_own {
@@ -73,18 +73,18 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
         }
         h2 { "API keys" }
         @match &account.keys {
-            None => p { "This registry has no API keys." },
+            None => p { "API keys are not enabled on this registry." },
             Some(keys) => {
-                p { "A key is used in place of your password, for example by " code { "docker login" } "." }
+                p { "Use a key in place of your password, for example with " code { "docker login" } "." }
                 @if !keys.is_empty() {
                     div.wide {
                         table {
-                            thead { tr { th { "Name" } th { "May do" } th { "Created" } th { "Used" } th { "Expires" } th { span.unseen { "Actions" } } } }
+                            thead { tr { th { "Name" } th { "Scopes" } th { "Created" } th { "Last used" } th { "Expires" } th { span.unseen { "Actions" } } } }
                             tbody {
                                 @for key in keys {
                                     tr {
                                         td { (key.label) }
-                                        td { @if key.scopes.is_empty() { "everything that you may do" } @else { (key.scopes.join(", ")) } }
+                                        td { @if key.scopes.is_empty() { "all your permissions" } @else { (key.scopes.join(", ")) } }
                                         td { (format::ago(key.created_unix_ms, frame.now_unix_ms)) }
                                         td { @if key.used_unix_ms > 0 { (format::ago(key.used_unix_ms, frame.now_unix_ms)) } @else { "never" } }
                                         td { @if key.expires_unix_ms > 0 { (format::date(key.expires_unix_ms)) } @else { "never" } }
@@ -99,10 +99,10 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
                     h3 { "New key" }
                     label { "Name" input name="label" required maxlength="100"; }
                     label { "Expires" input name="expires" type="date"; }
-                    label { "May do, such as " code { "team/**:read,create" } " (everything if empty)" input name="scopes"; }
+                    label { "Scopes, such as " code { "team/**:read,create" } " (all your permissions if empty)" input name="scopes"; }
                     p.error role="alert" hidden {}
                     button.main { "Create key" }
-                    p.secret role="status" hidden { "Copy the key now, it is not shown again: " code {} " " button type="button" data-copy hidden { "Copy" } }
+                    p.secret role="status" hidden { "Copy the key now. It will not be shown again: " code {} " " button type="button" data-copy hidden { "Copy" } }
                 }
                 noscript { p { "Creating and revoking keys needs JavaScript." } }
             }
@@ -137,7 +137,7 @@ fn browser(user_agent: &str) -> String {
     match (named(&BROWSERS), named(&SYSTEMS)) {
         (Some(browser), Some(system)) => format!("{browser} on {system}"),
         (Some(browser), None) => browser.to_owned(),
-        (None, _) if user_agent.is_empty() => "an unknown program".to_owned(),
+        (None, _) if user_agent.is_empty() => "unknown client".to_owned(),
         (None, _) => user_agent.to_owned(),
     }
 }
@@ -162,7 +162,7 @@ mod tests {
                 "Safari on iPhone",
             ),
             ("curl/8.14.1", "curl/8.14.1"),
-            ("", "an unknown program"),
+            ("", "unknown client"),
         ] {
             assert_eq!(browser(user_agent), name);
         }

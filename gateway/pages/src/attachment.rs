@@ -55,6 +55,6 @@ fn table(packages: &[ListedPackage]) -> Markup {
                 }
             }
         }
-        @if packages.len() > PACKAGES { p { "The file below has all packages." } }
+        @if packages.len() > PACKAGES { p { "The file below lists all packages." } }
     }
 }

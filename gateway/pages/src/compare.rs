@@ -64,7 +64,7 @@ pub fn compare(
             "An upgrade from " a href=(link::image(repository, before)) { (before) } " to "
             a href=(link::image(repository, after)) { (after) } " pulls " strong { (format::size(comparison.pulled_bytes())) }
             @if !platform.is_empty() { " for " (platform) } ". "
-            a href=(link::comparison(repository, after, before)) { "The other way round" }
+            a href=(link::comparison(repository, after, before)) { "Swap" }
         }
         (choice(compared))
         h2 { "What changed" }
@@ -183,7 +183,7 @@ fn file_changes(changes: &FileChanges, before: &str, after: &str) -> Markup {
         } @else {
             p {
                 (format::number(*added as u64)) " new, " (format::number(*removed as u64)) " gone, " (format::number(*changed as u64)) " with other content. "
-                @if added + removed + changed > largest.len() { "These differ most in size:" }
+                @if added + removed + changed > largest.len() { "Largest size differences:" }
             }
             div.wide {
                 table {

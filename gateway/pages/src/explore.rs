@@ -30,7 +30,7 @@ const ORDERS: [(BrowseOrder, &str); 5] = [
 const EXAMPLES: [(&str, &str); 6] = [
     ("team/app:v2", "an image, also with the registry's address or in a command"),
     (":v2", "a tag in all repositories"),
-    ("8a9a021", "a commit, or the beginning of a digest"),
+    ("8a9a021", "a commit, or a digest prefix"),
     ("team=logistics", "a label"),
     ("CVE-2024-3094", "a vulnerability"),
     ("gateway platform", "words of names and descriptions, in any order"),
@@ -62,7 +62,7 @@ pub fn explore(
         form.filters action="/explore" {
             @if !wanted.text.is_empty() { input type="hidden" name="search" value=(wanted.text); }
             @if !wanted.within.is_empty() { input type="hidden" name="in" value=(wanted.within); }
-            label { "System " (choice("os", &wanted.os, &SYSTEMS)) }
+            label { "OS " (choice("os", &wanted.os, &SYSTEMS)) }
             label { "Architecture " (choice("arch", &wanted.arch, &ARCHITECTURES)) }
             label { input type="checkbox" name="signed" checked[wanted.is_signed]; " Signed" }
             label { "Sort by " (sortings(orders, wanted.sorting)) }
@@ -80,7 +80,7 @@ pub fn explore(
 
 fn nothing() -> Markup {
     html! {
-        p { "Nothing was found. The search understands:" }
+        p { "No results. You can search for:" }
         table.values { tbody { @for (text, meaning) in EXAMPLES { tr { th scope="row" { code { (text) } } td.long { (meaning) } } } } }
     }
 }
@@ -116,7 +116,7 @@ pub(crate) fn rows(repositories: &[RepositoryView], frame: &PageFrame) -> Markup
                     a.name href=(link::repository(repository.name.as_str())) { (repository.name) }
                     (format::kind(repository.kind))
                     (format::signatures(&repository.signatures))
-                    @if repository.is_starred { " " span.badge title="You starred it" { "★" } }
+                    @if repository.is_starred { " " span.badge title="Starred" { "★" } }
                     @if !repository.description.is_empty() { p { (beginning(&repository.description)) } }
                     p.quiet {
                         @if repository.tags == 0 { "no tags, deleted ones can be restored" }

@@ -97,7 +97,7 @@ impl PageFrame {
                     script src=(PageAsset::Script.path()) defer {}
                 }
                 body {
-                    a.skip href="#content" { "Skip to the content" }
+                    a.skip href="#content" { "Skip to content" }
                     header {
                         nav aria-label="Main" {
                             a.logo href="/home" {
@@ -149,7 +149,7 @@ pub(crate) fn pager(
     let end = wanted.offset + shown;
     let count = |number: usize| format::number(number as u64);
     html! {
-        nav.pager aria-label="Pages" {
+        nav.pager aria-label="Pagination" {
             @if wanted.offset > 0 {
                 a rel="prev" href=(link::part(path, wanted, wanted.offset.saturating_sub(wanted.limit))) { "← Previous" }
             }

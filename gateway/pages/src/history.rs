@@ -32,7 +32,7 @@ pub(crate) fn just_deleted(name: &str, history: &TagHistory) -> Markup {
                         code { (past.tag) }
                     }
                     @if deleted.len() == 1 { " was deleted. " } @else { " were deleted. " }
-                    @if history.can_restore { (restore(name, deleted, "Bring back", true)) }
+                    @if history.can_restore { (restore(name, deleted, "Undo", true)) }
                 }
             }
         }
@@ -44,7 +44,7 @@ pub(crate) fn earlier(frame: &PageFrame, name: &str, history: &TagHistory) -> Ma
     let TagHistory { deleted, replaced, left_out, can_restore, .. } = history;
     html! {
         @if !deleted.is_empty() || !replaced.is_empty() {
-            h2 id="history" { "Deleted and earlier tags" }
+            h2 id="history" { "Tag history" }
             div.wide {
                 table.stack {
                     thead { tr { th { "Tag" } th { "Pointed to" } th { "Pushed" } th { "Until" } th { span.unseen { "Actions" } } } }

@@ -25,13 +25,13 @@ pub fn home(frame: &PageFrame, view: &HomeView) -> String {
                 (format::count(names.tags as u64, "tag", "tags")) ", " (format::size(size))
             }
             div.columns {
-                (list("Yours", &view.own, frame))
-                (list("Pushed last", &view.recent, frame))
-                (list("Pulled most", &view.popular, frame))
+                (list("Your repositories", &view.own, frame))
+                (list("Recently pushed", &view.recent, frame))
+                (list("Most pulled", &view.popular, frame))
             }
             h2 { "By name" }
             (space(names))
-            p.quiet { "Layers that several repositories share are stored once, so the disk holds less." }
+            p.quiet { "Layers that several repositories share are stored once, so actual disk usage is lower." }
         }
     };
     frame.page("Images", &content)

@@ -52,14 +52,14 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
         @if around.manifests.len() > 1 { (platforms(name, tag, around, *shown)) }
         @match manifest {
             Some(manifest) => (contents(frame, name, tag, manifest)),
-            None => p { "The manifests of this image are not here." },
+            None => p { "The manifests of this image are not stored in this registry." },
         }
         @if let Some(text) = readme { h2 { "Description" } div.text { (markdown(text)) } }
         // Scanners know images only.
         @if *kind == ArtifactKind::Image { (vulnerabilities(frame, &format!("{name}:{tag}"), scan, manifest)) }
-        (values("Rules for pulls", rules, false))
+        (values("Pull policies", rules, false))
         (attached(name, tag, &around.referrers))
-        (related("Built on", "bases", &around.bases, frame))
+        (related("Base images", "bases", &around.bases, frame))
         (derived(around, frame))
         (earlier(frame, name, history))
     };
@@ -118,14 +118,14 @@ fn summary(
         parts.push(("attached", count(around.referrers.len(), "attached", "attached")));
     }
     if let Some(base) = around.bases.first() {
-        parts.push(("bases", format!("built on {}:{}", base.repository, base.tag)));
+        parts.push(("bases", format!("based on {}:{}", base.repository, base.tag)));
     }
     if around.derived.total > 0 {
-        let derived = count(around.derived.total, "image built on it", "images built on it");
+        let derived = count(around.derived.total, "derived image", "derived images");
         parts.push(("derived", derived));
     }
     html! {
-        nav.parts aria-label="Parts of this page" {
+        nav.parts aria-label="Sections of this page" {
             @for (id, text) in parts { a href={ "#" (id) } { (text) } }
         }
     }

@@ -156,8 +156,8 @@ pub(crate) fn attached(name: &str, tag: &str, referrers: &[Descriptor]) -> Marku
 pub(crate) fn kind(referrer: &Descriptor) -> &str {
     let kind = referrer.artifact_type.as_deref().unwrap_or(referrer.media_type.as_str());
     match kind {
-        _ if kind.contains("spdx") => "Bill of materials (SPDX)",
-        _ if kind.contains("cyclonedx") => "Bill of materials (CycloneDX)",
+        _ if kind.contains("spdx") => "SBOM (SPDX)",
+        _ if kind.contains("cyclonedx") => "SBOM (CycloneDX)",
         _ if kind.contains("in-toto") => "Attestation (in-toto)",
         _ if kind.contains("cosign") || kind.contains("sigstore") => {
             "Signature or attestation (cosign)"
@@ -194,7 +194,7 @@ pub(crate) fn related(title: &str, id: &str, images: &[ImageView], frame: &PageF
 pub(crate) fn derived(around: &ImageAround, frame: &PageFrame) -> Markup {
     let left = around.derived.total - around.derived.entries.len();
     html! {
-        (related("Images built on it", "derived", &around.derived.entries, frame))
+        (related("Derived images", "derived", &around.derived.entries, frame))
         @if let Some(layer) = around.last_layer.filter(|_| left > 0) {
             p { a href=(link::search(&layer.to_string())) { "Show all " (format::number(around.derived.total as u64)) } }
         }

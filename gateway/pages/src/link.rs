@@ -37,7 +37,7 @@ pub(crate) fn parts_of(name: &str) -> Markup {
     let parts = ends.filter_map(|end| name.get(..end));
     html! {
         @if name.contains('/') {
-            nav.path aria-label="Parts of the name" {
+            nav.path aria-label="Breadcrumb" {
                 @for part in parts {
                     a href=(within(part)) { (part.rsplit('/').next().unwrap_or(part)) } " / "
                 }

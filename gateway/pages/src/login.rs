@@ -25,7 +25,7 @@ pub struct LoginPage {
 pub fn login(frame: &PageFrame, login: &LoginPage) -> String {
     let content = html! {
         h1 { "Log in" }
-        @if login.has_ended { p.notice role="status" { "Your session has ended. Log in again to go on." } }
+        @if login.has_ended { p.notice role="status" { "Your session has ended. Log in again to continue." } }
         div.narrow {
             @if login.has_passwords {
                 form data-login data-back=(login.back) data-https[login.needs_https] {
@@ -39,7 +39,7 @@ pub fn login(frame: &PageFrame, login: &LoginPage) -> String {
             @for (key, name) in &login.providers {
                 p { a.button href={ "/zot/auth/login?provider=" (encoded(key)) "&callback_ui=" (encoded(&login.back)) } { "Log in with " (name) } }
             }
-            @if login.admits_guests { p { a href=(login.back) { "Continue without a login" } } }
+            @if login.admits_guests { p { a href=(login.back) { "Continue without logging in" } } }
         }
     };
     frame.page("Log in", &content)

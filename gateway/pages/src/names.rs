@@ -41,7 +41,7 @@ pub(crate) fn space(groups: &NameGroups) -> Markup {
             }
         }
         @if groups.others > 0 {
-            p.quiet { "These take most space. " (format::count(groups.others as u64, "name is", "names are")) " not in this list: search for them." }
+            p.quiet { "These use the most space. " (format::count(groups.others as u64, "name is", "names are")) " not in this list: search for them." }
         }
     }
 }

@@ -57,7 +57,7 @@ pub fn repository(frame: &PageFrame, page: &RepositoryPage<'_>) -> String {
             button { "Apply" }
         }
         @if found.images.entries.is_empty() {
-            p { @if view.tags == 0 { "This repository has no tags." } @else { "There are no such tags." } }
+            p { @if view.tags == 0 { "This repository has no tags." } @else { "No tags match." } }
         } @else {
             (tags(frame, &path, name, &found.images.entries))
             (pager(&path, wanted, found.images.entries.len(), found.images.total))

@@ -57,7 +57,7 @@ pub(crate) fn vulnerabilities(
     let report = match scan {
         ImageScanState::Off => return html! {},
         ImageScanState::Waiting => {
-            return html! { h2 id="vulnerabilities" { "Vulnerabilities" } p.quiet { "This image was not scanned yet." } };
+            return html! { h2 id="vulnerabilities" { "Vulnerabilities" } p.quiet { "This image has not been scanned yet." } };
         }
         ImageScanState::Done(report) => report,
     };
@@ -93,7 +93,7 @@ pub(crate) fn table(found: &[Vulnerability], details: Option<&ManifestDetails>) 
     html! {
         div.wide {
             table.stack {
-                thead { tr { th { "Vulnerability" } th { "Severity" } th { "Package" } th { "Fixed in" } @if has_layers { th { "Brought by" } } th { "Title" } } }
+                thead { tr { th { "Vulnerability" } th { "Severity" } th { "Package" } th { "Fixed in" } @if has_layers { th { "Added by" } } th { "Title" } } }
                 tbody { @for found in found { (row(found, details.filter(|_| has_layers))) } }
             }
         }

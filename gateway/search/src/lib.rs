@@ -125,15 +125,17 @@ pub enum RegistryCallScope<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SearchUnavailable {
     /// Not even the names of all repositories are known yet.
-    #[error("the search has not read all images yet since the start: try again in a moment")]
+    #[error("the search index is still being built: try again in a moment")]
     Beginning,
     /// So many repositories are still to be read.
     #[error(
-        "the search has not read all images yet since the start, {0} repositories are left: try again in a moment"
+        "the search index is still being built, {0} repositories are left: try again in a moment"
     )]
     Left(usize),
     /// There are too many images.
-    #[error("this registry has more than {MANIFESTS_MAX} images, which is too much for the search")]
+    #[error(
+        "this registry has more than {MANIFESTS_MAX} images, which exceeds the limit of the search index"
+    )]
     Full,
     /// The process is ending.
     #[error("the search was interrupted")]
@@ -236,12 +238,12 @@ impl ImageSearch {
         match (self.is_full.swap(is_full, Ordering::Relaxed), is_full) {
             (false, true) => {
                 tracing::error!(
-                    "the registry has more than {MANIFESTS_MAX} images, which is too much for the search: it answers no queries until some are deleted"
+                    "the registry has more than {MANIFESTS_MAX} images, which exceeds the limit of the search index: queries fail until some are deleted"
                 );
             }
-            (true, false) => tracing::info!(
-                "the search has room for all images of the registry again, and answers queries"
-            ),
+            (true, false) => {
+                tracing::info!("the search index has room for all images again, and serves queries")
+            }
             _ => {}
         }
     }

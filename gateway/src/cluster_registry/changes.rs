@@ -86,7 +86,7 @@ async fn follow(dialer: NodeDialer, address: String, reports: mpsc::Sender<Regis
     loop {
         let mut is_followed = false;
         if let Err(error) = follow_once(&dialer, &address, &reports, &mut is_followed).await {
-            tracing::debug!(address, %error, "cannot follow what a node changes, trying again");
+            tracing::debug!(address, %error, "cannot watch a node's changes, retrying");
         }
         if is_followed {
             ended = Some(Instant::now());

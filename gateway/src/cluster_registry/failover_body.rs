@@ -59,7 +59,7 @@ impl FailoverBody {
         let mut body = self.body.lock();
         if body.given.is_none() {
             return Err(unavailable(
-                "a node stopped answering after it had received a part of the request's body",
+                "a node stopped responding after it had received part of the request body",
             ));
         }
         body.lent += 1;

@@ -80,7 +80,7 @@ pub(super) async fn follow(
                 pause = PAUSE_FIRST;
                 let address = source.address;
                 if let Err(error) = follow_one(&directory, source).await {
-                    tracing::warn!(address, error = %chain(&*error), "a node stopped sending the cluster's views: another one is asked");
+                    tracing::warn!(address, error = %chain(&*error), "a node stopped sending the cluster's views: trying another one");
                 }
             }
             Err(error) => {

@@ -38,7 +38,7 @@ async fn look_for(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
     if !directory.is_refused_by(&backend.address) {
         tracing::warn!(
             address = backend.address,
-            "{} does not answer: requests go to other nodes first",
+            "{} is not responding: requests go to other nodes first",
             backend.address
         );
     }
@@ -56,5 +56,5 @@ async fn look_for(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
     }
     // If the member is lost again, it is looked for again.
     backend.find();
-    tracing::info!(address = backend.address, "{} gets requests as before", backend.address);
+    tracing::info!(address = backend.address, "{} receives requests again", backend.address);
 }

@@ -165,7 +165,7 @@ impl MemberBackend {
         if self.cut_off.lock().replace(Instant::now() + CUT_OFF_FOR).is_none() {
             tracing::warn!(
                 address = self.address,
-                "{} does not reach a store: requests go to other nodes first",
+                "{} cannot reach a store: requests go to other nodes first",
                 self.address
             );
         }

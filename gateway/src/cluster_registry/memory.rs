@@ -54,7 +54,7 @@ impl ViewMemory for RedisMemory {
         if let Err(error) =
             self.redis.set(&self.key, &self.keys.seal_note(&text), REMEMBERED_FOR).await
         {
-            tracing::debug!(error = %chain(&error), "could not remember the nodes of the cluster in Redis");
+            tracing::debug!(error = %chain(&error), "could not save the cluster's nodes in Redis");
         }
     }
 }

@@ -124,7 +124,7 @@ impl ClusterRegistry {
                 format!("{address} is starting: {}", starting.doing).into()
             })
         };
-        (!self.is_ready()).then(|| starting().unwrap_or("no storage node answers".into()))
+        (!self.is_ready()).then(|| starting().unwrap_or("no storage node responds".into()))
     }
 
     /// Returns the newest view.

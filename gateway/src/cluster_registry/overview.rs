@@ -52,7 +52,7 @@ impl ClusterRegistry {
         };
         let answer = timeout(ANSWERS_WITHIN, asking)
             .await
-            .unwrap_or_else(|_| Err("it does not answer".to_owned()));
+            .unwrap_or_else(|_| Err("it does not respond".to_owned()));
         let (status, activity): (Option<ClusterState>, Result<BackgroundActivity, String>) =
             answer.unwrap_or_else(|reason| (None, Err(reason)));
         (status, StorageProcess { node: Some(member.id), activity })
@@ -61,7 +61,7 @@ impl ClusterRegistry {
 
 fn reason(error: PlaneError) -> String {
     match error {
-        PlaneError::Unavailable(_) => "it does not answer".to_owned(),
+        PlaneError::Unavailable(_) => "it does not respond".to_owned(),
         error => chain(&error).to_string(),
     }
 }

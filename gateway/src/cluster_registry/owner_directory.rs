@@ -129,7 +129,7 @@ impl OwnerDirectory {
     /// Notes that a node accepts calls of this gateway.
     pub(super) fn note_welcome(&self, address: &str) {
         if self.refusing.lock().remove(address) {
-            tracing::info!(address, "{address} takes requests of this gateway again");
+            tracing::info!(address, "{address} accepts requests from this gateway again");
         }
     }
 

@@ -52,8 +52,8 @@ pub(super) async fn watch(
 fn warn(lost: &[String], seeds: usize, correction: &str) {
     tracing::warn!(
         lost = lost.join(", "),
-        "{} of the {seeds} nodes that the configuration names are no members of the cluster any more: a gateway may not find it after a restart. \
-         Write into the file: {correction}",
+        "{} of the {seeds} nodes that the configuration names are no longer members of the \
+         cluster: a gateway may not find it after a restart. Update the file: {correction}",
         lost.len()
     );
 }
@@ -79,7 +79,7 @@ pub(super) async fn recall(
     let Some(view) = find_remembered(dialer, memory).await else { return false };
     tracing::warn!(
         view = view.number,
-        "no node that the configuration names leads to the cluster: found it by the nodes that Redis remembers"
+        "no configured node leads to the cluster: found it through the nodes saved in Redis"
     );
     directory.take(view);
     true

@@ -167,7 +167,7 @@ fn leaves_open(error: &RegistryError) -> bool {
 /// it is soon over.
 fn contested(error: RegistryError, body: &FailoverBody) -> RegistryError {
     if matches!(error, RegistryError::UploadBusy { .. }) && body.was_lent_again() {
-        return unavailable("a node that did not answer is still writing to the upload");
+        return unavailable("an unresponsive node is still writing to the upload");
     }
     error
 }

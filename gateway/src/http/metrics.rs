@@ -32,31 +32,31 @@ static REQUESTS: Counters<2> =
     Counters::new("zot_http_requests_total", "Requests, by method and status.", ["method", "code"]);
 static ENDPOINTS: Counters<4> = Counters::new(
     "zot_http_endpoint_requests_total",
-    "Requests, by endpoint, method, status, and whether the gateway decided on the answer or the registry behind it.",
+    "Requests, by endpoint, method, status, and whether the gateway or the registry behind it produced the response.",
     ["endpoint", "method", "code", "decided_by"],
 );
 static LATENCY: Histograms<1> = Histograms::new(
     "zot_http_method_latency_seconds",
-    "Time from a request to the end of its answer, by method.",
+    "Time from a request to the end of its response, by method.",
     ["method"],
     SECONDS,
 );
 static FIRST_BYTE: Histograms<1> = Histograms::new(
     "zot_http_first_byte_seconds",
-    "Time from a request to the first byte of the answer's body, by endpoint.",
+    "Time from a request to the first byte of the response body, by endpoint.",
     ["endpoint"],
     SECONDS,
 );
 static BYTES: Counters<1> = Counters::new(
     "zot_http_body_bytes_total",
-    "Bytes in the bodies of requests (in) and answers (out).",
+    "Bytes in request bodies (in) and response bodies (out).",
     ["direction"],
 );
 static RECEIVED: LazyLock<Counter> = LazyLock::new(|| BYTES.of(["in"]));
 static SENT: LazyLock<Counter> = LazyLock::new(|| BYTES.of(["out"]));
 static REPOSITORY_LATENCY: Histograms<1> = Histograms::new(
     "zot_http_repo_latency_seconds",
-    "Time from a request to the end of its answer, by repository.",
+    "Time from a request to the end of its response, by repository.",
     ["repo"],
     AVERAGE,
 );

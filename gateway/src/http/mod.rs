@@ -397,7 +397,7 @@ fn refuse(
     if let Some(fault) = refusal.fault() {
         let (method, path, error) = (&head.method, head.uri.path(), chain(fault));
         if refusal.status() == StatusCode::SERVICE_UNAVAILABLE {
-            tracing::warn!(%request, %method, path, %error, "request could not be answered for now");
+            tracing::warn!(%request, %method, path, %error, "request failed temporarily");
         } else {
             tracing::error!(%request, %method, path, %error, "request failed");
         }

@@ -280,7 +280,7 @@ impl LoggedBody {
             request = %self.report.request,
             path = self.report.head.uri.path(),
             error = %chain(&*error),
-            "response broke off after {} bytes of its body",
+            "response aborted after {} bytes of its body",
             self.report.body_bytes
         );
         error

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use zot_process::{ReferenceCommand, VerifyArguments};
 
-/// The gateway of a clustered registry: answers clients, and gets images from the storage nodes.
+/// The gateway of a clustered registry: serves clients, and forwards their requests to the storage
+/// nodes.
 #[derive(Debug, Parser)]
 #[command(name = "zot-gateway", disable_version_flag = true)]
 pub(crate) struct GatewayArguments {
-    /// Show the versions of the program and of the OCI distribution specification.
+    /// Show the versions of this binary and of the OCI distribution specification.
     #[arg(short = 'v', long, global = true)]
     pub(crate) version: bool,
     #[command(subcommand)]
@@ -24,10 +25,9 @@ pub(crate) enum GatewayCommand {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
     },
-    /// Check a configuration file, and the files and services that it names. Nothing is changed.
+    /// Validate a configuration file, and the files and services that it names. Changes nothing.
     Verify(VerifyArguments),
-    /// Exit with 0 if the gateway on this host is ready for requests. For health checks that run a
-    /// command.
+    /// Exit with 0 if the gateway on this host is ready for requests. For exec health checks.
     Ready {
         /// The configuration file that the gateway was started with.
         config: PathBuf,

@@ -89,7 +89,7 @@ impl RuleVerdict {
     /// Refuses an image for a `missing` signature. The `advice` is for one that has none at all.
     fn unsigned(missing: &str, rejection: &SignatureRejection, advice: &str) -> Self {
         let detail = rejection.detail().unwrap_or_else(|| {
-            format!("{advice}, or ask for the right to pull unsigned images (`readUnsigned`)")
+            format!("{advice}, or ask for permission to pull unsigned images (`readUnsigned`)")
         });
         Self::refused(format!("{missing}: {detail}"))
     }
@@ -147,7 +147,7 @@ impl PullRuleJudge {
             verdict.allowed_tag = self.allowed_tag(repository).await;
             verdict.reason += &match &verdict.allowed_tag {
                 Some(tag) => format!("; the newest tag that can be pulled is {tag}"),
-                None => "; no other tag is known to be better".to_owned(),
+                None => "; no tag that can be pulled is known".to_owned(),
             };
         }
         let verdict = Arc::new(verdict);
@@ -181,7 +181,7 @@ impl PullRuleJudge {
                 return tag.clone();
             }
             let found = repository.newest_allowed_tag().await.unwrap_or_else(|error| {
-                tracing::debug!(repository = %repository.name, %error, "could not look for a tag that can be pulled");
+                tracing::debug!(repository = %repository.name, %error, "could not search for a tag that can be pulled");
                 None
             });
             known.insert(repository.name.clone(), (Instant::now(), found.clone()));
@@ -199,7 +199,7 @@ fn keys(repository: &RuledRepository<'_>) -> u64 {
 impl RuledRepository<'_> {
     async fn judge(&self, rule: PullRule, image: &WantedImage<'_>) -> Result<RuleVerdict> {
         if !images::is_image(image.media_type, image.manifest) {
-            return Ok(RuleVerdict::allowed("it is no image that a client unpacks"));
+            return Ok(RuleVerdict::allowed("it is not a runnable image"));
         }
         match rule {
             PullRule::Signature => self.judge_signature(image).await,
@@ -230,10 +230,12 @@ impl RuledRepository<'_> {
             Ok(TrustedSigner { name, provenance: Some(found), .. }) => {
                 let (builder, sources) = (&found.builder, found.sources.join(", "));
                 let signer = key_label(&name);
-                RuleVerdict::allowed(format!("built by {builder} from {sources}, says {signer}"))
+                RuleVerdict::allowed(format!(
+                    "built by {builder} from {sources}, attested by {signer}"
+                ))
             }
             other => RuleVerdict::unsigned(
-                "no trusted signer says that the image comes from a builder and a source that the rules of this repository name",
+                "no trusted signer attests that the image comes from a builder and source that this repository's pull policy allows",
                 &other.err().unwrap_or_default(),
                 "attach provenance to it",
             ),

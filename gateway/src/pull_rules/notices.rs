@@ -17,7 +17,7 @@ const NOTICES_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 
 static REFUSED: Counters<2> = Counters::new(
     "zot_pull_rule_refused_images_total",
-    "Images that a rule for pulls refused, or would refuse without its dry run. Each counts once an hour.",
+    "Images that a pull policy refused, or would refuse if it were not a dry run. Each counts once an hour.",
     ["rule", "dry_run"],
 );
 
@@ -50,9 +50,9 @@ impl RuleNotices {
         let rule = rule.as_str();
         REFUSED.of([rule, if is_dry_run { "true" } else { "false" }]).add(1);
         if is_dry_run {
-            tracing::info!(%repository, %image, rule, reason, "a rule for pulls would refuse an image without its dry run");
+            tracing::info!(%repository, %image, rule, reason, "a pull policy would refuse an image (dry run)");
         } else {
-            tracing::info!(%repository, %image, rule, reason, "a rule for pulls refuses an image");
+            tracing::info!(%repository, %image, rule, reason, "a pull policy refuses an image");
         }
     }
 }

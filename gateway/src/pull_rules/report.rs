@@ -107,7 +107,7 @@ impl PullRuleReport {
         let images = repository.images(found).await?;
         if images.is_empty() {
             anyhow::bail!(
-                "{name} has no image here that a rule is about: an image of another registry is checked after its first pull"
+                "{name} has no image to which a pull policy applies: an upstream image is checked after its first pull"
             );
         }
         let mut checked = Vec::new();

@@ -21,7 +21,9 @@ pub(super) enum ScanFindings<T> {
 impl<T> ScanFindings<T> {
     pub(super) fn of(report: Option<&ScanReport>, weigh: impl FnOnce(&ScanReport) -> T) -> Self {
         match report {
-            None => Self::Unknown("the image is not scanned for vulnerabilities yet".to_owned()),
+            None => {
+                Self::Unknown("the image has not been scanned for vulnerabilities yet".to_owned())
+            }
             Some(report) if !report.error.is_empty() => Self::Unknown(format!(
                 "the image could not be scanned for vulnerabilities: {}",
                 report.error
@@ -116,11 +118,11 @@ impl fmt::Display for RefusingVulnerabilities {
         let more = self.found.len().saturating_sub(SHOWN_MAX) + self.left_out;
         match more {
             0 => {}
-            more if self.found.is_empty() => write!(f, "{more} for which the report has no room")?,
+            more if self.found.is_empty() => write!(f, "{more} omitted from the report")?,
             more => write!(f, " and {more} more")?,
         }
         for (id, until) in self.expired.iter().take(SHOWN_MAX) {
-            write!(f, "; the exception for {id} ended on {until}")?;
+            write!(f, "; the exception for {id} expired on {until}")?;
         }
         Ok(())
     }
@@ -208,7 +210,7 @@ mod tests {
         let rule = VulnerabilityRule { only_fixable: true, ..VulnerabilityRule::default() };
         assert_eq!(
             refusal(&rule, &report(Severity::Critical)).as_deref(),
-            Some("known vulnerabilities forbid this pull: 7 for which the report has no room")
+            Some("known vulnerabilities forbid this pull: 7 omitted from the report")
         );
         assert_eq!(refusal(&rule, &report(Severity::High)), None);
     }

@@ -149,7 +149,7 @@ impl ConnectionActivity {
         } else if !self.shared.load(Relaxed)
             && lasted(self.head_since.load(Relaxed), options.header_read_timeout)
         {
-            return TimeoutDecision::Cut("the client did not complete the head of a request");
+            return TimeoutDecision::Cut("the client did not finish sending the request headers");
         } else if lasted(self.idle_since.load(Relaxed), options.keep_alive_timeout) {
             return TimeoutDecision::Close;
         }

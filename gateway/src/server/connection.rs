@@ -95,7 +95,7 @@ impl ConnectionHandler {
     /// Serves one connection until it ends.
     pub(super) async fn serve(&self, stream: TcpStream, peer: SocketAddr) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%peer, %error, "could not switch off Nagle's algorithm");
+            tracing::debug!(%peer, %error, "could not disable Nagle's algorithm");
         }
         let Some(tls) = &self.tls else {
             let outlet = ZeroCopyQueue::default();
@@ -112,7 +112,7 @@ impl ConnectionHandler {
                 self.serve_stream(stream, peer, None).await;
             }
             Some(Ok(Err(error))) => tracing::debug!(%peer, %error, "tls handshake failed"),
-            Some(Err(_)) => tracing::debug!(%peer, "tls handshake took too long"),
+            Some(Err(_)) => tracing::debug!(%peer, "tls handshake timed out"),
             None => {}
         }
     }
@@ -185,7 +185,7 @@ impl ConnectionHandler {
                         if let Some(status) = refused_with(&error) {
                             self.gateway.unreadable(peer, status);
                         }
-                        tracing::debug!(%peer, %error, "connection broke");
+                        tracing::debug!(%peer, %error, "connection failed");
                     }
                     return;
                 }
@@ -196,7 +196,7 @@ impl ConnectionHandler {
                 () = self.cut.cancelled(), if draining => return,
                 () = look.as_mut() => match activity.verdict(&self.options) {
                     TimeoutDecision::Wait(time) => look.as_mut().reset(tokio::time::Instant::now() + time),
-                    TimeoutDecision::Cut(reason) => return tracing::debug!(%peer, reason, "cut a connection"),
+                    TimeoutDecision::Cut(reason) => return tracing::debug!(%peer, reason, "closed a connection"),
                     TimeoutDecision::Close => {
                         connection.as_mut().graceful_shutdown();
                         look.as_mut().reset(tokio::time::Instant::now() + self.options.header_read_timeout);

@@ -145,7 +145,7 @@ async fn drain(
     let cut = tasks.len();
     tracing::warn!(
         connections = cut,
-        "cut connections whose requests did not end within `http.limits.drainTimeout`"
+        "closed connections whose requests did not finish within `http.limits.drainTimeout`"
     );
     connections.cut();
     DrainResult { cut }

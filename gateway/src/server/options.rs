@@ -48,7 +48,7 @@ impl ServerOptions {
             tracing::warn!(
                 connections_max = room,
                 descriptors_max,
-                "`http.limits.connectionsMax` is more than the limit on open files allows, taking fewer connections"
+                "`http.limits.connectionsMax` exceeds the limit on open files, accepting fewer connections"
             );
         }
         Self { connections_max: self.connections_max.min(room), ..self }

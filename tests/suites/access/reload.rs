@@ -45,14 +45,14 @@ async fn who_may_do_what_changes_with_the_file() {
 #[tokio::test]
 async fn a_file_that_comes_after_the_configuration_that_names_it_is_taken_up() {
     let mut sandbox = Sandbox::start().await;
-    sandbox.tolerate_errors("could not apply the new logins");
+    sandbox.tolerate_errors("could not apply the new authentication");
     let client = sandbox.client();
     let users = sandbox.config_file().with_file_name("users");
     change(&sandbox.config_file(), |config| {
         config["http"]["auth"] = serde_json::json!({"htpasswd": {"path": users}})
     });
     wait::until("the rules were refused", async || {
-        sandbox.logs().text().contains("could not apply the new logins")
+        sandbox.logs().text().contains("could not apply the new authentication")
     })
     .await;
     client.get("/v2/").await.expect(200);
@@ -106,7 +106,7 @@ async fn a_broken_file_changes_nothing_and_what_needs_a_restart_is_named() {
     });
     // The log reports that the file was read before the change takes effect.
     wait::until("the file was taken up", async || {
-        sandbox.logs().text().contains("logins and access rules of the new configuration apply")
+        sandbox.logs().text().contains("applied the new authentication and access control settings")
     })
     .await;
     let logs = sandbox.logs();

@@ -90,7 +90,8 @@ async fn keys_come_from_a_secret_and_follow_it() {
     assert!(opens(&proxied.client(), &tokens).await);
 
     manager.replace(SECRET, "no keys");
-    let kept = async || sandbox.logs().text().contains("could not read the keys for tokens");
+    let kept =
+        async || sandbox.logs().text().contains("could not reload the token verification keys");
     wait::until("what is no key was refused", kept).await;
     assert!(opens(&client, &tokens).await);
     manager.replace(SECRET, &secret(&next));

@@ -122,7 +122,7 @@ in_both_shapes!(
         browser.agree().await;
         wait::until("the other session has ended", async || mine().await.status == 401).await;
         browser.open(&format!("{url}/user/apikey")).await;
-        browser.until("document.querySelector('.badge').textContent == 'this one'").await;
+        browser.until("document.querySelector('.badge').textContent == 'current'").await;
         browser.click("[data-logout='']").await;
         browser.until("location.pathname == '/login'").await;
     }
@@ -170,7 +170,7 @@ async fn the_login_page_says_why_there_is_no_session() {
     no_session(&browser, &sandbox.url(), made["apiKey"].as_str().unwrap(), "This is an API key")
         .await;
     redis.kill();
-    no_session(&browser, &sandbox.url(), "secret", "session store does not answer").await;
+    no_session(&browser, &sandbox.url(), "secret", "session store does not respond").await;
 
     let sandbox =
         registry(json!({ "htpasswd": { "path": PASSWORDS }, "secureSession": true })).start().await;

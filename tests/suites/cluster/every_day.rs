@@ -39,7 +39,7 @@ async fn write(members: &[&Member], text: &str, line: &str) {
 async fn a_cluster_outlives_its_secret_and_all_of_its_machines() {
     let Some(builder) = shared().await else { return };
     let mut cluster =
-        builder.tolerate_errors("could not use the new `cluster.claimKeyFile`").prepare();
+        builder.tolerate_errors("could not load the new `cluster.claimKeyFile`").prepare();
     let later = cluster.directory().join("claim.key");
     fs::write(&later, NEW).unwrap();
     cluster.set("/cluster/claimKeyFile", later.to_str().unwrap());
@@ -67,7 +67,7 @@ async fn a_cluster_outlives_its_secret_and_all_of_its_machines() {
 async fn the_secret_changes(cluster: &mut Cluster, front: &zot_tests::Front) {
     let worker = Worker::start(front.client());
     let (both, has_new) =
-        (format!("{NEW}\nold: {OLD}\n"), "this process has the new secret of the cluster");
+        (format!("{NEW}\nold: {OLD}\n"), "this process has the new cluster secret");
     write(&[&cluster.gateways()[0], &cluster.nodes()[1]], &both, has_new).await;
     // One process restarts while the others have the old secret.
     assert!(cluster.node(1).terminate().await.success());
@@ -82,9 +82,9 @@ async fn the_secret_changes(cluster: &mut Cluster, front: &zot_tests::Front) {
         "{status}"
     );
 
-    let ends = "ends in this process in 24 hours";
+    let ends = "expires in this process in 24 hours";
     write(&members(cluster), NEW, ends).await;
-    write(&[&cluster.nodes()[0]], "short", "could not use the new `cluster.claimKeyFile`").await;
+    write(&[&cluster.nodes()[0]], "short", "could not load the new `cluster.claimKeyFile`").await;
     fs::write(secret_of(&cluster.nodes()[0]), NEW).unwrap();
     let requests = worker.stop().await;
     print_note(&format!("{requests} requests while the secret changed, none failed"));
@@ -105,21 +105,20 @@ async fn all_nodes_are_replaced(cluster: &mut Cluster) {
             .logs()
             .text()
             .replace('\\', "")
-            .contains("no members of the cluster any more")
+            .contains("no longer members of the cluster")
     };
     wait::until("the gateway warns of its configuration", is_warned).await;
     assert!(cluster.gateway(0).terminate().await.success());
     let verified = cluster.gateways()[0].run("verify", &[]);
     let told = (verified.stdout.clone() + &verified.stderr).replace('\\', "");
     assert!(
-        told.contains("3 of 3 are no members of the cluster any more")
-            && told.contains(&correction),
+        told.contains("3 of 3 are no longer members of the cluster") && told.contains(&correction),
         "{told}"
     );
     let verified = cluster.nodes()[0].verify();
     assert!(
         (verified.stdout.clone() + &verified.stderr)
-            .contains("3 of 3 are no members of the cluster any more"),
+            .contains("3 of 3 are no longer members of the cluster"),
         "{verified:?}"
     );
     cluster.gateway(0).spawn();

@@ -67,7 +67,7 @@ async fn images_of_a_member_whose_disk_was_emptied_are_unavailable_and_not_absen
     let is_reached = |line: Value| {
         line["message"]
             .as_str()
-            .is_some_and(|message| message.ends_with(" gets requests as before"))
+            .is_some_and(|message| message.ends_with(" receives requests again"))
     };
     wait::until("the first member reaches the last one", async || {
         members[0].logs().lines().any(is_reached)

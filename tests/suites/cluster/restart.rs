@@ -49,7 +49,7 @@ async fn a_node_is_not_ready_again_before_it_reaches_the_others() {
         cluster.status_in_which("the node answers alone", |status| status.leader.is_none()).await;
     assert!(status.up().contains(&"node-0"), "its disk says that it is up");
     let refusal = cluster.refuses("status", &["--ready"]).await;
-    assert!(refusal.contains("node-0 hears no leader"), "{refusal}");
+    assert!(refusal.contains("node-0 has no contact with a leader"), "{refusal}");
 
     cluster.node(1).spawn();
     wait::until("it is ready", async || cluster.is_ready(0).await).await;

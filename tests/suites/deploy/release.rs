@@ -98,7 +98,7 @@ fn each_file_of_a_release_is_installed_and_takes_an_image() {
     });
     // Cargo compiles only the programs whose sources changed, and only they become `-dirty`.
     if commits.iter().any(|commit| *commit != commits[0]) {
-        let reason = format!("the programs are of {}; commit first", commits.join(", "));
+        let reason = format!("the binaries are from {}; commit first", commits.join(", "));
         return skip(&format!("deploy::release::{NAME}"), &reason);
     }
     for name in PROGRAMS {
@@ -186,7 +186,7 @@ fn mistakes_leave_no_release() {
     for (options, told) in [
         (&[][..], "Compile all from one commit"),
         (&["--output", "programs"], "programs is not empty"),
-        (&["--processors", "riscv64"], "'riscv64' is not a processor"),
+        (&["--processors", "riscv64"], "'riscv64' is not a supported architecture"),
         (&["--image", "example.com/zot:1"], "is not a repository"),
         (&["--trivy", "nowhere"], "nowhere has no Trivy"),
         (&["--key", "small.c"], "cosign cannot open the key small.c"),

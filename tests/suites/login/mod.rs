@@ -217,7 +217,7 @@ in_each_shape!(what_was_tampered_with_on_the_way_is_no_login, |registry| async m
         let callback =
             browser.log_in_at_provider(&replaced(&location, parameter, value), "alice").await;
         let reply = browser.ask(&registry.other, "GET", &callback, false).await.expect(401);
-        assert!(reply.text().contains("rejected the answer"), "{parameter}: {}", reply.text());
+        assert!(reply.text().contains("rejected the response"), "{parameter}: {}", reply.text());
         assert_eq!(browser.cookie("session"), None);
     }
 
@@ -263,7 +263,7 @@ async fn a_provider_that_is_away_stops_logins_only_and_is_asked_again() {
     let mut browser = Browser::default();
     let reply = browser.ask(&client, "GET", LOGIN, false).await.expect(503);
     assert!(
-        reply.text().contains("does not answer") && !reply.header("retry-after").is_empty(),
+        reply.text().contains("is not responding") && !reply.header("retry-after").is_empty(),
         "{}",
         reply.text()
     );

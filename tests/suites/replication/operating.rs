@@ -139,7 +139,7 @@ async fn operators_see_what_waits_what_fails_and_each_conflict() {
         });
         assert!(came.await, "{texts:?} in {said}");
     };
-    shows("/operations", &["Replication with <strong>east</strong> fails", "2 changes"]).await;
+    shows("/operations", &["Replication with <strong>east</strong> is failing", "2 changes"]).await;
     shows(
         "/metrics",
         &["zot_replication_waiting{site=\"east\"} 2", "zot_replication_failing{site=\"east\"} 1"],
@@ -159,7 +159,7 @@ async fn operators_see_what_waits_what_fails_and_each_conflict() {
     heal(&[&west, &east]);
     let conflict =
         format!("app:v1: {} of site east replaced {} of site west", won.digest(), lost.digest());
-    shows("/operations", &["1 conflict", &conflict, "All is well"]).await;
+    shows("/operations", &["1 conflict", &conflict, "No problems"]).await;
     shows("/metrics", &["zot_replication_changes_total{result=\"conflict\",site=\"east\"} 1"])
         .await;
     let history = west.sandbox().run_with("tags history", &["app:v1", "--json"]).stdout;

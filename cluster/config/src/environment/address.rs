@@ -62,7 +62,7 @@ pub(super) fn check(http: &HttpConfig, path: &KeyPath, report: &ConfigReport) {
             if source.kind() == ErrorKind::PermissionDenied =>
         {
             let message = format!(
-                "{error}: ports below 1024 need the capability CAP_NET_BIND_SERVICE, which the packages' systemd units give"
+                "{error}: ports below 1024 need the capability CAP_NET_BIND_SERVICE, which the packages' systemd units grant"
             );
             report.problem(&path.key("port"), message);
         }

@@ -15,11 +15,11 @@ use crate::setting::section::section;
 use crate::setting::{ConfigValue, Setting};
 
 section! {
-    /// Notifications about changes.
+    /// Webhooks and NATS events about changes.
     pub struct EventsConfig {
-        /// Whether notifications are sent. Unlike other extensions, this one is off by default.
+        /// Whether events are sent. Unlike other extensions, this one is off by default.
         "enable" => enable: bool = false;
-        /// Receivers of the notifications.
+        /// Webhook endpoints and NATS servers that receive the events.
         "sinks" => sinks: Vec<EventSink> = Vec::new();
         /// The `source` attribute of every event; `zotregistry.dev` if absent.
         "source" => source: Option<String> = None;
@@ -29,23 +29,23 @@ section! {
 }
 
 section! {
-    /// A receiver of notifications.
+    /// A webhook endpoint or NATS server that receives events.
     pub struct EventSink {
         /// Protocol of the sink.
         "type" => kind: Option<SinkKind> = None;
-        /// URL of the sink; it may hold a login.
+        /// URL of the sink; it may contain credentials.
         "address" => address: Secret = Secret::default();
-        /// Subject in NATS, or an attribute of every event.
+        /// NATS subject, or an attribute of every event.
         "channel" => channel: Option<String> = None;
-        /// Longest wait for the sink.
+        /// Timeout for delivery to the sink.
         "timeout" => timeout: Duration = Duration::from_secs(30);
-        /// URL of a proxy on the way, which may hold a login; HTTP only.
+        /// URL of a proxy, which may contain credentials; HTTP only.
         "proxy" => proxy: Option<Secret> = None;
-        /// Headers of every request; HTTP only.
+        /// Headers added to every request; HTTP only.
         "headers" => headers: BTreeMap<String, Secret> = BTreeMap::new();
-        /// The registry's credentials.
+        /// Credentials for the sink.
         "credentials" => credentials: Option<EventCredentials> = None;
-        /// Certificates of the connection.
+        /// TLS settings of the connection.
         "tlsconfig" => tls: Option<EventTls> = None;
     }
 }
@@ -57,7 +57,7 @@ section! {
         "username" => username: Option<String> = None;
         /// The password.
         "password" => password: Option<Secret> = None;
-        /// A file with credentials; NATS only.
+        /// A credentials file; NATS only.
         "file" => file: Option<PathBuf> = None;
         /// A token, which is used if there is no user name.
         "token" => token: Option<Secret> = None;
@@ -65,13 +65,13 @@ section! {
 }
 
 section! {
-    /// The certificates of the connection to a sink.
+    /// TLS settings of the connection to a sink.
     pub struct EventTls {
-        /// File with the authority of the sink's certificate; the system's if absent.
+        /// CA certificate file that verifies the sink; the system's CAs if absent.
         "cacertfile" => ca_cert_file: Option<PathBuf> = None;
-        /// File with the registry's certificate.
+        /// Client certificate file.
         "certfile" => cert_file: Option<PathBuf> = None;
-        /// File with the key of that certificate.
+        /// Private key file of that certificate.
         "keyfile" => key_file: Option<PathBuf> = None;
     }
 }
@@ -125,10 +125,10 @@ const SINKS_MAX: usize = 8;
 impl EventsConfig {
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         if !self.enable && !self.sinks.is_empty() {
-            report.warning(path, "no event is sent: set `enable` to true");
+            report.warning(path, "no events are sent: set `enable` to true");
         }
         if self.enable && self.sinks.is_empty() {
-            report.warning(path, "no event is sent: add an entry to `sinks`");
+            report.warning(path, "no events are sent: add an entry to `sinks`");
         }
         let prefix = self.type_prefix.as_deref().filter(|prefix| !prefix.is_empty());
         if prefix.is_some_and(|prefix| prefix.split('.').any(str::is_empty)) {
@@ -136,7 +136,7 @@ impl EventsConfig {
             report.problem(&path.key("typePrefix"), message);
         }
         if self.sinks.len() > SINKS_MAX {
-            report.problem(&path.key("sinks"), format!("at most {SINKS_MAX} sinks are possible"));
+            report.problem(&path.key("sinks"), format!("at most {SINKS_MAX} sinks are supported"));
         }
         for (index, sink) in self.sinks.iter().enumerate() {
             sink.check(&path.key("sinks").index(index), report);

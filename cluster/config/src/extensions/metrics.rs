@@ -6,24 +6,24 @@ use crate::report::ConfigReport;
 use crate::setting::section::section;
 
 section! {
-    /// Metrics for monitoring.
+    /// Prometheus metrics.
     pub struct MetricsConfig {
-        /// Whether they are served.
+        /// Whether metrics are served.
         "enable" => enable: bool = true;
-        /// Endpoint for Prometheus.
+        /// The Prometheus endpoint.
         "prometheus" => prometheus: PrometheusConfig = PrometheusConfig::default();
-        /// Most repositories with metrics of their own; the others are counted together.
+        /// Maximum number of repositories with their own metrics; the others are aggregated.
         "repositoriesMax" => repositories_max: usize = 100;
     }
 }
 
 section! {
-    /// The endpoint for Prometheus.
+    /// The Prometheus endpoint.
     pub struct PrometheusConfig {
         /// Path of the endpoint.
         "path" => path: String = "/metrics".to_owned();
-        /// `address:port` that serves them instead of the HTTP port, without TLS and without a
-        /// login. Nodes need it.
+        /// `address:port` that serves metrics instead of the HTTP port, without TLS or
+        /// authentication. Nodes need it.
         "listen" => listen: Option<String> = None;
     }
 }
@@ -37,7 +37,7 @@ impl MetricsConfig {
         } else if matches!(served, "/" | "/v2") {
             "provided metrics path is disallowed"
         } else if !is_clean(served) {
-            "invalid metrics path: it must not hold empty, `.` or `..` components"
+            "invalid metrics path: it must not contain empty, `.` or `..` components"
         } else {
             return;
         };

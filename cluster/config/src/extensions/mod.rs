@@ -37,25 +37,25 @@ section! {
     /// Features beyond the distribution specification. A section that is present turns its feature
     /// on.
     pub struct ExtensionsConfig {
-        /// Searching.
+        /// Search and vulnerability scanning.
         "search" => search: Option<SearchConfig> = None;
-        /// Pages for browsers.
+        /// The web UI.
         "ui" => ui: Option<UiConfig> = None;
-        /// Metrics for monitoring.
+        /// Prometheus metrics.
         "metrics" => metrics: Option<MetricsConfig> = None;
-        /// Traces of requests.
+        /// OpenTelemetry tracing.
         "traces" => traces: Option<TracesConfig> = None;
-        /// Regular search for damaged content.
+        /// Periodic verification of stored content.
         "scrub" => scrub: Option<ScrubConfig> = None;
         /// Conditions that a pushed image must meet.
         "lint" => lint: Option<LintConfig> = None;
-        /// Verifying signatures.
+        /// Signature verification.
         "trust" => trust: Option<TrustConfig> = None;
-        /// Notifications about changes.
+        /// Webhooks and NATS events about changes.
         "events" => events: Option<EventsConfig> = None;
-        /// Images of other registries.
+        /// Pull-through cache and mirroring of upstream registries.
         "sync" => sync: Option<SyncConfig> = None;
-        /// Keeping in step with other sites, and pushing to other registries.
+        /// Multi-site replication, and push replication to other registries.
         "replication" => replication: Option<ReplicationConfig> = None;
         /// Section of older zot releases.
         "mgmt" => mgmt: Option<ObsoleteSection> = None;
@@ -65,25 +65,25 @@ section! {
 }
 
 section! {
-    /// Pages for browsers.
+    /// The web UI.
     pub struct UiConfig {
-        /// Whether they are served.
+        /// Whether the web UI is served.
         "enable" => enable: bool = true;
-        /// Directory with a build of zot's own web interface, which is served instead.
+        /// Directory with a build of zui, zot's own web UI, which is served instead.
         "directory" => directory: Option<PathBuf> = None;
-        /// Name in the head of each page, such as that of the company.
+        /// Name in the header of the web UI, such as the company's.
         "name" => name: Option<String> = None;
-        /// File with the picture beside the name: SVG, PNG, JPEG or WebP.
+        /// Logo file, shown beside the name: SVG, PNG, JPEG or WebP.
         "logo" => logo: Option<PathBuf> = None;
     }
 }
 
 section! {
-    /// Regular search for damaged content.
+    /// Periodic verification of stored content.
     pub struct ScrubConfig {
-        /// Whether content is read.
+        /// Whether scrub runs.
         "enable" => enable: bool = true;
-        /// How often all content is read, at least two hours.
+        /// How often all content is verified, at least two hours.
         "interval" => interval: Duration = Duration::from_secs(24 * 60 * 60);
     }
 }
@@ -99,16 +99,16 @@ section! {
 }
 
 section! {
-    /// Verifying signatures.
+    /// Signature verification.
     pub struct TrustConfig {
         /// Whether signatures are verified.
         "enable" => enable: bool = true;
-        /// Whether cosign's signatures are verified.
+        /// Whether cosign signatures are verified.
         "cosign" => cosign: bool = false;
-        /// Whether notation's signatures are verified.
+        /// Whether notation signatures are verified.
         "notation" => notation: bool = false;
-        /// The authorities and logs that vouch for signers without a key: a file in the format
-        /// `trusted_root.json` of sigstore.
+        /// Certificate authorities and transparency logs for keyless signing: a file in Sigstore's
+        /// `trusted_root.json` format.
         "trustedRoot" => trusted_root: Option<PathBuf> = None;
     }
 }

@@ -20,18 +20,18 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
 section! {
-    /// Keeping in step with other sites, and pushing to other registries.
+    /// Multi-site replication, and push replication to other registries.
     pub struct ReplicationConfig {
         /// Whether images are replicated.
         "enable" => enable: bool = true;
         /// The name by which other sites know this one.
         "name" => name: String = String::new();
-        /// File with names and passwords by registry.
+        /// File with user names and passwords by registry.
         "credentialsFile" => credentials_file: Option<PathBuf> = None;
         /// Local directory for content that is being fetched; the root directory if absent. A
         /// remote store needs it.
         "downloadDir" => download_dir: Option<PathBuf> = None;
-        /// Other registries of this program, which name this one too.
+        /// Other sites that run this registry. Each must also list this one.
         "sites" => sites: Vec<ReplicationSite> = Vec::new();
         /// Registries of any kind, to which images are pushed.
         "targets" => targets: Vec<ReplicationTarget> = Vec::new();
@@ -39,32 +39,33 @@ section! {
 }
 
 section! {
-    /// Another registry of this program.
+    /// Another site that runs this registry.
     pub struct ReplicationSite {
         /// Its `name`.
         "name" => name: String = String::new();
         /// Its address, such as `https://registry.example`.
         "url" => url: String = String::new();
-        /// The user as which it logs in here. No other user may send messages in its name.
+        /// The user as which it authenticates here. No other user may send messages in its name.
         "user" => user: Option<String> = None;
-        /// The way in which changes go.
+        /// The direction in which changes are replicated.
         "direction" => direction: ReplicationDirection = ReplicationDirection::Both;
-        /// Patterns of the repositories.
+        /// Patterns of the repositories to replicate.
         "repositories" => repositories: Vec<String> = vec!["**".to_owned()];
-        /// Regular expressions, of which a tag has to match one; all tags if empty.
+        /// Regular expressions, one of which a tag must match; all tags if empty.
         "tags" => tags: Vec<String> = Vec::new();
         /// The changes that it may make here.
         "actions" => actions: Vec<ReplicationAction> = vec![ReplicationAction::Create, ReplicationAction::Update, ReplicationAction::Delete];
-        /// The pulls for which it is asked, so that clients get an image before it has arrived.
+        /// The pulls that are forwarded to it, so that clients get an image before it has been
+        /// replicated.
         "pullAtOnce" => pull_at_once: PullAtOnce = PullAtOnce::Always;
-        /// Pause between two comparisons of all repositories.
+        /// Interval between full comparisons of all repositories.
         "compareInterval" => compare_interval: Duration = HOUR;
-        /// Whether its certificate is checked.
+        /// Whether its TLS certificate is verified.
         "tlsVerify" => tls_verify: bool = true;
-        /// Directory with trusted certificates (`*.crt`) and the client's own (`*.cert` with
+        /// Directory with CA certificates (`*.crt`) and the client certificate (`*.cert` with
         /// `*.key`).
         "certDir" => cert_dir: Option<PathBuf> = None;
-        /// Hosts of token services on other domains that may see the credentials.
+        /// Hosts of token services on other domains that may receive the credentials.
         "trustedTokenHosts" => trusted_token_hosts: Vec<String> = Vec::new();
     }
 }
@@ -76,26 +77,26 @@ section! {
         "name" => name: String = String::new();
         /// Its address, such as `https://ghcr.io`.
         "url" => url: String = String::new();
-        /// Patterns of the repositories.
+        /// Patterns of the repositories to replicate.
         "repositories" => repositories: Vec<String> = vec!["**".to_owned()];
-        /// Regular expressions, of which a tag has to match one; all tags if empty.
+        /// Regular expressions, one of which a tag must match; all tags if empty.
         "tags" => tags: Vec<String> = Vec::new();
-        /// Prefix of the names there, such as a project or an organisation.
+        /// Prefix of repository names at the target, such as a project or an organisation.
         "destination" => destination: Option<String> = None;
-        /// The changes that are made there.
+        /// The changes that are made at the target.
         "actions" => actions: Vec<ReplicationAction> = vec![ReplicationAction::Create, ReplicationAction::Update];
-        /// Whether each change is pushed at once. Otherwise the next comparison pushes it.
+        /// Whether each change is pushed immediately. Otherwise the next comparison pushes it.
         "onChange" => on_change: bool = true;
-        /// Pause between two comparisons of all repositories.
+        /// Interval between full comparisons of all repositories.
         "compareInterval" => compare_interval: Duration = HOUR * 24;
-        /// Whether its certificate is checked.
+        /// Whether its TLS certificate is verified.
         "tlsVerify" => tls_verify: bool = true;
-        /// Directory with trusted certificates (`*.crt`) and the client's own (`*.cert` with
+        /// Directory with CA certificates (`*.crt`) and the client certificate (`*.cert` with
         /// `*.key`).
         "certDir" => cert_dir: Option<PathBuf> = None;
-        /// Hosts of token services on other domains that may see the credentials.
+        /// Hosts of token services on other domains that may receive the credentials.
         "trustedTokenHosts" => trusted_token_hosts: Vec<String> = Vec::new();
-        /// Source of the credentials: `ecr` or `gcp`.
+        /// Credential helper: `ecr` or `gcp`.
         "credentialHelper" => credential_helper: Option<CredentialHelper> = None;
     }
 }
@@ -148,7 +149,7 @@ impl ReplicationConfig {
             0 => report.warning(path, "has no effect without `sites` or `targets`"),
             count if count > PEERS_MAX => {
                 let message = format!(
-                    "has {count} sites and targets, of {PEERS_MAX} at most: let some sites pass changes on to the others"
+                    "has {count} sites and targets, but the limit is {PEERS_MAX}: let some sites relay changes to the others"
                 );
                 report.problem(path, message);
             }
@@ -165,7 +166,7 @@ impl ReplicationConfig {
                 check_name(name, &path, report);
                 if !name.is_empty() && taken.contains(&name) {
                     let message = format!(
-                        "`{name}` is used twice: this site, each other one and each target needs a name of its own"
+                        "`{name}` is used twice: every site and target needs a unique name"
                     );
                     report.problem(&path.key("name"), message);
                 }
@@ -197,7 +198,7 @@ impl ReplicationTarget {
             && !prefix.trim_matches('/').split('/').all(is_component)
         {
             let message = format!(
-                "`{prefix}` cannot begin the name of a repository: write `team` or `team/mirror`, in lower case"
+                "`{prefix}` is not a valid repository prefix: write `team` or `team/mirror`, in lower case"
             );
             report.problem(&path.key("destination"), message);
         }
@@ -221,7 +222,7 @@ fn check_address(address: &str, token_hosts: &[String], path: &KeyPath, report: 
     let host = address.strip_prefix("https://").or_else(|| address.strip_prefix("http://"));
     if !host.is_some_and(|host| url::is_host(host.trim_end_matches('/'))) {
         // The text may hold a password.
-        let message = "must be like `https://registry.example:5000`, without a path; a login belongs in `credentialsFile`";
+        let message = "must be like `https://registry.example:5000`, without a path; credentials belong in `credentialsFile`";
         report.problem(&path.key("url"), message);
     }
     for (index, host) in token_hosts.iter().enumerate().filter(|(_, host)| !url::is_host(host)) {
@@ -238,7 +239,10 @@ fn check_selection(
     report: &ConfigReport,
 ) {
     if repositories.is_empty() {
-        report.problem(&path.key("repositories"), "must have a pattern; `**` stands for all");
+        report.problem(
+            &path.key("repositories"),
+            "must have a pattern; `**` matches all repositories",
+        );
     }
     pattern::check_list(repositories, &path.key("repositories"), report);
     pattern::check_regexes(tags, &path.key("tags"), report);

@@ -7,42 +7,42 @@ use crate::setting::section::section;
 use crate::setting::word::words;
 
 section! {
-    /// Searching.
+    /// Search and vulnerability scanning.
     pub struct SearchConfig {
-        /// Whether it is served.
+        /// Whether search is enabled.
         "enable" => enable: bool = true;
-        /// Scans for known vulnerabilities.
+        /// Vulnerability (CVE) scanning.
         "cve" => cve: Option<CveConfig> = None;
     }
 }
 
 section! {
-    /// Scans for known vulnerabilities.
+    /// Vulnerability (CVE) scanning.
     pub struct CveConfig {
-        /// Pause between two updates of the database, at least two hours.
+        /// Interval between updates of the vulnerability database, at least two hours.
         "updateInterval" => update_interval: Duration = Duration::from_secs(2 * 60 * 60);
-        /// The program that scans, which has to be installed on every node.
+        /// The scanner, which must be installed on every node.
         "scanner" => scanner: ScannerName = ScannerName::Trivy;
-        /// The file of this program; by default it is looked for in `PATH`.
+        /// Path of the scanner's binary; by default it is found in `PATH`.
         "program" => program: Option<PathBuf> = None;
-        /// The settings of Trivy.
+        /// Trivy settings.
         "trivy" => trivy: TrivyConfig = TrivyConfig::default();
     }
 }
 
 section! {
-    /// The settings of the scanner Trivy.
+    /// Settings of the Trivy scanner.
     pub struct TrivyConfig {
-        /// Repository of the database of vulnerabilities; `TRIVY_DB_REPOSITORY` or Trivy's own ones
-        /// if absent.
+        /// Repository of the vulnerability database; `TRIVY_DB_REPOSITORY` or Trivy's defaults if
+        /// absent.
         "dbRepository" => db_repository: Option<String> = None;
-        /// Repository of the database of Java archives; `TRIVY_JAVA_DB_REPOSITORY` or Trivy's own
-        /// ones if absent.
+        /// Repository of the Java database; `TRIVY_JAVA_DB_REPOSITORY` or Trivy's defaults if
+        /// absent.
         "javaDBRepository" => java_db_repository: Option<String> = None;
-        /// Sources of severities; the first one that knows a severity counts. Trivy chooses if
-        /// there are none.
+        /// Severity sources; the first one that has a severity is used. Trivy chooses if there are
+        /// none.
         "vulnSeveritySources" => severity_sources: Vec<String> = Vec::new();
-        /// File with the findings that are not reported.
+        /// File that lists the findings to ignore.
         "ignoreFile" => ignore_file: Option<PathBuf> = None;
         /// Whether Trivy avoids false positives or false negatives.
         "detectionPriority" => detection_priority: Option<DetectionPriority> = None;
@@ -50,7 +50,7 @@ section! {
         "scanRemovedPkgs" => scan_removed_packages: bool = false;
         /// Has no effect: Trivy finds no development dependencies in images.
         "includeDevDeps" => include_dev_dependencies: bool = false;
-        /// Whether a bill of materials is kept with an image.
+        /// Whether an SBOM is stored with an image.
         "sbom" => sbom: SbomConfig = SbomConfig::default();
     }
 }
@@ -76,11 +76,11 @@ words! {
 }
 
 section! {
-    /// A bill of materials kept with an image.
+    /// An SBOM stored with an image.
     pub struct SbomConfig {
-        /// Whether it is made.
+        /// Whether the SBOM is generated.
         "enable" => enable: bool = false;
-        /// Its format.
+        /// The SBOM format.
         "format" => format: SbomFormat = SbomFormat::SpdxJson;
     }
 }

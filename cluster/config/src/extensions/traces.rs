@@ -23,16 +23,16 @@ const HTTP_PATH: &str = "/v1/traces";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 section! {
-    /// Traces of requests.
+    /// OpenTelemetry tracing.
     pub struct TracesConfig {
-        /// Whether they are recorded.
+        /// Whether traces are recorded.
         "enable" => enable: bool = true;
-        /// URL of the collector; `OTEL_EXPORTER_OTLP_ENDPOINT` or this machine if absent.
+        /// URL of the collector; `OTEL_EXPORTER_OTLP_ENDPOINT` or localhost if absent.
         "endpoint" => endpoint: Option<String> = None;
         /// Protocol of the collector; `OTEL_EXPORTER_OTLP_PROTOCOL` or gRPC if absent.
         "protocol" => protocol: Option<TracesProtocol> = None;
-        /// Share of the requests that are recorded, from 0 to 1, apart from those whose client
-        /// decided; `OTEL_TRACES_SAMPLER` or all if absent.
+        /// Fraction of requests that are sampled, from 0 to 1, unless the client has decided;
+        /// `OTEL_TRACES_SAMPLER` or all if absent.
         "sampling" => sampling: Option<f64> = None;
     }
 }
@@ -168,7 +168,7 @@ impl TracesConfig {
         let [certificate, key] =
             ["CLIENT_CERTIFICATE", "CLIENT_KEY"].map(|name| exporter_variable(variables, name));
         if let Some((name, _)) = certificate.as_ref().xor(key.as_ref()) {
-            surprises.push(format!("the environment variable {name} has no effect: set certificate and key of the client together"));
+            surprises.push(format!("the environment variable {name} has no effect: set the client certificate and key together"));
         }
         surprises
     }

@@ -32,15 +32,14 @@ words! {
 }
 
 section! {
-    /// The rights of users and groups.
+    /// Access control: the permissions of users and groups.
     pub struct AccessControl {
-        /// Policies by pattern of repository names; the longest pattern that matches decides. A
-        /// component `${username}` stands for the user's name, and `${group}` for any of the
-        /// user's groups.
+        /// Policies by repository pattern; the longest pattern that matches applies. A component
+        /// `${username}` stands for the user's name, and `${group}` for any of the user's groups.
         "repositories" => repositories: BTreeMap<String, RepositoryPolicies> = BTreeMap::new();
-        /// Rights on all repositories. Administrative changes need `update` here.
+        /// Permissions on all repositories. Administrative changes need `update` here.
         "adminPolicy" => admin_policy: AccessPolicyConfig = AccessPolicyConfig::default();
-        /// Users by group, in addition to the groups that logins tell.
+        /// Users by group, in addition to the groups that authentication provides.
         "groups" => groups: BTreeMap<String, UserGroupConfig> = BTreeMap::new();
         /// Users who may read the metrics.
         "metrics" => metrics: MetricsPolicy = MetricsPolicy::default();
@@ -51,31 +50,31 @@ section! {
 }
 
 section! {
-    /// The rights on the repositories that a pattern matches. Without any, only `adminPolicy`
-    /// grants something there.
+    /// The permissions on the repositories that a pattern matches. Without any, only `adminPolicy`
+    /// grants access.
     pub struct RepositoryPolicies {
-        /// Rights of single users and groups.
+        /// Permissions of individual users and groups.
         "policies" => policies: Vec<AccessPolicyConfig> = Vec::new();
-        /// Actions of every user who is logged in, in addition to those in `policies`.
+        /// Actions allowed to every authenticated user, in addition to those in `policies`.
         "defaultPolicy" => default_policy: Vec<RepositoryAction> = Vec::new();
-        /// Actions of requests without a login. Users who are logged in do not get them.
+        /// Actions allowed to anonymous requests. Authenticated users do not get them.
         "anonymousPolicy" => anonymous_policy: Vec<RepositoryAction> = Vec::new();
         /// Whether an image needs a trusted signature to be pulled.
         "requireSignature" => require_signature: bool = false;
-        /// Signers without a key, one of whom has to sign an image so that it can be pulled. With
-        /// `requireSignature`, a trusted key is as good.
+        /// Keyless signers, one of whom must sign an image before it can be pulled. With
+        /// `requireSignature`, a trusted key is also accepted.
         "signedBy" => signed_by: Vec<KeylessSignerConfig> = Vec::new();
-        /// Builders and sources, of one of which an image needs signed provenance to be pulled.
+        /// Builders and sources, for one of which an image needs signed provenance to be pulled.
         "provenance" => provenance: Vec<ProvenanceConfig> = Vec::new();
-        /// The vulnerabilities with which an image cannot be pulled.
+        /// The vulnerabilities that block a pull.
         "vulnerabilities" => vulnerabilities: Option<VulnerabilityRule> = None;
-        /// Those of these rules for pulls that refuse nothing, and only log what they would do.
+        /// The pull policies that only log what they would refuse.
         "dryRun" => dry_run: Vec<PullRule> = Vec::new();
     }
 }
 
 section! {
-    /// The rights of some users and groups.
+    /// The permissions of some users and groups.
     pub struct AccessPolicyConfig {
         /// The users.
         "users" => users: Vec<String> = Vec::new();
@@ -83,13 +82,13 @@ section! {
         "groups" => groups: Vec<String> = Vec::new();
         /// The allowed actions.
         "actions" => actions: Vec<RepositoryAction> = Vec::new();
-        /// Conditions that a request must meet too.
+        /// Conditions that a request must also meet.
         "conditions" => conditions: Vec<AccessConditionConfig> = Vec::new();
     }
 }
 
 section! {
-    /// A condition in CEL.
+    /// A CEL condition.
     pub struct AccessConditionConfig {
         /// The condition.
         "expression" => expression: String = String::new();
@@ -111,7 +110,7 @@ section! {
     pub struct MetricsPolicy {
         /// The users.
         "users" => users: Vec<String> = Vec::new();
-        /// Actions of requests without a login; only `read` has an effect.
+        /// Actions allowed to anonymous requests; only `read` has an effect.
         "anonymousPolicy" => anonymous_policy: Vec<RepositoryAction> = Vec::new();
     }
 }
@@ -285,7 +284,7 @@ impl AccessPolicyConfig {
         for (index, _) in self.users.iter().enumerate().filter(|(_, user)| user.is_empty()) {
             report.warning(
                 &path.key("users").index(index),
-                "has no effect: a user name cannot be empty; use `anonymousPolicy` for requests without a login",
+                "has no effect: a user name cannot be empty; use `anonymousPolicy` for anonymous requests",
             );
         }
         for (key, names) in [("users", &self.users), ("groups", &self.groups)] {

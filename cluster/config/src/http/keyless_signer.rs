@@ -10,7 +10,7 @@ const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
 const PUBLIC_ISSUERS: [&str; 2] = [GITHUB_ISSUER, "https://gitlab.com"];
 
 section! {
-    /// A keyless signer: an account or a CI job. `*` stands for any text, except in `issuer`.
+    /// A keyless signer: an account or a CI job. `*` matches any text, except in `issuer`.
     pub struct KeylessSignerConfig {
         /// The OIDC issuer, such as `https://token.actions.githubusercontent.com`.
         "issuer" => issuer: String = String::new();
@@ -35,14 +35,14 @@ pub fn is_github_issuer(issuer: &str) -> bool {
 impl KeylessSignerConfig {
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         if !self.issuer.starts_with("https://") || self.issuer.contains('*') {
-            let message = "must be the address of a provider, such as `https://token.actions.githubusercontent.com` or `https://gitlab.com`";
+            let message = "must be the URL of an OIDC issuer, such as `https://token.actions.githubusercontent.com` or `https://gitlab.com`";
             report.problem(&path.key("issuer"), message);
         }
         if self.identity.trim_matches('*').is_empty() {
             let message = "must name an account or a job, such as `https://github.com/acme/*` or `*@example.com`";
             report.problem(&path.key("identity"), message);
         } else if self.matches_other_owners(&self.identity) {
-            let message = "trusts other owners too: end the name of yours with a slash, as in `https://github.com/acme/*`";
+            let message = "trusts other owners too: end the owner's name with a slash, as in `https://github.com/acme/*`";
             report.problem(&path.key("identity"), message);
         }
         self.check_caller(path, report);

@@ -10,20 +10,20 @@ use crate::setting::section::section;
 const PAGE_ENTRIES_MAX: usize = 10_000;
 
 section! {
-    /// Limits on connections, sizes and times.
+    /// Limits on connections, sizes and durations.
     pub struct HttpLimits {
-        /// Largest manifest accepted, in bytes; the specification asks for at least 4 MiB.
+        /// Maximum manifest size, in bytes; the specification asks for at least 4 MiB.
         "manifestBytesMax" => manifest_bytes_max: u64 = 4 * 1024 * 1024;
-        /// Most entries in one page of tags or repositories, at most 10,000; a larger `n` is served
-        /// in pages of this size.
+        /// Maximum entries in one result page of tags or repositories, at most 10,000; a larger `n`
+        /// is served in pages of this size.
         "pageEntriesMax" => page_entries_max: usize = PAGE_ENTRIES_MAX;
-        /// Most connections open at a time; more wait to be accepted.
+        /// Maximum number of open connections; further ones wait to be accepted.
         "connectionsMax" => connections_max: usize = 8192;
-        /// Longest wait for the whole header of a request.
+        /// Timeout for reading all headers of a request.
         "headerReadTimeout" => header_read_timeout: Duration = Duration::from_secs(10);
         /// How long an idle connection is kept for the next request.
         "keepAliveTimeout" => keep_alive_timeout: Duration = Duration::from_secs(120);
-        /// How long requests in progress may take to finish after a signal to stop.
+        /// How long requests in progress may take to finish during a graceful shutdown.
         "drainTimeout" => drain_timeout: Duration = Duration::from_secs(10);
     }
 }

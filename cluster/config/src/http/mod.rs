@@ -37,17 +37,15 @@ section! {
         "address" => address: String = "127.0.0.1".to_owned();
         /// Port to listen on; 0 lets the system choose.
         "port" => port: u16 = 8080;
-        /// Public base URL, without a slash at its end.
+        /// Public base URL, without a trailing slash.
         "externalUrl" => external_url: String = String::new();
-        /// Realm in login challenges; empty for the default one.
+        /// Realm in authentication challenges; empty for the default one.
         "realm" => realm: String = String::new();
-        /// Origins whose pages may call the registry, separated by commas; empty for any.
+        /// Allowed CORS origins, separated by commas; empty for any.
         "allowOrigin" => allow_origin: String = String::new();
-        /// Longest wait for the next bytes of a request's body; it is not a limit on the whole
-        /// request.
+        /// Idle timeout for reading a request body; it does not limit the whole request.
         "readTimeout" => read_timeout: PeerTimeout = PROGRESS;
-        /// Longest wait for a client to take the next bytes of an answer; it is not a limit on the
-        /// whole answer.
+        /// Idle timeout for writing a response; it does not limit the whole response.
         "writeTimeout" => write_timeout: PeerTimeout = TAKEN_WITHIN;
         /// zot's name for `limits.drainTimeout`. Zero and negative values mean no limit.
         "shutdownTimeout" => shutdown_timeout: Option<PeerTimeout> = None;
@@ -55,17 +53,17 @@ section! {
         "tls" => tls: Option<HttpTls> = None;
         /// Proxies whose `X-Forwarded-For` header is used.
         "trustedProxies" => trusted_proxies: Vec<IpNetwork> = Vec::new();
-        /// Requests per second and client.
+        /// Rate limits, in requests per second per client.
         "ratelimit" => ratelimit: Option<RateLimit> = None;
         /// Media types that are accepted in addition to OCI's. Docker's are by default, because
         /// `docker push` sends them; zot's default refuses them.
         "compat" => compat: Vec<String> = vec![DOCKER_SCHEMA_2.to_owned()];
-        /// How clients log in.
+        /// Authentication methods.
         "auth" => auth: AuthConfig = AuthConfig::default();
-        /// Rights of users and groups; without it, every user may do everything, and so may
-        /// everyone if there are no logins.
+        /// Access control (RBAC). Without it, every user may do everything, and so may everyone if
+        /// there is no authentication.
         "accessControl" => access_control: Option<AccessControl> = None;
-        /// Limits on connections, sizes and times.
+        /// Limits on connections, sizes and durations.
         "limits" => limits: HttpLimits = HttpLimits::default();
     }
 }
@@ -209,7 +207,7 @@ impl HttpConfig {
         if self.external_url.is_empty() && nowhere {
             report.warning(
                 path,
-                "set the URL at which browsers reach the registry: they return to it after a login, and `http.address` and `http.port` do not tell it",
+                "set the URL at which browsers reach the registry: they return to it after a login, and `http.address` and `http.port` do not determine it",
             );
         }
     }

@@ -52,37 +52,37 @@ words! {
 }
 
 section! {
-    /// A builder and a source. `*` stands for any text.
+    /// A builder and a source. `*` matches any text.
     pub struct ProvenanceConfig {
         /// The builder; any if absent.
         "builder" => builder: Option<String> = None;
-        /// The repository of the source code; any if absent.
+        /// The source repository; any if absent.
         "source" => source: Option<String> = None;
     }
 }
 
 section! {
-    /// The vulnerabilities with which an image cannot be pulled.
+    /// The vulnerabilities that block a pull.
     pub struct VulnerabilityRule {
-        /// The severity from which vulnerabilities count.
+        /// The lowest severity that blocks a pull.
         "refuseFrom" => refuse_from: RefusedSeverity = RefusedSeverity::Critical;
-        /// Whether only vulnerabilities count for which there is a fix.
+        /// Whether only vulnerabilities with a fix block a pull.
         "onlyFixable" => only_fixable: bool = false;
-        /// Whether images are served or refused while they are not scanned.
+        /// Whether images that have not been scanned are served or refused.
         "notScanned" => not_scanned: NotScannedPolicy = NotScannedPolicy::Serve;
-        /// Vulnerabilities that do not count until a date.
+        /// Vulnerabilities that are allowed until a date (CVE allowlist).
         "except" => exceptions: Vec<VulnerabilityException> = Vec::new();
     }
 }
 
 section! {
-    /// A vulnerability that does not count until a date.
+    /// A vulnerability that is allowed until a date.
     pub struct VulnerabilityException {
         /// Its identifier, such as `CVE-2026-1234`.
         "id" => id: String = String::new();
         /// The last day of the exception, such as `2027-01-31`.
         "until" => until: Option<CalendarDate> = None;
-        /// Why the vulnerability does no harm, for colleagues.
+        /// Why the vulnerability is acceptable.
         "reason" => reason: String = String::new();
     }
 }
@@ -149,7 +149,7 @@ impl PullRules {
 impl PullRules {
     fn check_provenance(&self, path: &KeyPath, report: &ConfigReport) {
         if !self.provenance.is_empty() && !self.needs_signature() {
-            let message = "needs `signedBy` or `requireSignature`, which say whose provenance counts: anybody can write some";
+            let message = "needs `signedBy` or `requireSignature`, which name the trusted signers: anyone can write unsigned provenance";
             report.problem(path, message);
         }
         for (index, wanted) in self.provenance.iter().enumerate() {
@@ -171,7 +171,7 @@ impl VulnerabilityRule {
                 report.problem(&path.key("id"), "must be set, for example to `CVE-2026-1234`");
             }
             if exception.reason.is_empty() {
-                let message = "must be set: say why the vulnerability does no harm here";
+                let message = "must be set: explain why the vulnerability is acceptable";
                 report.problem(&path.key("reason"), message);
             }
             match exception.until {
@@ -182,7 +182,7 @@ impl VulnerabilityRule {
                 Some(until) if until < today => {
                     let id = &exception.id;
                     let message = format!(
-                        "is over, so {id} counts again: name a later day, or remove the exception"
+                        "has expired, so {id} counts again: set a later date, or remove the exception"
                     );
                     report.warning(&path.key("until"), message);
                 }
@@ -220,7 +220,7 @@ impl Setting for CalendarDate {
     fn read(found: &ConfigValue<'_>) -> Option<Self> {
         let date = found.value.as_str().and_then(|text| text.parse().ok());
         if date.is_none() {
-            found.expected("a day such as `2027-01-31`");
+            found.expected("a date such as `2027-01-31`");
         }
         date
     }

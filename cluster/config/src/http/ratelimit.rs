@@ -5,17 +5,17 @@ use crate::report::ConfigReport;
 use crate::setting::section::section;
 
 section! {
-    /// Limits on requests per second.
+    /// Rate limits, in requests per second.
     pub struct RateLimit {
         /// Requests per second over all methods; unlimited if absent.
         "rate" => rate: Option<u32> = None;
-        /// Requests per second of single methods.
+        /// Requests per second for individual methods.
         "methods" => methods: Vec<MethodRate> = Vec::new();
     }
 }
 
 section! {
-    /// A limit on the requests of one method.
+    /// A rate limit for one method.
     pub struct MethodRate {
         /// The method, such as `GET`; its case does not matter.
         "method" => method: String = String::new();

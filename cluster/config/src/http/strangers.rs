@@ -31,8 +31,9 @@ pub(super) fn check_clients(http: &HttpConfig, path: &KeyPath, report: &ConfigRe
     match &http.access_control {
         None if !http.has_logins() => {
             let message = format!(
-                "has no way to log in: everyone who reaches {address} may push and delete images. Add one, such as `htpasswd`, or keep other \
-                 machines out: listen on 127.0.0.1, or, in a container, publish the port there only"
+                "has no authentication method: everyone who reaches {address} may push and delete \
+                 images. Add one, such as `htpasswd`, or keep other hosts out: listen on \
+                 127.0.0.1, or, in a container, publish the port there only"
             );
             report.warning(&path.key("auth"), message);
         }
@@ -43,8 +44,8 @@ pub(super) fn check_clients(http: &HttpConfig, path: &KeyPath, report: &ConfigRe
                 changed_without_login(rules).map(|glob| format!("`{glob}`")).collect();
             if !open.is_empty() {
                 let message = format!(
-                    "everyone who reaches {address} may push or delete images without a login in {}: leave only `read` in `anonymousPolicy` \
-                     if that is not meant",
+                    "everyone who reaches {address} may push or delete images without a login in \
+                     {}: leave only `read` in `anonymousPolicy` if that is not intended",
                     open.join(", ")
                 );
                 report.warning(&path.key("accessControl").key("repositories"), message);
@@ -90,7 +91,7 @@ pub(super) fn check_public_sites(
     let Some(rules) = rules else {
         if let Some(PublicSite { name, .. }) = sites.first() {
             let message = format!(
-                "is not set: everyone with an account at {name} may push and delete images; write rules for your users"
+                "is not set: everyone with an account at {name} may push and delete images; add access control policies for your users"
             );
             report.warning(path, message);
         }

@@ -13,8 +13,8 @@ section! {
         "cert" => cert: PathBuf = PathBuf::new();
         /// File with the private key.
         "key" => key: PathBuf = PathBuf::new();
-        /// File with the authorities that may sign clients' certificates. Clients without a
-        /// certificate have to log in another way.
+        /// CA certificate file that verifies client certificates. Clients without a certificate
+        /// must authenticate another way.
         "cacert" => cacert: Option<PathBuf> = None;
     }
 }

@@ -28,16 +28,15 @@ section! {
         /// `postgresql://USER:PASSWORD@HOST/DATABASE`, with any number of hosts and libpq's options,
         /// or libpq's `keyword=value` form.
         "url" => url: Option<Secret> = None;
-        /// User name for a login, if the URL has none.
+        /// User name, if the URL has none.
         "username" => username: Option<String> = None;
-        /// Password to log in with, if the URL has none.
+        /// Password, if the URL has none.
         "password" => password: Option<Secret> = None;
         /// File with the password, instead of `password`. It is read for each new connection.
         "password_file" => password_file: Option<PathBuf> = None;
-        /// PEM file of the authorities that a server's certificate may chain to, instead of the
-        /// system's.
+        /// PEM file with the CA certificates that verify the server, instead of the system's.
         "cacert" => ca_certificates: Option<PathBuf> = None;
-        /// Most connections of the pool; 16 if absent.
+        /// Maximum size of the connection pool; 16 if absent.
         "pool_size" => pool_size: Option<u32> = None;
         /// Schema of the tables, created when absent; `zot` if absent.
         "schema" => schema: Option<String> = None;
@@ -201,7 +200,7 @@ impl PostgresConfig {
         let password = url.password.map(Secret::new).or_else(|| self.password.clone());
         if password.is_some() && self.password_file.is_some() {
             let message =
-                "exclusive with `password`, and with a password in `url`: keep one of them";
+                "cannot be used with `password`, and with a password in `url`: keep one of them";
             report.problem(&path.key("password_file"), message);
         }
         Some(PostgresDeployment {

@@ -7,7 +7,7 @@ use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 
 const ONE_CONNECTION: &str = "all commands share one connection to each server";
-const PRIMARIES: &str = "only primaries are asked";
+const PRIMARIES: &str = "commands go only to primaries";
 const IN_CLUSTER: &str = "a Redis cluster does not support it";
 
 /// Warns of each such key that is set, in the section itself or in the query of its URL.
@@ -47,6 +47,10 @@ fn set(redis: &RedisConfig, form: &RedisTopology) -> [(&'static str, bool, &'sta
         ("read_only", redis.read_only, PRIMARIES),
         ("route_by_latency", redis.route_by_latency, PRIMARIES),
         ("route_randomly", redis.route_randomly, PRIMARIES),
-        ("unstable_resp3", redis.unstable_resp3, "no command is sent whose answer is unstable"),
+        (
+            "unstable_resp3",
+            redis.unstable_resp3,
+            "no command with an unstable RESP3 response is used",
+        ),
     ]
 }

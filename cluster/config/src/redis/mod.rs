@@ -19,8 +19,8 @@ section! {
     /// A Redis server or cluster, as a URL or as single keys. The URL's query may have the same
     /// keys, and takes precedence.
     ///
-    /// Keys about pools of connections and about replicas have no effect, and cause a warning:
-    /// there is one connection to each server, and only primaries are asked.
+    /// Keys for connection pools and replicas have no effect, and cause a warning: there is one
+    /// connection to each server, and commands go only to primaries.
     pub struct RedisConfig {
         /// `redis://`, `rediss://` or `unix://`, with options in its query; it may hold a password.
         "url" => url: Option<Secret> = None;
@@ -28,68 +28,68 @@ section! {
         "keyprefix" => key_prefix: Option<String> = None;
         /// Addresses as `host:port`; several without a master name are a cluster.
         "addr" => addresses: Vec<String> = Vec::new();
-        /// Name of the connections at the server.
+        /// Client name of the connections.
         "client_name" => client_name: Option<String> = None;
-        /// Number of the database.
+        /// Database number.
         "db" => database: u32 = 0;
         /// Version of the wire protocol, 2 or 3.
         "protocol" => protocol: Option<u32> = None;
-        /// User name for a login. It has no effect without `password`.
+        /// User name. It has no effect without `password`.
         "username" => username: Option<String> = None;
-        /// Password to log in with.
+        /// Password.
         "password" => password: Option<Secret> = None;
         /// File with the password, instead of `password`. It is read for each new connection.
         "password_file" => password_file: Option<PathBuf> = None;
-        /// User name at the sentinels.
+        /// User name for the sentinels.
         "sentinel_username" => sentinel_username: Option<String> = None;
-        /// Password at the sentinels.
+        /// Password for the sentinels.
         "sentinel_password" => sentinel_password: Option<Secret> = None;
-        /// Attempts after a failed command; -1 for none, any other number for one.
+        /// Retries of a failed command; -1 for none, any other number for one.
         "max_retries" => max_retries: Option<i64> = None;
-        /// Shortest pause between attempts to connect.
+        /// Minimum backoff between connection attempts.
         "min_retry_backoff" => min_retry_backoff: Option<Duration> = None;
-        /// Longest pause between attempts to connect.
+        /// Maximum backoff between connection attempts.
         "max_retry_backoff" => max_retry_backoff: Option<Duration> = None;
-        /// Longest wait for a connection.
+        /// Timeout for connecting.
         "dial_timeout" => dial_timeout: Option<Duration> = None;
-        /// Longest wait for an answer.
+        /// Timeout for a response.
         "read_timeout" => read_timeout: Option<Duration> = None;
-        /// Longest wait for a command to be sent.
+        /// Timeout for sending a command.
         "write_timeout" => write_timeout: Option<Duration> = None;
         /// Whether the deadline of a caller bounds a command.
         "context_timeout_enabled" => context_timeout_enabled: bool = false;
         /// Whether connections are reused first in, first out.
         "pool_fifo" => pool_fifo: bool = false;
-        /// Most connections of the pool.
+        /// Maximum size of the connection pool.
         "pool_size" => pool_size: Option<u32> = None;
-        /// Longest wait for a connection of the pool.
+        /// Timeout for getting a connection from the pool.
         "pool_timeout" => pool_timeout: Option<Duration> = None;
-        /// Fewest idle connections.
+        /// Minimum number of idle connections.
         "min_idle_conns" => min_idle_connections: Option<u32> = None;
-        /// Most idle connections.
+        /// Maximum number of idle connections.
         "max_idle_conns" => max_idle_connections: Option<u32> = None;
-        /// Most connections in all.
+        /// Maximum number of connections.
         "max_active_conns" => max_active_connections: Option<u32> = None;
         /// Age of an idle connection at which it is closed.
         "conn_max_idle_time" => connection_max_idle_time: Option<Duration> = None;
         /// Age of a connection at which it is closed.
         "conn_max_lifetime" => connection_max_lifetime: Option<Duration> = None;
-        /// Most redirections followed in a cluster.
+        /// Maximum number of redirects followed in a cluster.
         "max_redirects" => max_redirects: Option<i64> = None;
-        /// Whether replicas may answer.
+        /// Whether replicas may serve reads.
         "read_only" => read_only: bool = false;
-        /// Whether the fastest server is asked.
+        /// Whether reads go to the server with the lowest latency.
         "route_by_latency" => route_by_latency: bool = false;
-        /// Whether a random server is asked.
+        /// Whether reads go to a random server.
         "route_randomly" => route_randomly: bool = false;
-        /// PEM file of the authorities that a `rediss://` server's certificate may chain to,
-        /// instead of the system's.
+        /// PEM file with the CA certificates that verify a `rediss://` server, instead of the
+        /// system's.
         "cacert" => ca_certificates: Option<PathBuf> = None;
-        /// Whether any certificate of a `rediss://` server is accepted.
+        /// Whether verification of a `rediss://` server's certificate is skipped.
         "skip_verify" => skip_verify: bool = false;
         /// Name of the master; the addresses are then sentinels.
         "master_name" => master_name: Option<String> = None;
-        /// Whether the server is not told the name of the client.
+        /// Whether the client does not identify itself to the server.
         "disable_identity" => disable_identity: bool = false;
         /// Suffix of the client's name.
         "identity_suffix" => identity_suffix: Option<String> = None;

@@ -84,7 +84,7 @@ fn faults_are_named_and_show_no_secret() {
         (RedisConfig::default(), "either `url` or `addr` is needed"),
         (from_url("http://:SECRET@h"), "must begin with `redis://`"),
         (from_url("redis://:SECRET@"), "is not a URL"),
-        (from_url("redis://:SECRET@h/main"), "must be the number of a database"),
+        (from_url("redis://:SECRET@h/main"), "must be a database number"),
         (from_url("redis://:SECRET@h?pool_sise=3"), "did you mean `pool_size`?"),
         (from_url("redis://:SECRET@h?read_timeout=soon"), "expected a duration"),
         (from_url("redis://:SECRET@h?protocol=4"), "must be 2 or 3"),

@@ -69,7 +69,7 @@ pub(super) fn merge(
             "" => {}
             number => match number.parse() {
                 Ok(number) => settings.database = number,
-                Err(_) => return refuse("the path must be the number of a database"),
+                Err(_) => return refuse("the path must be a database number"),
             },
         }
     }

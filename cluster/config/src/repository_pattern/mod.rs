@@ -54,16 +54,16 @@ pub enum InvalidRepositoryPattern {
     #[error("`{0}` is not closed")]
     Unclosed(char),
     /// A `}` has no `{` before it.
-    #[error("`}}` closes nothing")]
+    #[error("`}}` has no opening brace")]
     Unopened,
     /// A class is empty, or has a range that ends before it begins.
-    #[error("a class of characters is empty")]
+    #[error("a character class is empty")]
     EmptyClass,
     /// The pattern ends with `\`.
     #[error("nothing follows `\\`")]
     Escape,
     /// The braces make too many alternatives.
-    #[error("its braces make more than {0} alternatives")]
+    #[error("its braces expand to more than {0} alternatives")]
     TooMany(usize),
     /// Too many braces are in each other.
     #[error("its braces are nested deeper than {0} levels")]

@@ -95,7 +95,7 @@ impl Setting for u16 {
 fn unsigned<T: TryFrom<i64>>(found: &ConfigValue<'_>) -> Option<T> {
     let read = integer(found.value).and_then(|number| T::try_from(number).ok());
     if read.is_none() {
-        found.expected("a whole number, not negative");
+        found.expected("a non-negative integer");
     }
     read
 }
@@ -146,7 +146,7 @@ impl Setting for i64 {
     fn read(found: &ConfigValue<'_>) -> Option<Self> {
         let read = integer(found.value);
         if read.is_none() {
-            found.expected("a whole number");
+            found.expected("an integer");
         }
         read
     }

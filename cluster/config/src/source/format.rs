@@ -111,11 +111,9 @@ const STRANGE_BLANKS: [char; 6] =
 /// no format accepts.
 pub(super) fn copied_along(text: &str) -> Option<SyntaxError> {
     find_in_lines(text, |line| match line.find(['“', '”', '„', '‘', '’']) {
-        _ if line.trim_start().starts_with("```") => {
-            Some((0, "this line belongs to Markdown: remove it"))
-        }
+        _ if line.trim_start().starts_with("```") => Some((0, "this line is Markdown: remove it")),
         Some(place) => {
-            Some((place, "this is a typographic quotation mark: replace it by a plain one"))
+            Some((place, "this is a typographic quotation mark: replace it with a plain one"))
         }
         None => strange_blank(line, |before| {
             before.is_empty() || before.ends_with([':', '-', ',', '[', '{'])
@@ -134,7 +132,7 @@ fn strange_blank(line: &str, separates: impl Fn(&str) -> bool) -> Option<(usize,
     let place = line.find(STRANGE_BLANKS).filter(|place| separates(line[..*place].trim()))?;
     Some((
         place,
-        "this is a no-break space, or another blank that does not count as one: replace it by a plain one",
+        "this is a no-break space or other unsupported whitespace: replace it with a plain space",
     ))
 }
 

@@ -146,7 +146,7 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<Value, ConfigError> {
     if text.trim().is_empty() {
         return Err(failed(SyntaxError {
             position: None,
-            message: "the file is empty; the folder `examples` has one to start from".to_owned(),
+            message: "the file is empty; start from one in the `examples` directory".to_owned(),
         }));
     }
     let parsed =

@@ -9,13 +9,13 @@ use crate::setting::secret::Secret;
 use crate::setting::section::section;
 
 section! {
-    /// A container of Azure Blob Storage.
+    /// An Azure Blob Storage container.
     pub struct AzureConfig {
-        /// Prefix of every key.
+        /// Prefix of every object key.
         "rootdirectory" => root_directory: String = String::new();
-        /// Name of the account.
+        /// Name of the storage account.
         "accountname" => account_name: String = String::new();
-        /// Key of the account, if it is not in `credentials`.
+        /// Account key, if it is not in `credentials`.
         "accountkey" => account_key: Option<Secret> = None;
         /// Name of the container.
         "container" => container: String = String::new();
@@ -27,7 +27,7 @@ section! {
         "serviceurl" => service_url: Option<String> = None;
         /// Connection string of the account, in place of its name, key and URL.
         "connectionstring" => connection_string: Option<Secret> = None;
-        /// Whether any certificate of the service is accepted.
+        /// Whether verification of the service's certificate is skipped.
         "skipverify" => skip_verify: bool = false;
     }
 }
@@ -37,13 +37,13 @@ section! {
     pub struct AzureCredentials {
         /// `shared_key`, `client_secret` or `default_credentials`.
         "type" => kind: String = "default_credentials".to_owned();
-        /// Key of the account.
+        /// Account key.
         "accountkey" => account_key: Option<Secret> = None;
-        /// Tenant of the client.
+        /// Tenant ID.
         "tenantid" => tenant_id: Option<String> = None;
-        /// ID of the client.
+        /// Client ID.
         "clientid" => client_id: Option<String> = None;
-        /// Secret of the client.
+        /// Client secret.
         "secret" => secret: Option<Secret> = None;
     }
 }

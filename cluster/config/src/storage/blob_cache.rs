@@ -25,7 +25,7 @@ section! {
 impl BlobCacheConfig {
     pub(super) fn check(&self, stores: &[&StoreConfig], path: &KeyPath, report: &ConfigReport) {
         if self.directory.as_os_str().is_empty() {
-            report.problem(&path.key("directory"), "is needed");
+            report.problem(&path.key("directory"), "is required");
         }
         if self.size < SIZE_MIN {
             report.problem(&path.key("size"), "must be at least 64MiB");

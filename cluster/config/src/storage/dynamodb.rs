@@ -8,7 +8,7 @@ use crate::report::ConfigReport;
 use crate::setting::section::section;
 
 section! {
-    /// Tables of DynamoDB, created when absent.
+    /// DynamoDB tables, created when absent.
     pub struct DynamoDb {
         /// URL of the service; that of the region if absent.
         "endpoint" => endpoint: Option<String> = None;
@@ -16,7 +16,7 @@ section! {
         "region" => region: Option<String> = None;
         /// Table of the blobs.
         "cacheTablename" => cache_table: Option<String> = None;
-        /// Table of the repositories. If this or a later name is absent, it is made from that of
+        /// Table of the repositories. If this or a later name is absent, it is derived from that of
         /// the blobs.
         "repoMetaTablename" => repository_table: Option<String> = None;
         /// Table of the manifests; older zot releases have another key for it.
@@ -28,7 +28,7 @@ section! {
         "userDataTablename" => user_table: Option<String> = None;
         /// Table of zot's API keys. It has no effect: API keys are in the table of the users.
         "apiKeyTablename" => api_key_table: Option<String> = None;
-        /// Table of the layout's version.
+        /// Table of the schema version.
         "versionTablename" => version_table: Option<String> = None;
     }
 }
@@ -85,13 +85,13 @@ impl DriverSection for DynamoDb {
         if given(&self.cache_table).is_none() {
             report.problem(
                 &path.key("cacheTablename"),
-                "names the DynamoDB table that the metadata are kept in: give it a name",
+                "names the DynamoDB table that stores the metadata: give it a name",
             );
         }
         if self.api_key_table.is_some() && self.user_table.is_none() {
             report.warning(
                 &path.key("apiKeyTablename"),
-                "has no effect: API keys are with users' records, in `userDataTablename`",
+                "has no effect: API keys are stored with user records, in `userDataTablename`",
             );
         }
     }

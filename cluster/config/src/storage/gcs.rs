@@ -10,9 +10,9 @@ use crate::report::ConfigReport;
 use crate::setting::section::section;
 
 section! {
-    /// A bucket of Google Cloud Storage.
+    /// A Google Cloud Storage bucket.
     pub struct GcsConfig {
-        /// Prefix of every key.
+        /// Prefix of every object key.
         "rootdirectory" => root_directory: String = String::new();
         /// Name of the bucket.
         "bucket" => bucket: String = String::new();
@@ -20,7 +20,7 @@ section! {
         "credentialsFile" or "keyfile" => credentials_file: Option<PathBuf> = None;
         /// URL of the service, if it is not Google's public one.
         "serviceurl" => service_url: Option<String> = None;
-        /// Size of the parts of an upload, in bytes.
+        /// Part size of multipart uploads, in bytes.
         "chunksize" => chunk_size: Option<u64> = None;
     }
 }

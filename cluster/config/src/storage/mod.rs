@@ -58,9 +58,9 @@ pub struct StorageConfig {
 section! {
     /// The settings of all stores.
     pub struct AllStores {
-        /// Most repositories that clients may create; 0 for any number.
+        /// Maximum number of repositories that clients may create; 0 for no limit.
         "maxRepos" => max_repos: u64 = 0;
-        /// Skips zot's walk over the store at its start. It has no effect, because this registry
+        /// Skips zot's walk over the store at startup. It has no effect, because this registry
         /// never walks.
         "fastRestart" => fast_restart: bool = false;
         /// Time without progress after which an upload is removed.
@@ -172,7 +172,7 @@ impl Setting for StorageConfig {
         schema::describe(
             &mut keys,
             &["subPaths"],
-            "Further stores by route: `/a` has the repositories that begin with `a/`.",
+            "Additional stores by route: `/a` holds the repositories that begin with `a/`.",
             &BTreeMap::<String, SubStore>::new(),
         );
         schema::object(keys)

@@ -71,9 +71,8 @@ fn shared_bytes(at: &KeyPath, earlier: &StoreConfig, store: &StoreConfig) -> Opt
         return Some(("storageDriver", message));
     }
     one.overlaps(&other).then(|| {
-        let message = format!(
-            "{other_place} and {one_place} of `{at}` lie inside each other: change `rootdirectory`"
-        );
+        let message =
+            format!("{other_place} and {one_place} of `{at}` overlap: change `rootdirectory`");
         ("storageDriver", message)
     })
 }

@@ -7,11 +7,11 @@ use crate::setting::section::section;
 use crate::setting::size::ByteSize;
 
 section! {
-    /// The space that a group of repositories may use.
+    /// A storage quota for a group of repositories.
     pub struct QuotaConfig {
         /// Patterns of repository names.
         "repositories" => repositories: Vec<String> = Vec::new();
-        /// The most bytes; content that several of these repositories have counts once.
+        /// Maximum size; content that several of these repositories share counts once.
         "size" => size: ByteSize = ByteSize::of_bytes(0);
     }
 }

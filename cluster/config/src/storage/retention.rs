@@ -11,23 +11,23 @@ use crate::setting::section::section;
 const THREE_DAYS: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 
 section! {
-    /// Rules for the tags and untagged manifests to keep.
+    /// Retention policies: which tags and untagged manifests to keep.
     pub struct RetentionConfig {
         /// Whether removals are only logged.
         "dryRun" => dry_run: bool = false;
         /// Age at which untagged manifests and referrers are removed; the store's `gcDelay` if
         /// absent.
         "delay" => delay: Option<Duration> = None;
-        /// How long a run is held that would remove most of a repository by rules that are new to
-        /// it; zero holds none.
+        /// How long retention is held when a changed policy would remove most of a repository; zero
+        /// disables the hold.
         "holdFor" => hold_for: Duration = THREE_DAYS;
-        /// Policies; the first one that matches a repository decides.
+        /// Policies; the first one that matches a repository applies.
         "policies" => policies: Vec<RetentionPolicyConfig> = Vec::new();
     }
 }
 
 section! {
-    /// Rules for the repositories that a pattern matches.
+    /// The retention policy for the repositories that a pattern matches.
     pub struct RetentionPolicyConfig {
         /// Patterns of repository names.
         "repositories" or "repoNames" => repositories: Vec<String> = Vec::new();
@@ -51,9 +51,9 @@ section! {
         "pulledWithin" => pulled_within: Option<Duration> = None;
         /// Keeps what was pushed within this time.
         "pushedWithin" => pushed_within: Option<Duration> = None;
-        /// Keeps this many of those pushed last.
+        /// Keeps this many of the most recently pushed.
         "mostRecentlyPushedCount" => most_recently_pushed_count: u32 = 0;
-        /// Keeps this many of those pulled last.
+        /// Keeps this many of the most recently pulled.
         "mostRecentlyPulledCount" => most_recently_pulled_count: u32 = 0;
     }
 }
@@ -65,9 +65,9 @@ section! {
         "pulledWithin" => pulled_within: Option<Duration> = None;
         /// Keeps what was pushed within this time.
         "pushedWithin" => pushed_within: Option<Duration> = None;
-        /// Keeps this many of those pushed last.
+        /// Keeps this many of the most recently pushed.
         "mostRecentlyPushedCount" => most_recently_pushed_count: u32 = 0;
-        /// Keeps this many of those pulled last.
+        /// Keeps this many of the most recently pulled.
         "mostRecentlyPulledCount" => most_recently_pulled_count: u32 = 0;
     }
 }
@@ -109,7 +109,7 @@ impl RetentionConfig {
                 let is_name = !first.contains(['*', '?', '[', '{', '\\']);
                 if is_name && !routes.clone().any(|route| route.strip_prefix('/') == Some(first)) {
                     let message = format!(
-                        "matches no repository of this store: write the whole name, such as `ROUTE/{pattern}`"
+                        "matches no repository of this store: write the full name, such as `ROUTE/{pattern}`"
                     );
                     report.warning(&path.index(index), message);
                 }

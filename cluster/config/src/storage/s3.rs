@@ -13,9 +13,9 @@ use crate::setting::secret::Secret;
 use crate::setting::section::section;
 
 section! {
-    /// A bucket of Amazon S3 or a compatible service.
+    /// A bucket in Amazon S3 or a compatible service.
     pub struct S3Config {
-        /// Prefix of every key.
+        /// Prefix of every object key.
         "rootdirectory" => root_directory: String = String::new();
         /// Name of the bucket.
         "bucket" => bucket: String = String::new();
@@ -28,42 +28,42 @@ section! {
         "forcepathstyle" => force_path_style: Option<bool> = None;
         /// Whether TLS is used.
         "secure" => secure: bool = true;
-        /// Whether any certificate of the service is accepted.
+        /// Whether verification of the service's certificate is skipped.
         "skipverify" => skip_verify: bool = false;
         /// Access key; the environment's credentials if absent.
         "accesskey" => access_key: Option<Secret> = None;
-        /// Secret of the access key.
+        /// Secret access key.
         "secretkey" => secret_key: Option<Secret> = None;
-        /// Token of temporary credentials.
+        /// Session token of temporary credentials.
         "sessiontoken" => session_token: Option<Secret> = None;
-        /// Whether the service encrypts objects.
+        /// Whether server-side encryption is requested.
         "encrypt" => encrypt: bool = false;
-        /// Key of the service's key store to encrypt with.
+        /// ID of the KMS key for server-side encryption.
         "keyid" => key_id: Option<String> = None;
-        /// Whether requests are signed by version 4.
+        /// Whether requests use Signature Version 4.
         "v4auth" => v4_auth: bool = true;
-        /// Size of the parts of an upload, in bytes.
+        /// Part size of multipart uploads, in bytes.
         "chunksize" => chunk_size: Option<u64> = None;
-        /// Size of the parts of a copy, in bytes.
+        /// Part size of multipart copies, in bytes.
         "multipartcopychunksize" => multipart_copy_chunk_size: Option<u64> = None;
-        /// Most parts copied at a time.
+        /// Maximum number of parts copied concurrently.
         "multipartcopymaxconcurrency" => multipart_copy_max_concurrency: Option<u64> = None;
         /// Size from which objects are copied in parts, in bytes.
         "multipartcopythresholdsize" => multipart_copy_threshold_size: Option<u64> = None;
         /// Storage class of new objects.
         "storageclass" => storage_class: Option<String> = None;
-        /// Access control list of new objects.
+        /// Canned ACL of new objects.
         "objectacl" => object_acl: Option<String> = None;
-        /// Whether the service is reached over IPv6 too.
+        /// Whether the dual-stack (IPv4 and IPv6) endpoint is used.
         "usedualstack" => use_dual_stack: bool = false;
-        /// Whether the accelerated endpoint is used.
+        /// Whether S3 Transfer Acceleration is used.
         "accelerate" => accelerate: bool = false;
-        /// Whether the endpoint with cryptography validated by FIPS 140 is used.
+        /// Whether the FIPS 140 endpoint is used.
         "usefipsendpoint" => use_fips_endpoint: bool = false;
-        /// URL of the service for redirected clients, if they reach it under another one than the
-        /// registry.
+        /// Base of presigned URLs, if clients reach the service at another address than the
+        /// registry does.
         "redirectendpoint" => redirect_endpoint: Option<String> = None;
-        /// Value of the header `User-Agent`.
+        /// Value of the `User-Agent` header.
         "useragent" => user_agent: Option<String> = None;
         /// Log level of the S3 client.
         "loglevel" => log_level: Option<String> = None;
@@ -95,13 +95,13 @@ impl S3Config {
         ];
         for (key, _) in amazons.into_iter().filter(|(_, chosen)| *chosen && self.has_own_endpoint())
         {
-            report.problem(&path.key(key), "is for Amazon's own endpoints: it needs `secure`, and is exclusive with `regionendpoint`");
+            report.problem(&path.key(key), "is only for Amazon's own endpoints: it needs `secure`, and cannot be used with `regionendpoint`");
         }
         if self.accelerate && self.force_path_style == Some(true) {
-            report.problem(&path.key("accelerate"), "exclusive with `forcepathstyle`");
+            report.problem(&path.key("accelerate"), "cannot be used with `forcepathstyle`");
         }
         if self.accelerate && self.use_fips_endpoint {
-            report.problem(&path.key("accelerate"), "exclusive with `usefipsendpoint`");
+            report.problem(&path.key("accelerate"), "cannot be used with `usefipsendpoint`");
         }
         if self.redirect_endpoint.as_deref().is_some_and(|endpoint| !is_origin(endpoint)) {
             let message = "must be a URL with scheme and host and nothing else, such as `https://blobs.example`";
@@ -137,7 +137,7 @@ impl DriverSection for S3Config {
         }
         if let Some(size) = self.chunk_size.filter(|size| !PART_BYTES.contains(size)) {
             let message = format!(
-                "is {size}, S3 takes parts from {} to {} bytes",
+                "is {size}, but S3 accepts parts of {} to {} bytes",
                 PART_BYTES.start(),
                 PART_BYTES.end()
             );

@@ -19,7 +19,7 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 /// Slow pushes take longer than a shorter `gcDelay`, which is mostly a typing error.
 const USUAL_DELAY_MIN: Duration = Duration::from_secs(5 * 60);
 
-const ON_SAME_DISK: &str = "has no effect: the metadata of local storage are on the same disk";
+const ON_SAME_DISK: &str = "has no effect: local storage keeps its metadata on the same disk";
 
 section! {
     /// One store: a root directory or bucket with its own rules.
@@ -27,30 +27,30 @@ section! {
         /// Local directory of the content, or of a remote store's local data. It may be empty for a
         /// remote store only.
         "rootDirectory" => root_directory: PathBuf = PathBuf::new();
-        /// Whether equal content is stored once; off by default in `subPaths`.
+        /// Whether identical content is deduplicated; off by default in `subPaths`.
         "dedupe" => dedupe: bool = true;
         /// Whether a push is acknowledged only when its content is on stable storage; zot's default
         /// is `false`.
         "commit" => commit: bool = true;
-        /// Whether the metadata of a remote store are in `cacheDriver`; by default if `dedupe` is
+        /// Whether the metadata of a remote store is in `cacheDriver`; by default if `dedupe` is
         /// on.
         "remoteCache" => remote_cache: Option<bool> = None;
-        /// Whether clients are redirected to the remote store for blobs.
+        /// Whether blob downloads are redirected to presigned URLs of the remote store.
         "redirectBlobURL" => redirect_blob_url: bool = false;
-        /// Whether unreferenced content is removed; off by default in `subPaths`.
+        /// Whether garbage collection removes unreferenced content; off by default in `subPaths`.
         "gc" => gc: bool = true;
         /// Age at which unreferenced content is removed.
         "gcDelay" => gc_delay: Duration = HOUR;
-        /// Pause between two sweeps; zero sweeps once.
+        /// Interval between garbage collection runs; zero runs it once.
         "gcInterval" => gc_interval: Duration = HOUR;
-        /// Time of day at which a sweep may start.
+        /// Time of day at which garbage collection may start.
         "gcTimeWindow" => gc_time_window: Option<TimeWindow> = None;
         /// Longest random delay between zot's garbage collection tasks. It has no effect.
         "gcMaxSchedulerDelay" => gc_max_scheduler_delay: Duration = Duration::ZERO;
-        /// Rules for the tags and untagged manifests to keep.
+        /// Retention policies: which tags and untagged manifests to keep.
         "retention" => retention: RetentionConfig = RetentionConfig::default();
-        /// The space that groups of repositories may use; the first one that matches a repository
-        /// decides.
+        /// Storage quotas for groups of repositories; the first one that matches a repository
+        /// applies.
         "quotas" => quotas: Vec<QuotaConfig> = Vec::new();
         /// The space that each repository may use; 0 for no limit. `subPaths` do not inherit it.
         "maxRepoBytes" => max_repo_bytes: ByteSize = ByteSize::of_bytes(0);

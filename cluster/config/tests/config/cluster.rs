@@ -29,7 +29,7 @@ fn a_cluster_needs_members_and_a_key() {
     only_problem(
         &cluster(r#"{"nodes": ["a:1", "a:1"], "hashKey": "loremipsumdolors"}"#),
         "cluster.nodes[1]",
-        "in the list twice",
+        "listed twice",
     );
     only_problem(
         &cluster(r#"{"nodes": ["a:1"], "members": ["b:1"], "hashKey": "loremipsumdolors"}"#),
@@ -127,7 +127,7 @@ fn the_secret_of_claims_is_one() {
     );
     let both =
         r#""hashKey": "0123456789abcdef", "claimKey": "sixteen letters!!", "claimKeyFile": "/f""#;
-    only_problem(&cluster(both), "cluster.claimKeyFile", "exclusive with `claimKey`");
+    only_problem(&cluster(both), "cluster.claimKeyFile", "cannot be used with `claimKey`");
     let elsewhere = r#""hashKey": "0123456789abcdef", "oldClaimKey": "sixteen letters!!", "claimKeyFile": "/f""#;
     only_problem(
         &cluster(elsewhere),

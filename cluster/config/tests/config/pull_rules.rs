@@ -37,7 +37,7 @@ fn rules_for_pulls_say_what_to_write_instead() {
         (
             exception(r#""id": "CVE-1", "reason": "r", "until": "31.1.2030""#),
             "vulnerabilities.except[0].until",
-            "expected a day such as `2027-01-31`",
+            "expected a date such as `2027-01-31`",
         ),
         (
             exception(r#""id": "CVE-1", "reason": "r""#),

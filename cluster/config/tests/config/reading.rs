@@ -161,7 +161,7 @@ fn bad_elements_are_named_by_their_place() {
     ));
     assert_eq!(
         said[0],
-        "http.ratelimit.methods[1].rate: expected a whole number, not negative, found the string \"x\""
+        "http.ratelimit.methods[1].rate: expected a non-negative integer, found the string \"x\""
     );
     let said = problems(&storage(
         r#""subPaths": {"/a": {"rootDirectory": "/tmp/a", "commit": "perhaps"}}"#,
@@ -220,9 +220,12 @@ fn a_file_is_read_however_its_editor_saved_it() {
 #[test]
 fn what_was_copied_along_from_a_page_is_named() {
     let said = parse("c.json", "Our file:\n```json\n{}\n```\n").unwrap_err();
-    assert_eq!(said, "c.json:2:1: this line belongs to Markdown: remove it");
+    assert_eq!(said, "c.json:2:1: this line is Markdown: remove it");
     let said = parse("c.json", "{\n  “log”: {}\n}").unwrap_err();
-    assert_eq!(said, "c.json:2:3: this is a typographic quotation mark: replace it by a plain one");
+    assert_eq!(
+        said,
+        "c.json:2:3: this is a typographic quotation mark: replace it with a plain one"
+    );
     for (text, place) in [
         ("storage:\n\u{a0}\u{a0}rootDirectory: /d\n", "2:1"),
         ("http:\n  address:\u{a0}\"127.0.0.1\"\n  port: 8080\n", "2:11"),

@@ -111,7 +111,7 @@ fn limits_of_nothing_are_refused() {
 #[test]
 fn a_cache_of_blobs_needs_a_place_and_room() {
     let cache = |section: &str| storage(&format!(r#""blobCache": {section}"#));
-    only_problem(&cache(r#"{"size": "1GiB"}"#), "storage.blobCache.directory", "is needed");
+    only_problem(&cache(r#"{"size": "1GiB"}"#), "storage.blobCache.directory", "is required");
     only_problem(
         &cache(r#"{"directory": "/c", "size": "1MiB"}"#),
         "storage.blobCache.size",

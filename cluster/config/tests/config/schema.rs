@@ -58,7 +58,7 @@ fn keys_of_any_form_fit_and_mistakes_do_not() {
 fn each_key_says_what_it_is_for() {
     let schema = Config::json_schema();
     let storage = &schema["properties"]["storage"]["properties"];
-    let dedupe = json!({"type": "boolean", "default": true, "description": "Whether equal content is stored once; off by default in `subPaths`."});
+    let dedupe = json!({"type": "boolean", "default": true, "description": "Whether identical content is deduplicated; off by default in `subPaths`."});
     assert_eq!(storage["dedupe"], dedupe);
     assert_eq!(
         storage["subPaths"]["additionalProperties"]["properties"]["dedupe"]["default"],

@@ -105,7 +105,7 @@ fn what_s3_would_refuse_is_refused_at_once() {
     only_problem(
         &simple(r#", "chunksize": 1048576"#),
         &at("chunksize"),
-        "is 1048576, S3 takes parts from 5242880 to 5368709120 bytes",
+        "is 1048576, but S3 accepts parts of 5242880 to 5368709120 bytes",
     );
     only_problem(&simple(r#", "useragent": "a\nb""#), &at("useragent"), "sent in a header");
     for key in ["usedualstack", "accelerate", "usefipsendpoint"] {
@@ -115,7 +115,7 @@ fn what_s3_would_refuse_is_refused_at_once() {
             only_problem(
                 &simple(&format!(r#", "{key}": true, {own}"#)),
                 &at(key),
-                "exclusive with `regionendpoint`",
+                "cannot be used with `regionendpoint`",
             );
         }
         assert_eq!(problems(&simple(&format!(r#", "{key}": true"#))), Vec::<String>::new());
@@ -123,12 +123,12 @@ fn what_s3_would_refuse_is_refused_at_once() {
     only_problem(
         &simple(r#", "accelerate": true, "forcepathstyle": true"#),
         &at("accelerate"),
-        "exclusive with `forcepathstyle`",
+        "cannot be used with `forcepathstyle`",
     );
     only_problem(
         &simple(r#", "accelerate": true, "usefipsendpoint": true"#),
         &at("accelerate"),
-        "exclusive with `usefipsendpoint`",
+        "cannot be used with `usefipsendpoint`",
     );
 }
 
@@ -204,11 +204,7 @@ fn stores_in_one_place_have_the_same_settings() {
 fn places_do_not_lie_inside_each_other() {
     let at = r#"storage.subPaths["/y"].storageDriver"#;
     for (one, other) in [("/zot", "/zot/a"), ("/zot/a", "/zot"), ("", "/zot")] {
-        only_problem(
-            &two(&bucket("b", one, ""), &bucket("b", other, "")),
-            at,
-            "lie inside each other",
-        );
+        only_problem(&two(&bucket("b", one, ""), &bucket("b", other, "")), at, "overlap");
         let elsewhere =
             bucket("b", other, r#", "regionendpoint": "http://h", "forcepathstyle": true"#);
         assert_eq!(
@@ -234,7 +230,7 @@ fn places_do_not_lie_inside_each_other() {
     only_problem(
         &default,
         r#"storage.subPaths["/a"].storageDriver"#,
-        "s3://b/a and s3://b/ of `storage` lie inside each other",
+        "s3://b/a and s3://b/ of `storage` overlap",
     );
 }
 
@@ -306,7 +302,7 @@ fn metadata_of_a_bucket_may_be_in_redis() {
     let warned: Vec<String> = local.warnings.iter().map(ToString::to_string).collect();
     assert_eq!(
         warned,
-        ["storage.cacheDriver: has no effect: the metadata of local storage are on the same disk"]
+        ["storage.cacheDriver: has no effect: local storage keeps its metadata on the same disk"]
     );
 }
 

@@ -263,7 +263,7 @@ fn changes_without_a_login_are_warned_of_if_other_machines_reach_the_registry() 
     for everywhere in ["0.0.0.0", "", "::", "192.0.2.1", "registry.example.org"] {
         let [alone] = &warned(everywhere, "")[..] else { panic!("no warning for {everywhere:?}") };
         assert!(
-            alone.starts_with("http.auth: has no way to log in: everyone who reaches "),
+            alone.starts_with("http.auth: has no authentication method: everyone who reaches "),
             "{alone}"
         );
         for policy in [r#""read", "create""#, r#""update""#, r#""delete""#] {

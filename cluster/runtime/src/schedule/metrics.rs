@@ -12,12 +12,12 @@ const PRIORITY: &str = "medium";
 
 static RUNS: Counters<2> = Counters::new(
     "zot_job_runs_total",
-    "Runs of background jobs, by result: done, nothing, failed.",
+    "Background job runs, by result: done, nothing, failed.",
     ["name", "result"],
 );
 static LAST: Gauges<2> = Gauges::new(
     "zot_job_last_run_timestamp_seconds",
-    "End of the last run of a background job, by result: done, nothing, failed.",
+    "End time of the last run of a background job, by result: done, nothing, failed.",
     ["name", "result"],
 );
 static DURATION: Histograms<1> = Histograms::new(
@@ -30,19 +30,19 @@ static JOBS: Counters<0> =
     Counters::new("zot_scheduler_generators_total", "Background jobs that were started.", []);
 static STATES: Gauges<2> = Gauges::new(
     "zot_scheduler_generators_status",
-    "Background jobs that pause (waiting), and that run or want to run (ready).",
+    "Background jobs that are idle (waiting), and that are running or due (ready).",
     ["priority", "state"],
 );
 static WORKERS: Gauges<0> =
-    Gauges::new("zot_scheduler_workers_total", "The most background jobs that run at a time.", []);
+    Gauges::new("zot_scheduler_workers_total", "Maximum number of concurrent background jobs.", []);
 static WORKERS_NOW: Gauges<1> = Gauges::new(
     "zot_scheduler_workers",
-    "Background jobs that run now, and that could run too.",
+    "Background job workers, by state: working, idle.",
     ["state"],
 );
 static QUEUE: Gauges<1> = Gauges::new(
     "zot_scheduler_tasksqueue_length",
-    "Background jobs that wait for others to end.",
+    "Background jobs that are waiting for a free worker.",
     ["priority"],
 );
 

@@ -91,7 +91,7 @@ impl TlsSource {
             Ok(()) => tracing::info!(%cert, "reloaded the tls certificate"),
             Err(error) => {
                 let error = chain(&error);
-                tracing::warn!(%cert, %error, "could not reload the tls certificate, the one in use stays");
+                tracing::warn!(%cert, %error, "could not reload the tls certificate, keeping the current one");
             }
         }
     }

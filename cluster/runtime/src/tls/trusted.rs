@@ -34,12 +34,12 @@ pub struct TrustedCertificates {
 
 /// The peer's certificate has no issuer but itself.
 #[derive(Debug, thiserror::Error)]
-#[error("the certificate signs itself; name it as trusted in the configuration to accept it")]
+#[error("the certificate is self-signed; configure it as a trusted certificate to accept it")]
 struct SignsItself;
 
 /// The server's certificate has a format without extensions, which cannot be verified.
 #[derive(Debug, thiserror::Error)]
-#[error("the certificate is of X.509 version 1; issue it again with a subjectAltName extension")]
+#[error("the certificate is X.509 version 1; issue it again with a subjectAltName extension")]
 struct Version1;
 
 impl TrustedCertificates {
@@ -131,7 +131,7 @@ impl TrustedCertificates {
     fn load_system() -> Self {
         let found = rustls_native_certs::load_native_certs();
         for error in &found.errors {
-            tracing::debug!(%error, "could not load a certificate of this system, ignoring it");
+            tracing::debug!(%error, "could not load a system certificate, ignoring it");
         }
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(found.certs.iter().cloned());

@@ -29,7 +29,7 @@ pub enum KeylessError {
     #[error("it was made outside the `validFor` period of its {0}; {UPDATE}")]
     OutsideValidity(&'static str),
     /// The certificate cannot be used.
-    #[error("its certificate is no valid Sigstore code signing certificate")]
+    #[error("its certificate is not a valid Sigstore code signing certificate")]
     Certificate,
     /// The certificate's key did not make the signature.
     #[error("it does not match its certificate")]

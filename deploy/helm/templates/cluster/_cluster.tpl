@@ -49,7 +49,7 @@
 {{- toYaml $constraints }}
 {{- end }}
 
-{{/* Starts pods again when their configuration changes. */}}
+{{/* Restarts pods when their configuration changes. */}}
 {{- define "zot.clusterAnnotations" -}}
 {{- if not .Values.cluster.existingSecret }}
 checksum/files: {{ list (include "zot.clusterConfig" .) .Values.cluster.users .Values.cluster.claimKey | toJson | sha256sum }}

@@ -3,7 +3,7 @@
 {{- $account := .Values.cluster.gateway.serviceAccount | default dict }}
 {{- $accountName := $account.name | default (and $account.create $name) }}
 {{- with .Values.cluster.gateway -}}
-# Gateways keep nothing: any number of them, anywhere.
+# Gateways are stateless: any number of them, anywhere.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -30,7 +30,7 @@ spec:
       serviceAccountName: {{ . }}
       {{- end }}
       automountServiceAccountToken: false
-      # More than preStop and `http.limits.drainTimeout` together, so that requests under way can finish.
+      # More than preStop and `http.limits.drainTimeout` together, so that requests in progress can finish.
       terminationGracePeriodSeconds: 75
       {{- with include "zot.placement" $ | trim }}{{ . | nindent 6 }}{{ end }}
       securityContext:
@@ -69,7 +69,7 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # Until every proxy has heard that this pod is going.
+            # Until every proxy has removed this pod from its endpoints.
             preStop:
               exec: {command: ["sleep", "5"]}
           resources: {{- toYaml .resources | nindent 12 }}

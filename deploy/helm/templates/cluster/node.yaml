@@ -2,20 +2,20 @@
 {{- $name := printf "%s-node" (include "zot.fullname" .) }}
 {{- $domain := include "zot.nodeDomain" . }}
 {{- with .Values.cluster.node -}}
-# Nodes agree among themselves who serves what; their disks hold that agreement and a cache. Images are in the bucket, their names in the database.
+# Nodes agree on membership with Raft; their disks hold that state and the blob cache. Images are in the bucket, their metadata in the database.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   namespace: {{ include "zot.namespace" $ }}
 spec:
-  # More than `cluster.nodes` names is fine: who is not among them joins by itself. When going below it, `zot cluster remove` the last ones: scaled
+  # More than `cluster.nodes` names is fine: a node that is not listed joins by itself. When going below it, `zot cluster remove` the last ones: scaled
   # up again, with the same volumes, they join as new ones.
   replicas: {{ .replicas }}
   serviceName: {{ $name }}
-  # A majority must be up before any of them is ready.
+  # A quorum must be up before any of them is ready.
   podManagementPolicy: Parallel
-  # A new pod has a new address, and caches of DNS may give the old one for this long. Until then, an update leaves the next node alone.
+  # A new pod has a new address, and DNS caches may give the old one for this long. Until then, an update leaves the next node alone.
   minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: {{ $name }}}
@@ -40,7 +40,7 @@ spec:
         {{- with $.Values.affinity }}{{ tpl (toYaml .) $ | nindent 8 }}{{ end }}
         {{- if not (hasKey ($.Values.affinity | default dict) "podAntiAffinity") }}
         podAntiAffinity:
-          # Two nodes on one machine would be lost together, and with them the majority.
+          # Two nodes on one machine would be lost together, and with them the quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -62,7 +62,7 @@ spec:
           ports:
             - {name: plane, containerPort: 9090}
             - {name: metrics, containerPort: 9464}
-          # A day: what there is may have to be adopted first, however much that is. A start that fails ends the process by itself.
+          # A day: existing images may have to be adopted first, however many there are. If startup fails, the process exits on its own.
           startupProbe:
             exec: {command: ["sh", "-c", "exec zot cluster status /etc/zot/config.json --node $POD_NAME.{{ $domain }}:9090 --ready"]}
             periodSeconds: 2
@@ -99,7 +99,7 @@ spec:
         resources:
           requests: {storage: {{ .storage }}}
 ---
-# Gives every node a name. Nodes look for each other before any of them is ready.
+# Gives every node a DNS name. Nodes must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:

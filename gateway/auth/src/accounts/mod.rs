@@ -169,7 +169,7 @@ impl UserRecordStore {
         groups.sort();
         groups.dedup();
         if let Err(error) = self.note_groups(&user, &groups).await {
-            tracing::warn!(%user, error = %chain(&error), "could not save the groups of a user: the user's API keys keep the previous ones");
+            tracing::warn!(%user, error = %chain(&error), "could not save a user's groups: the user's API keys keep the previous ones");
         }
     }
 

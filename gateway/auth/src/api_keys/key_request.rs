@@ -30,7 +30,7 @@ pub enum InvalidApiKeyRequest {
     #[error("invalid request body: {0}")]
     Json(serde_json::Error),
     /// The expiry is malformed.
-    #[error("`expirationDate` is a time of neither RFC 3339 nor RFC 1123")]
+    #[error("`expirationDate` is neither an RFC 3339 nor an RFC 1123 time")]
     Date,
     /// The expiry is in the past.
     #[error("`expirationDate` is in the past")]

@@ -204,7 +204,7 @@ impl ApiKeys {
                 .and_then(|record| self.proof(user, &record, hash))
                 .map_or(CredentialVerdict::Wrong, CredentialVerdict::Proved),
             Err(error) => {
-                CredentialVerdict::Unavailable { what: "records of users", source: error.into() }
+                CredentialVerdict::Unavailable { what: "user records", source: error.into() }
             }
         }
     }

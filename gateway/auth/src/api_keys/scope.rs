@@ -19,7 +19,7 @@ pub enum InvalidScope {
     },
     /// It names an unknown action.
     #[error(
-        "scope `{scope}` names `{action}`, known are: read, create, update, delete, pull, push, *"
+        "scope `{scope}` names `{action}`, valid actions are: read, create, update, delete, pull, push, *"
     )]
     Action {
         /// The scope.

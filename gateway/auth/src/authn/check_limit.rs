@@ -21,7 +21,7 @@ pub(crate) struct PasswordCheckPermit {
 
 /// Too much work waits already.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too many passwords wait to be checked")]
+#[error("too many password checks are queued")]
 pub(crate) struct PasswordQueueFull;
 
 impl PasswordCheckLimit {

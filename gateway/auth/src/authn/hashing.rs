@@ -20,7 +20,7 @@ pub(crate) enum HashingError {
     #[error(transparent)]
     Busy(#[from] PasswordQueueFull),
     /// The task panicked, or the process ends.
-    #[error("checking the password broke off")]
+    #[error("the password check was interrupted")]
     BrokeOff,
 }
 

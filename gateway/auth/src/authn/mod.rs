@@ -61,7 +61,7 @@ pub enum LoginRejection {
     #[error("wrong user name, password or token")]
     Wrong,
     /// A source that may know the credentials does not answer, and no other accepts them.
-    #[error("{what} does not answer")]
+    #[error("{what} does not respond")]
     Unavailable {
         /// The source.
         what: &'static str,
@@ -150,7 +150,7 @@ impl Authenticators {
         {
             let found = sessions.identify(asked.headers).await;
             let found = found.map_err(|source| LoginRejection::Unavailable {
-                what: "the store of sessions",
+                what: "the session store",
                 source: source.into(),
             })?;
             if let Some(identity) = found {

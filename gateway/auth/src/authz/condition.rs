@@ -127,11 +127,11 @@ impl<'a> ConditionVariables<'a> {
                 Ok(Value::Bool(true)) => {}
                 Ok(Value::Bool(false)) => return ConditionResult::No(condition.message.clone()),
                 Ok(other) => {
-                    tracing::debug!(found = %other.type_of(), "condition of a policy is neither true nor false");
+                    tracing::debug!(found = %other.type_of(), "policy condition is neither true nor false");
                     return ConditionResult::No(None);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "could not evaluate a condition of a policy");
+                    tracing::debug!(%error, "could not evaluate a policy condition");
                     return ConditionResult::No(None);
                 }
             }

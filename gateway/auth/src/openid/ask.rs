@@ -15,7 +15,7 @@ pub(super) enum AskError {
     #[error(transparent)]
     Unreachable(#[from] EgressError),
     /// It failed, or is overloaded.
-    #[error("it answers {0}")]
+    #[error("it returned {0}")]
     Failed(StatusCode),
 }
 
@@ -44,7 +44,7 @@ pub(super) async fn get<T: DeserializeOwned>(
     let answer = ask(egress.clone(), request).await.map_err(LoginProviderFailure::unavailable)?;
     if answer.status() != StatusCode::OK {
         return Err(LoginProviderFailure::untrusted(format!(
-            "it answers {} to {}",
+            "it returned {} for {}",
             answer.status(),
             place.path()
         )));

@@ -28,7 +28,7 @@ pub enum PrivateKeyError {
         source: io::Error,
     },
     /// The file has no key of a supported kind.
-    #[error("find a private key of RSA, P-256, P-384 or Ed25519 in `{path}`", path = path.display())]
+    #[error("find an RSA, P-256, P-384 or Ed25519 private key in `{path}`", path = path.display())]
     Unknown {
         /// The file.
         path: PathBuf,

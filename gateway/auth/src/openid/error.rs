@@ -11,7 +11,7 @@ pub enum LoginError {
     #[error("http.auth.openid has no provider of this name")]
     ProviderUnknown,
     /// The login is not stored, or belongs to another browser.
-    #[error("the login has expired, is complete already, or was started in another browser")]
+    #[error("the login has expired, is already complete, or was started in another browser")]
     Unknown,
     /// The provider did not let the user in.
     #[error("{provider} refused the login: {reason}")]
@@ -22,7 +22,7 @@ pub enum LoginError {
         reason: String,
     },
     /// The provider's answer is wrong or malformed.
-    #[error("reject the answer of {provider}")]
+    #[error("validate the response of {provider}")]
     Untrusted {
         /// The provider.
         provider: String,
@@ -31,7 +31,7 @@ pub enum LoginError {
         source: BoxError,
     },
     /// The provider's answer has no usable user name.
-    #[error("find a user name in the answer of {provider}: {reason}")]
+    #[error("find a user name in the response of {provider}: {reason}")]
     Nameless {
         /// The provider.
         provider: String,
@@ -39,7 +39,7 @@ pub enum LoginError {
         reason: &'static str,
     },
     /// The provider does not answer.
-    #[error("ask {provider}")]
+    #[error("contact {provider}")]
     ProviderUnavailable {
         /// The provider.
         provider: String,

@@ -117,7 +117,7 @@ impl GitHub {
             // GitHub answers a refusal with 200 and no token. Its text may have the code, so it
             // does not go to the log.
             RequestTokenError::Parse(..) => {
-                LoginProviderFailure::untrusted("it gives no token for the code")
+                LoginProviderFailure::untrusted("it returned no token for the authorization code")
             }
             other => LoginProviderFailure::untrusted(other),
         })?;
@@ -149,7 +149,7 @@ impl GitHub {
                 StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => break,
                 status => {
                     return Err(LoginProviderFailure::untrusted(format!(
-                        "it answers {status} to {path}"
+                        "it returned {status} for {path}"
                     )));
                 }
             }
@@ -188,7 +188,7 @@ impl LoginProvider for GitHub {
         let emails: Vec<GitHubEmail> = self.list("/user/emails", &access).await?;
         let primary = emails.into_iter().find(|email| email.primary && email.verified);
         let nameless = LoginProviderFailure::Nameless(
-            "the user has no primary email address that is verified, or `scopes` lacks `user:email`",
+            "the user has no verified primary email address, or `scopes` lacks `user:email`",
         );
         let name = primary.ok_or(nameless)?.email;
         let organizations: Vec<GitHubOrganization> = self.list("/user/orgs", &access).await?;

@@ -50,7 +50,7 @@ pub(super) async fn groups(
         // The access token must not go anywhere else.
         if place.origin() != info.origin() {
             return Err(LoginProviderFailure::untrusted(
-                "the next page of groups is at another host",
+                "the next page of groups is on another host",
             ));
         }
     }

@@ -130,7 +130,7 @@ impl ProviderLogins {
         if said.one("iss").zip(provider.issuer()).is_some_and(|(said, known)| said != known) {
             return Err(LoginError::Untrusted {
                 provider: name,
-                source: "it is somebody else who answers".into(),
+                source: "the response is from another issuer".into(),
             });
         }
         let answer = CodeExchangeParameters {

@@ -84,7 +84,7 @@ impl LoginProvider for OpenIdConnect {
         // 5.3.2).
         if !info.is_empty() && info.get("sub") != token.get("sub") {
             return Err(LoginProviderFailure::untrusted(
-                "its description of the user is about somebody else",
+                "its UserInfo response is for another subject",
             ));
         }
         let requires_verified =
@@ -176,7 +176,7 @@ impl OpenIdConnect {
         Ok((
             access_token,
             id_token
-                .ok_or_else(|| LoginProviderFailure::untrusted("its answer has no ID token"))?,
+                .ok_or_else(|| LoginProviderFailure::untrusted("its response has no ID token"))?,
         ))
     }
 
@@ -215,16 +215,16 @@ impl OpenIdConnect {
     ) -> Vec<String> {
         let groups = match info {
             Some(info) => graph::groups(&self.egress, info, access).await,
-            None => Err(LoginProviderFailure::untrusted(
-                "it publishes no URL for the description of users",
-            )),
+            None => Err(LoginProviderFailure::untrusted("it publishes no UserInfo endpoint")),
         };
         groups.unwrap_or_else(|failure| {
             tracing::warn!(
                 user,
                 error = %chain(&failure.at(self.published.issuer())),
-                "{user} is in more groups than a token has room for, and Microsoft Graph does not list them: no rule for a group applies to {user}. \
-                 Give the application the permission User.Read, or let Entra send only the groups that are assigned to the application"
+                "{user} is in more groups than a token has room for, and Microsoft Graph does not \
+                 list them: no group policy applies to {user}. Give the application the \
+                 permission User.Read, or let Entra send only the groups that are assigned to the \
+                 application"
             );
             Vec::new()
         })

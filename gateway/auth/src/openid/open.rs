@@ -69,7 +69,7 @@ pub enum LoginsError {
         source: url::ParseError,
     },
     /// The client for requests to providers cannot be made.
-    #[error("make a client to ask providers with")]
+    #[error("create an HTTP client for the providers")]
     Egress(#[source] EgressError),
 }
 

@@ -86,7 +86,7 @@ impl DirectoryStore {
 impl SessionStore for DirectoryStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
         let (name, value) = (key.to_string(), value.to_vec());
-        self.run("keep a session", move |room| room.write(&name, &value, life)).await
+        self.run("save a session", move |room| room.write(&name, &value, life)).await
     }
 
     async fn find(&self, key: &StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
@@ -106,7 +106,7 @@ impl SessionDirectory {
             self.sweep()?;
         }
         if self.files.load(Ordering::Relaxed) >= FILES_MAX {
-            return Err(io::Error::other(format!("there are {FILES_MAX} already")));
+            return Err(io::Error::other(format!("the limit of {FILES_MAX} sessions is reached")));
         }
         let aside = self.aside(name);
         let written = write_file(&aside, value, life)

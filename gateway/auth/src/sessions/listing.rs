@@ -94,6 +94,6 @@ pub(super) async fn note(accounts: &UserRecordStore, session: &Session, key: &St
         Some(())
     };
     if let Err(error) = accounts.change(&user, add).await {
-        tracing::warn!(%user, error = %chain(&error), "could not add a session to the list of its user, who can still use it");
+        tracing::warn!(%user, error = %chain(&error), "could not add a session to its user's session list; the session still works");
     }
 }

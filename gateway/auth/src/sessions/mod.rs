@@ -228,7 +228,7 @@ impl BrowserSessions {
     pub async fn end_all(&self, headers: &HeaderMap) -> Result<Option<Session>, StoreError> {
         let SessionLookup::Session(session) = self.find(headers).await? else { return Ok(None) };
         let revocations = self.revocations.as_ref().ok_or_else(|| {
-            StoreError::new("end all sessions of a user", "there are no records of users")
+            StoreError::new("end all sessions of a user", "there is no store for user records")
         })?;
         revocations.end_until_now(&session).await?;
         self.end_quietly(headers).await;
@@ -238,7 +238,7 @@ impl BrowserSessions {
     /// Deletes a session that is not valid any more.
     async fn end_quietly(&self, headers: &HeaderMap) {
         if let Err(error) = self.end(headers).await {
-            tracing::warn!(error = %zot_runtime::telemetry::chain(&error), "could not delete a session that has ended");
+            tracing::warn!(error = %zot_runtime::telemetry::chain(&error), "could not delete an ended session");
         }
     }
 

@@ -76,7 +76,7 @@ fn make_room(values: &mut Vec<GatewayValue>, needed: usize, bytes_max: usize) {
 #[async_trait::async_trait]
 impl SessionStore for RecordStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
-        const ACT: &str = "keep a session";
+        const ACT: &str = "save a session";
         let life = u64::try_from(life.as_millis()).unwrap_or(u64::MAX);
         let new = GatewayValue {
             key: *key.as_bytes(),
@@ -85,7 +85,7 @@ impl SessionStore for RecordStore {
         };
         let (needed, bytes_max) = (new.size_bytes(), self.group.bytes_max());
         if needed > bytes_max {
-            let reason = format!("it has {needed} bytes, of {bytes_max} at most");
+            let reason = format!("it has {needed} bytes, but the limit is {bytes_max}");
             return Err(StoreError::new(ACT, reason));
         }
         let add = |record: &mut UserRecord| {

@@ -30,7 +30,7 @@ impl SessionStore for RedisStore {
         self.connection
             .set(&self.key(key), value, life)
             .await
-            .map_err(|error| StoreError::new("keep a session", error))
+            .map_err(|error| StoreError::new("save a session", error))
     }
 
     async fn find(&self, key: &StoreKey) -> Result<Option<Vec<u8>>, StoreError> {

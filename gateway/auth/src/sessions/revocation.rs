@@ -28,11 +28,9 @@ impl SessionRevocations {
     pub(super) async fn allow(&self, session: &Session) -> Result<bool, StoreError> {
         // A name that cannot have a record has no revocation either.
         let Ok(user) = session.user.parse::<UserName>() else { return Ok(true) };
-        let record = self
-            .0
-            .find(&user)
-            .await
-            .map_err(|error| StoreError::new("ask whether a user ended all sessions", error))?;
+        let record = self.0.find(&user).await.map_err(|error| {
+            StoreError::new("check whether a user's sessions are revoked", error)
+        })?;
         Ok(record.is_none_or(|record| session.begun_unix_ms >= record.sessions_valid_from_unix_ms))
     }
 
@@ -43,7 +41,7 @@ impl SessionRevocations {
         if let Ok(user) = session.user.parse::<UserName>() {
             let found = self.0.find_since(&user, Instant::now()).await;
             let record = found.map_err(|error| {
-                StoreError::new("ask from when on sessions of a user count", error)
+                StoreError::new("read the revocation time of a user's sessions", error)
             })?;
             let revoked = record.map_or(0, |record| record.sessions_valid_from_unix_ms);
             session.begun_unix_ms = session.begun_unix_ms.max(revoked);

@@ -27,16 +27,15 @@ impl SealedStore {
         let seal = AeadCipher::new(secret.reveal().as_bytes(), PURPOSE);
         Ok(Self {
             store,
-            seal: seal.map_err(|error| {
-                StoreError::new("make the key that sessions are sealed with", error)
-            })?,
+            seal: seal
+                .map_err(|error| StoreError::new("derive the session encryption key", error))?,
         })
     }
 
     fn seal(&self, key: &StoreKey, value: &[u8]) -> Result<Vec<u8>, StoreError> {
         self.seal
             .seal(key.as_bytes(), value)
-            .map_err(|error| StoreError::new("seal a session", error))
+            .map_err(|error| StoreError::new("encrypt a session", error))
     }
 
     /// A value that cannot be decrypted counts as absent, and its user logs in again.

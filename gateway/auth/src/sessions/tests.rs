@@ -18,7 +18,7 @@ struct Away;
 #[async_trait::async_trait]
 impl SessionStore for Away {
     async fn create(&self, _: &StoreKey, _: &[u8], _: Duration) -> Result<(), StoreError> {
-        Err(StoreError::new("keep a session", "connection refused"))
+        Err(StoreError::new("save a session", "connection refused"))
     }
 
     async fn find(&self, _: &StoreKey) -> Result<Option<Vec<u8>>, StoreError> {

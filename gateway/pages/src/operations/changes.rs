@@ -9,7 +9,7 @@ use crate::{format, link};
 /// The last changes in the audit logs of all gateways.
 pub(super) fn last_changes(changes: &[AuditedChange], now_unix_ms: i64) -> Markup {
     html! {
-        h2 id="changes" { "Last changes" }
+        h2 id="changes" { "Audit log" }
         @if changes.is_empty() { p { "The audit log is empty." } }
         @else {
             div.wide {
@@ -50,7 +50,7 @@ fn what(change: &AuditedChange) -> Markup {
         } @else {
             @match status {
                 401 | 403 => { span.badge.removed { "denied" } " " },
-                0 => { span.badge.doubtful { "broken off" } " " },
+                0 => { span.badge.doubtful { "aborted" } " " },
                 400.. => { span.badge.removed { "refused" } " " },
                 _ => {}
             }

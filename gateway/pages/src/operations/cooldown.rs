@@ -13,16 +13,16 @@ const DIGEST_SHOWN: usize = 19;
 pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64, may_accept: bool) -> Markup {
     let (held, is_cut) = overview.held_back();
     html! {
-        @if !held.is_empty() || is_cut { h2 id="waiting" { "New images that wait" } }
+        @if !held.is_empty() || is_cut { h2 id="waiting" { "Images in cooldown" } }
         @if !held.is_empty() {
             div.wide {
                 table.stack {
-                    thead { tr { th { "Tag" } th { "New image" } th { "Clients get it" } th { span.unseen { "Actions" } } } }
+                    thead { tr { th { "Tag" } th { "New image" } th { "Available" } th { span.unseen { "Actions" } } } }
                     tbody { @for held in held { (row(held, now_unix_ms, may_accept)) } }
                 }
             }
         }
-        @if is_cut { p.quiet { "More may wait. " code { "zot sync status" } " lists all." } }
+        @if is_cut { p.quiet { "The list is incomplete. " code { "zot sync status" } " lists all." } }
     }
 }
 
@@ -33,7 +33,7 @@ fn row(held: &HeldBackTag, now_unix_ms: i64, may_accept: bool) -> Markup {
         tr {
             td.name { (name) }
             td { code title=(digest) { (digest.get(..DIGEST_SHOWN).unwrap_or(digest)) } }
-            td { @match until_unix_ms { Some(until) => (time_left(*until, now_unix_ms)), None => "when it is accepted" } }
+            td { @match until_unix_ms { Some(until) => (time_left(*until, now_unix_ms)), None => "when accepted" } }
             td { @if may_accept { button data-accept={ "/v2/" (repository) "/_zot/accepted/" (digest) } data-name=(name) aria-label={ "Accept the new image of " (name) } hidden { "Accept now" } } }
         }
     }

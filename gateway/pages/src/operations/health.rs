@@ -13,7 +13,7 @@ pub(super) fn problems(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
     let mut problems: Vec<Markup> = Vec::new();
     if let Some(status) = &overview.status {
         if status.leader.is_none() {
-            problems.push(html! { "The members have no leader: most of them must be up and reach each other." });
+            problems.push(html! { "The cluster has no leader: a quorum of nodes must be up and reach each other." });
         }
         for member in status.view.members.iter().filter(|member| member.state == MemberState::Down)
         {
@@ -22,24 +22,25 @@ pub(super) fn problems(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
     }
     for (_, run) in overview.jobs().iter().filter(|(_, run)| run.has_failed) {
         problems.push(html! {
-            strong { (run.name) } " fails"
-            @if run.failing_since_unix_ms > 0 { ", first " (format::ago(run.failing_since_unix_ms.cast_signed(), now_unix_ms)) }
+            strong { (run.name) } " is failing"
+            @if run.failing_since_unix_ms > 0 { ", first failed " (format::ago(run.failing_since_unix_ms.cast_signed(), now_unix_ms)) }
             @if !run.result.is_empty() && run.result != "failed" { ": " (run.result) }
         });
     }
     for upstream in overview.upstreams().iter().filter(|upstream| upstream.failed > 0) {
-        problems.push(html! { (format::count(upstream.failed, "copy", "copies")) " from " strong { (upstream.name) } " failed: " (upstream.failure) });
+        problems.push(html! { (format::count(upstream.failed, "sync", "syncs")) " from " strong { (upstream.name) } " failed: " (upstream.failure) });
     }
     for site in overview.replication().iter().filter(|site| !site.failure.is_empty()) {
-        problems
-            .push(html! { "Replication with " strong { (site.name) } " fails: " (site.failure) });
+        problems.push(
+            html! { "Replication with " strong { (site.name) } " is failing: " (site.failure) },
+        );
     }
     for (_, space) in overview.spaces().iter().filter(|(_, space)| percent(space) >= FULL) {
         problems.push(html! { strong { (space.name) } " is " (percent(space)) " % full." });
     }
     html! {
         @if problems.is_empty() {
-            p.notice.added role="status" { "All is well." }
+            p.notice.added role="status" { "No problems." }
         } @else {
             div.notice.removed role="status" {
                 p { strong { (format::count(problems.len() as u64, "problem", "problems")) } }
@@ -53,10 +54,10 @@ pub(super) fn problems(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
 pub(super) fn spaces(spaces: &[(String, LimitedSpace)]) -> Markup {
     html! {
         @if !spaces.is_empty() {
-            h2 id="space" { "Space" }
+            h2 id="space" { "Storage usage" }
             div.wide {
                 table.stack {
-                    thead { tr { th { "Disk or quota" } th { "Used" } th { "Of" } th { span.unseen { "Share" } } } }
+                    thead { tr { th { "Disk or quota" } th { "Used" } th { "Limit" } th { span.unseen { "Share" } } } }
                     tbody {
                         @for (member, space) in spaces {
                             tr {

@@ -60,7 +60,7 @@ pub(super) fn cluster(overview: &StorageOverview, status: &ClusterState) -> Mark
                 }
             }
         }
-        @if status.leader.is_none() { p.error role="alert" { "The members have no leader: most of them must be up and reach each other." } }
+        @if status.leader.is_none() { p.error role="alert" { "The cluster has no leader: a quorum of nodes must be up and reach each other." } }
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) fn cluster(overview: &StorageOverview, status: &ClusterState) -> Mark
 fn lost_with(repositories: &[RepositoryName]) -> Markup {
     html! {
         details.more {
-            summary { (repositories.len()) " repositories are not there until it returns" }
+            summary { (repositories.len()) " repositories are unavailable until it returns" }
             ul.plain {
                 @for name in repositories.iter().take(NAMED) { li { a href=(link::repository(name.as_str())) { (name) } } }
                 @if repositories.len() > NAMED { li { "and " (repositories.len() - NAMED) " more" } }

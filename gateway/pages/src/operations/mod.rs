@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn the_first_line_says_whether_all_is_well() {
-        assert!(shown(BackgroundActivity::default()).contains("All is well"));
+        assert!(shown(BackgroundActivity::default()).contains("No problems"));
         let disk =
             LimitedSpace { name: "/data".to_owned(), is_quota: false, used: Some(95), limit: 100 };
         let job = JobRun {
@@ -141,7 +141,7 @@ mod tests {
             spaces: vec![disk],
             ..BackgroundActivity::default()
         });
-        assert!(!page.contains("All is well"));
+        assert!(!page.contains("No problems"));
         assert!(page.contains("sweep") && page.contains("95 %"), "{page}");
     }
 }

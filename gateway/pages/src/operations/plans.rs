@@ -9,9 +9,9 @@ use crate::{format, link};
 /// The content that garbage collection and retention are going to remove.
 pub(super) fn removals(forecast: Option<&RemovalForecast>, now_unix_ms: i64) -> Markup {
     html! {
-        h2 id="removals" { "What is removed next" }
+        h2 id="removals" { "Garbage collection forecast" }
         @match forecast {
-            None => p { "This is being worked out. If " code { "storage.gc" } " is false, nothing is removed." },
+            None => p { "The forecast is being computed. If " code { "storage.gc" } " is false, nothing is removed." },
             Some(forecast) => {
                 p { (summary(forecast, now_unix_ms)) }
                 @if !forecast.largest.is_empty() { (largest(forecast, now_unix_ms)) }
@@ -26,18 +26,18 @@ fn summary(forecast: &RemovalForecast, now_unix_ms: i64) -> Markup {
     let all = &forecast.all;
     html! {
         @if all.tags + all.content == 0 {
-            @if forecast.is_whole { "Everything here is needed. " } @else { "Not all repositories were looked at. Those that were need everything. " }
+            @if forecast.is_whole { "Nothing to remove. " } @else { "Not all repositories were examined. Those that were have nothing to remove. " }
         } @else {
             @if !forecast.is_whole { "At least " }
-            strong { (format::size(all.bytes)) } " become free: "
+            strong { (format::size(all.bytes)) } " will be freed: "
             @if all.tags > 0 { (format::count(all.tags, "tag that", "tags that")) " no policy keeps" }
             @if all.tags > 0 && all.content > 0 { ", and " }
-            @if all.content > 0 { (format::count(all.content, "manifest or layer", "manifests and layers")) " that nothing needs" }
+            @if all.content > 0 { (format::count(all.content, "manifest or layer", "manifests and layers")) " that nothing references" }
             ". "
         }
         @if forecast.is_dry_run { strong { "Nothing is removed, because " code { "retention.dryRun" } " is set. " } }
         @else if forecast.next_run_unix_ms > 0 { "The next run begins " (time_left(forecast.next_run_unix_ms, now_unix_ms)) ". " }
-        span.quiet { "Worked out " (format::ago(forecast.made_unix_ms.cast_signed(), now_unix_ms)) "." }
+        span.quiet { "Computed " (format::ago(forecast.made_unix_ms.cast_signed(), now_unix_ms)) "." }
     }
 }
 
@@ -61,7 +61,7 @@ fn largest(forecast: &RemovalForecast, now_unix_ms: i64) -> Markup {
                             td { (format::size(removals.bytes)) }
                             td {
                                 @if removals.held_until_unix_ms > 0 {
-                                    span title="The rules may have a mistake. Confirm them with: zot retention confirm" { "held, goes " (time_left(removals.held_until_unix_ms, now_unix_ms)) }
+                                    span title="The policy may be wrong. Confirm it with: zot retention confirm" { "held, removed " (time_left(removals.held_until_unix_ms, now_unix_ms)) }
                                 } @else if forecast.is_dry_run { "never" } @else { "next run" }
                             }
                         }
@@ -69,33 +69,33 @@ fn largest(forecast: &RemovalForecast, now_unix_ms: i64) -> Markup {
                 }
             }
         }
-        p.quiet { code { "zot gc plan" } " and " code { "zot retention plan" } " list everything that goes, with the reasons." }
+        p.quiet { code { "zot gc plan" } " and " code { "zot retention plan" } " list everything that will be removed, and why." }
     }
 }
 
 /// The policies of retention with their effect.
 fn policies(policies: &[AppliedPolicy]) -> Markup {
     html! {
-        h3 id="retention" { "Policies of retention" }
-        @if policies.is_empty() { p { "There are none, so all tags stay." } }
+        h3 id="retention" { "Retention policies" }
+        @if policies.is_empty() { p { "There are none, so all tags are kept." } }
         @else {
             div.wide {
                 table.stack {
-                    thead { tr { th { "For" } th { "Rules" } th { "Repositories" } th { "Tags that stay" } th { "Tags that go" } } }
+                    thead { tr { th { "Pattern" } th { "Rules" } th { "Repositories" } th { "Tags kept" } th { "Tags removed" } } }
                     tbody {
                         @for policy in policies {
                             tr {
                                 td.name { code { (policy.repositories) } }
                                 td.long { @for rule in &policy.rules { div { (rule) } } }
                                 td { (format::number(policy.matching)) span.narrow-only { @if policy.matching == 1 { " repository" } @else { " repositories" } } }
-                                td { (format::number(policy.kept)) span.narrow-only { " tags stay" } }
-                                td { (format::number(policy.removed)) span.narrow-only { " go" } }
+                                td { (format::number(policy.kept)) span.narrow-only { " tags kept" } }
+                                td { (format::number(policy.removed)) span.narrow-only { " removed" } }
                             }
                         }
                     }
                 }
             }
-            p.quiet { "The first policy that matches a repository decides. Tags of other repositories stay." }
+            p.quiet { "The first policy that matches a repository applies. Tags of other repositories are kept." }
         }
     }
 }
@@ -104,20 +104,20 @@ fn policies(policies: &[AppliedPolicy]) -> Markup {
 pub(super) fn copies(upstreams: &[UpstreamActivity], now_unix_ms: i64) -> Markup {
     html! {
         @if !upstreams.is_empty() {
-            h2 { "Copies of other registries" }
+            h2 { "Upstream registries" }
             div.wide {
                 table {
-                    thead { tr { th { "Registry" } th { "Repositories" } th { "Copied" } th { "Next copy" } th { "Requests left" } th { "State" } } }
+                    thead { tr { th { "Registry" } th { "Repositories" } th { "Synced" } th { "Next sync" } th { "Requests left" } th { "State" } } }
                     tbody {
                         @for upstream in upstreams {
                             tr {
                                 td { (upstream.name) }
                                 td { (format::number(upstream.repositories)) }
                                 td { (format::size(upstream.bytes)) }
-                                td { @match upstream.next_unix_ms { Some(next) => (time_left(next, now_unix_ms)), None => "when an image is pulled" } }
+                                td { @match upstream.next_unix_ms { Some(next) => (time_left(next, now_unix_ms)), None => "on demand" } }
                                 td { @match upstream.requests_left { Some(left) => (format::number(left)), None => "unknown" } }
                                 td.long {
-                                    @if upstream.running > 0 { (upstream.running) " are being copied. " }
+                                    @if upstream.running > 0 { (upstream.running) " are syncing. " }
                                     @if upstream.failed > 0 { span.error { (upstream.failed) " failed: " (upstream.failure) } }
                                 }
                             }

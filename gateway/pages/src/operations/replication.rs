@@ -13,19 +13,19 @@ pub(super) fn sites(sites: &[ReplicationActivity], now_unix_ms: i64) -> Markup {
             h2 id="replication" { "Replication" }
             div.wide {
                 table.stack {
-                    thead { tr { th { "Site" } th { "Changes go" } th { "Waiting" } th { "Last comparison" } th { "State" } } }
+                    thead { tr { th { "Site" } th { "Direction" } th { "Pending" } th { "Last comparison" } th { "State" } } }
                     tbody {
                         @for site in sites {
                             tr {
                                 td.name { (site.name) @if site.direction == "target" { " " span.badge { "target" } } }
-                                td { @match site.direction.as_str() { "both" => "both ways", "receive" => "from there", _ => "there" } }
+                                td { @match site.direction.as_str() { "both" => "both ways", "receive" => "inbound", _ => "outbound" } }
                                 td {
-                                    @if site.waiting > 0 { (format::count(site.waiting, "change", "changes")) ", the first made " (ago(site.waiting_since_unix_ms)) }
-                                    @else { "nothing" span.narrow-only { " waits" } }
+                                    @if site.waiting > 0 { (format::count(site.waiting, "change", "changes")) ", oldest from " (ago(site.waiting_since_unix_ms)) }
+                                    @else { "nothing" span.narrow-only { " pending" } }
                                 }
                                 td { span.narrow-only { "compared " } @if site.compared_unix_ms > 0 { (ago(site.compared_unix_ms)) } @else { "not yet" } }
                                 td.long {
-                                    @if site.failure.is_empty() { "works" } @else { span.error { (site.failure) } }
+                                    @if site.failure.is_empty() { "OK" } @else { span.error { (site.failure) } }
                                     @if site.conflicts > 0 { div { (format::count(site.conflicts, "conflict", "conflicts")) ", the last: " (site.last_conflict) } }
                                 }
                             }

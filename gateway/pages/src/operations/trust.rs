@@ -27,7 +27,7 @@ pub(super) fn trusted_keys(frame: &PageFrame, keys: &[TrustedKeyView], may_chang
         @else {
             div.wide {
                 table.stack {
-                    thead { tr { th { "Name" } th { "Program" } th { "Added" } th { span.unseen { "Actions" } } } }
+                    thead { tr { th { "Name" } th { "Tool" } th { "Added" } th { span.unseen { "Actions" } } } }
                     tbody {
                         @for key in keys {
                             tr {
@@ -48,8 +48,8 @@ pub(super) fn trusted_keys(frame: &PageFrame, keys: &[TrustedKeyView], may_chang
 fn form() -> Markup {
     html! {
         form.narrow data-trust {
-            h3 { "Trust a key of cosign" }
-            label { "Name, as it is shown beside images" input name="name" required maxlength="60"; }
+            h3 { "Add a cosign public key" }
+            label { "Name to show next to signed images" input name="name" required maxlength="60"; }
             label { "Public key" textarea name="key" rows="4" required placeholder="-----BEGIN PUBLIC KEY-----" {} }
             p.error role="alert" hidden {}
             button.main { "Trust this key" }

@@ -7,7 +7,7 @@ use crate::artifact_kind::ArtifactKind;
 /// The facts in configs: the path of each, and its name for people.
 const CHART: [(&str, &str); 8] = [
     ("/version", "Version"),
-    ("/appVersion", "Version of the application"),
+    ("/appVersion", "App version"),
     ("/kubeVersion", "Kubernetes"),
     ("/type", "Type"),
     ("/home", "Home page"),
@@ -98,7 +98,7 @@ mod tests {
         let fact = |name: &str, text: &str| (name.to_owned(), text.to_owned());
         let expected = [
             fact("Version", "1.2.3"),
-            fact("Version of the application", "7"),
+            fact("App version", "7"),
             fact("Home page", "7"),
             fact("Keywords", "a, b"),
             fact("Depends on", "common 2.x oci://r.example/charts"),

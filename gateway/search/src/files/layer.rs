@@ -67,7 +67,7 @@ pub(super) enum InvalidLayer {
     Long,
     #[error("its files have more than {CONTENT_BYTES_MAX} bytes")]
     Large,
-    #[error("the comparison has ended")]
+    #[error("the comparison was cancelled")]
     Unwanted,
     #[error("it cannot be read")]
     Unreadable(#[from] io::Error),

@@ -71,7 +71,7 @@ pub enum FileComparisonError {
     #[error("reading their layers takes more than {} seconds", TIME_MAX.as_secs())]
     Slow,
     /// A layer is no archive of files.
-    #[error("the layer {0} is no archive of files")]
+    #[error("the layer {0} is not a tar archive")]
     Unreadable(Digest),
     /// The registry cannot read a layer.
     #[error(transparent)]

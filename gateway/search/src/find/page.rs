@@ -20,7 +20,7 @@ pub(crate) enum InvalidPage {
     #[error("pagination offset has negative value")]
     Offset,
     #[error(
-        "the answer would have {0} entries, at most {ENTRIES_MAX} are possible: ask for pages with `requestedPage: {{limit, offset}}`"
+        "the result would have {0} entries, but the limit is {ENTRIES_MAX}: paginate with `requestedPage: {{limit, offset}}`"
     )]
     Entries(usize),
 }

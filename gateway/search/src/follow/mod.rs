@@ -83,10 +83,10 @@ fn tell(queue: &IndexingQueue, task: &IndexingTask, error: &RegistryError) {
     };
     match stuck {
         Some(name) if queue.is_news(name) => {
-            tracing::warn!(repository = %name, error = %chain(error), "a repository cannot be read whole: the search lacks a part of it until it can");
+            tracing::warn!(repository = %name, error = %chain(error), "could not read a repository completely: search results lack part of it until a retry succeeds");
         }
         None if !queue.is_troubled() => {
-            tracing::warn!(error = %chain(error), "could not read images for the search, trying again")
+            tracing::warn!(error = %chain(error), "could not read images for the search index, retrying")
         }
         _ => {}
     }

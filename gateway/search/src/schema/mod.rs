@@ -124,9 +124,7 @@ enum SearchQueryError {
     #[error("{DISABLED}")]
     Vulnerabilities,
     /// zot's command line tries again after the first words.
-    #[error(
-        "cve-db is not present, or it is not the turn of this image yet: try again in a moment"
-    )]
+    #[error("cve-db is not present, or this image has not been scanned yet: try again in a moment")]
     Unscanned,
     #[error("{0}")]
     Scan(String),

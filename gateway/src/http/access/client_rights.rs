@@ -18,7 +18,7 @@ use crate::http::{
 const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// The reason for refusing the metrics to a user.
-const NO_METRICS: &str = "users read the metrics if `http.accessControl.metrics.users` names them, and not with a key that has scopes";
+const NO_METRICS: &str = "reading metrics requires a user listed in `http.accessControl.metrics.users`, and is not possible with a scoped API key";
 
 /// The reason for refusing a change to an administrator.
 const READ_ONLY_ADMIN: &str =

@@ -84,7 +84,7 @@ async fn answer(
         IdentityTokenLookup::Token(issued) => Ok(told(&issued)),
         IdentityTokenLookup::Refused => Err(refused(endpoint)),
         IdentityTokenLookup::Unavailable(source) => {
-            Err(HttpRefusal::authentication_unavailable("the provider of identity tokens", source))
+            Err(HttpRefusal::authentication_unavailable("the identity provider", source))
         }
         IdentityTokenLookup::Foreign => for_login(call, endpoint, shown.login.as_ref(), body).await,
     }
@@ -129,7 +129,7 @@ async fn forward(
         upstream.forward(call.method(), call.head.uri.query(), call.headers(), body).await;
     answered.map(|response| response.map(Body::from)).map_err(|error| {
         tracing::warn!(request = %call.cx.request, error = %zot_runtime::telemetry::chain(&error), "could not get a token for a client from the token service");
-        HttpRefusal::new(StatusCode::BAD_GATEWAY, ErrorCode::Unsupported).detail("reason", "the token service did not answer")
+        HttpRefusal::new(StatusCode::BAD_GATEWAY, ErrorCode::Unsupported).detail("reason", "the token service did not respond")
     })
 }
 
@@ -201,6 +201,6 @@ impl TokenRequestCredentials {
 fn refused(endpoint: &TokenEndpoint) -> HttpRefusal {
     let realm = endpoint.realm().replace('\\', "\\\\").replace('"', "\\\"");
     HttpRefusal::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized)
-        .detail("reason", "neither a password nor an identity token that is good here")
+        .detail("reason", "invalid password or identity token")
         .header(header::WWW_AUTHENTICATE, value(format!("Basic realm=\"{realm}\"")))
 }

@@ -21,12 +21,12 @@ impl BrandLogo {
         let read = std::fs::read(file).map_err(|error| error.to_string());
         let fitting = read.and_then(|content| match media_type {
             None => Err("it is neither SVG, PNG, JPEG nor WebP".to_owned()),
-            Some(_) if content.len() > BYTES_MAX => Err("it has more than 256 KiB".to_owned()),
+            Some(_) if content.len() > BYTES_MAX => Err("it is larger than 256 KiB".to_owned()),
             Some(media_type) => Ok(Self { content: content.into(), media_type }),
         });
         fitting
             .inspect_err(|reason| {
-                tracing::warn!(file = %file.display(), reason, "`extensions.ui.logo` cannot be shown: pages have the name alone");
+                tracing::warn!(file = %file.display(), reason, "`extensions.ui.logo` cannot be used: the web UI shows only the name");
             })
             .ok()
     }

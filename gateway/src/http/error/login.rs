@@ -42,20 +42,20 @@ impl From<&LoginError> for LoginTrouble {
             LoginError::ProviderUnknown => told(StatusCode::BAD_REQUEST, "This registry has no login provider of that name.".to_owned()),
             LoginError::Unknown => told(
                 StatusCode::UNAUTHORIZED,
-                "This login has expired, is complete already, or was started in another browser. Please start again.".to_owned(),
+                "This login has expired, is already complete, or was started in another browser. Please start again.".to_owned(),
             ),
             LoginError::Denied { provider, reason } => told(StatusCode::UNAUTHORIZED, format!("{provider} refused your login: {reason}.")),
             LoginError::Untrusted { provider, .. } => told(
                 StatusCode::UNAUTHORIZED,
-                format!("This registry rejected the answer of {provider}; the registry's log says why. Please start again."),
+                format!("This registry rejected the response of {provider}; the registry's log says why. Please start again."),
             ),
             LoginError::Nameless { provider, reason } => told(
                 StatusCode::UNAUTHORIZED,
-                format!("{provider} let you in, but this registry found no user name in its answer: {reason}."),
+                format!("{provider} authenticated you, but this registry found no user name in its response: {reason}."),
             ),
             LoginError::ProviderUnavailable { provider, .. } => Self {
                 retry_after: Some(STORE_RETRY_AFTER),
-                ..told(StatusCode::SERVICE_UNAVAILABLE, format!("{provider} does not answer. Please try again in a few seconds."))
+                ..told(StatusCode::SERVICE_UNAVAILABLE, format!("{provider} is not responding. Please try again in a few seconds."))
             },
             LoginError::StoreUnavailable(_) => Self {
                 retry_after: Some(STORE_RETRY_AFTER),
@@ -70,7 +70,7 @@ impl From<&LoginError> for LoginTrouble {
 
 pub(crate) fn sessions_unavailable(error: StoreError) -> RegistryError {
     RegistryError::Unavailable {
-        what: "the store of sessions",
+        what: "the session store",
         retry_after: STORE_RETRY_AFTER,
         source: error.into(),
     }

@@ -65,7 +65,9 @@ impl ApiErrorCode {
     fn message(self) -> &'static str {
         match self {
             Self::Spec(code) => code.message(),
-            Self::Unknown => "the registry failed; its log has the cause under the request ID",
+            Self::Unknown => {
+                "internal error; the registry's log has the cause under the request ID"
+            }
             Self::Unavailable => "temporarily unavailable",
         }
     }
@@ -243,17 +245,21 @@ impl From<RegistryError> for HttpRefusal {
 fn too_new(reference: &ManifestReference, until_unix_ms: Option<u64>) -> HttpRefusal {
     let refusal = HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied);
     let refusal = refusal.detail("reference", reference);
-    let accept = "an administrator can let it in with `zot sync now --accept`";
+    let accept = "an administrator can accept it with `zot sync now --accept`";
     match until_unix_ms {
         Some(until) => {
             let until = UNIX_EPOCH + Duration::from_millis(until.min(SHOWN_MAX_MS));
             let until = humantime::format_rfc3339_seconds(until);
             refusal
-                .detail("reason", format_args!("the image is new at the other registry and waits here until {until}; {accept}"))
+                .detail(
+                    "reason",
+                    format_args!(
+                        "the image is new upstream and in cooldown until {until}; {accept}"
+                    ),
+                )
                 .detail("until", until)
         }
-        None => refusal
-            .detail("reason", format_args!("the image is new at the other registry; {accept}")),
+        None => refusal.detail("reason", format_args!("the image is new upstream; {accept}")),
     }
 }
 

@@ -182,7 +182,7 @@ fn extra_tags(
         }
     }
     if !tags.is_empty() && matches!(reference, ManifestReference::Tag(_)) {
-        return Err(invalid(&"parameter `tag` goes with a digest, not with a tag in the path"));
+        return Err(invalid(&"parameter `tag` requires a digest in the path, not a tag"));
     }
     Ok(tags)
 }

@@ -81,7 +81,7 @@ fn number(text: &str) -> Result<usize, HttpRefusal> {
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(HttpRefusal::bad_request(
             ErrorCode::Unsupported,
-            "parameter `n` must be a whole number",
+            "parameter `n` must be a non-negative integer",
         ));
     }
     Ok(text.parse().unwrap_or(usize::MAX))

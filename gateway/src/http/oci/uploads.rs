@@ -117,7 +117,7 @@ fn unnamed(error: RegistryError) -> RegistryError {
         RegistryError::UploadUnknown { .. }
         | RegistryError::UploadBusy { .. }
         | RegistryError::UploadOffset { .. } => RegistryError::Unavailable {
-            what: "what is known of uploads under way",
+            what: "the state of uploads in progress",
             retry_after: RETRY_AFTER,
             source: error.into(),
         },

@@ -68,21 +68,23 @@ pub(crate) fn refused(
     }
     let (title, text) = match status {
         _ if is_denial && head.uri.path().starts_with("/operations") => {
-            ("Not for you", "Operations is for administrators.")
+            ("Access denied", "The Operations page is for administrators.")
         }
         StatusCode::FORBIDDEN if head.uri.path().starts_with("/user") => (
             "Access denied",
             "Log in with a password, a provider or a certificate to see your account, not with an API key or a token.",
         ),
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            ("Not for you", "You may not see this page.")
+            ("Access denied", "You do not have permission to view this page.")
         }
-        StatusCode::SERVICE_UNAVAILABLE => (
-            "Not available now",
-            "A part of the registry does not answer at the moment. Try again soon.",
-        ),
+        StatusCode::SERVICE_UNAVAILABLE => {
+            ("Temporarily unavailable", "Part of the registry is not responding. Try again soon.")
+        }
         StatusCode::TOO_MANY_REQUESTS => ("Too many requests", "Wait a moment, then try again."),
-        _ => ("Something went wrong", "The registry could not make this page. Its log says more."),
+        _ => (
+            "Something went wrong",
+            "The registry could not render this page. Its log has the details.",
+        ),
     };
     let frame = PageFrame { user: user.map(str::to_owned), ..frame(pages, head, peer) };
     page(status, trouble(&frame, title, text))

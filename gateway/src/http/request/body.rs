@@ -168,7 +168,7 @@ impl RequestBody {
         if let Some(expected) = &mut self.expected {
             *expected = expected
                 .checked_sub(bytes.len() as u64)
-                .ok_or("the body is longer than its headers say")?;
+                .ok_or("the body is longer than its headers declare")?;
         }
         Ok(bytes)
     }
@@ -176,9 +176,7 @@ impl RequestBody {
     fn end(&mut self) -> Option<Result<Bytes, BoxError>> {
         self.ended = true;
         let missing = self.expected.take().filter(|missing| *missing > 0)?;
-        Some(Err(
-            format!("the body ended {missing} bytes before the end that its headers say").into()
-        ))
+        Some(Err(format!("the body ended {missing} bytes before its declared length").into()))
     }
 }
 

@@ -64,7 +64,7 @@ impl ExactBody {
     fn count(&mut self, length: u64) -> Result<(), RegistryError> {
         let too_many = || {
             RegistryError::internal(format!(
-                "blob is {} bytes longer than its size says",
+                "blob is {} bytes longer than its recorded size",
                 length - self.remaining
             ))
         };
@@ -78,7 +78,7 @@ impl ExactBody {
         let missing = self.remaining;
         (missing > 0).then(|| {
             Err(RegistryError::internal(format!(
-                "blob ended {missing} bytes before the size that it has"
+                "blob ended {missing} bytes before its recorded size"
             )))
         })
     }

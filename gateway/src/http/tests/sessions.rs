@@ -52,7 +52,7 @@ impl SessionStore for Away {
         _: &[u8],
         _: std::time::Duration,
     ) -> Result<(), StoreError> {
-        Err(StoreError::new("keep a session", "connection refused"))
+        Err(StoreError::new("save a session", "connection refused"))
     }
 
     async fn find(&self, _: &StoreKey) -> Result<Option<Vec<u8>>, StoreError> {

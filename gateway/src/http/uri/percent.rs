@@ -9,7 +9,7 @@ pub(crate) enum InvalidEscape {
     #[error("`%` must be followed by two hexadecimal digits")]
     Malformed,
     /// A control character, or in a path a character that would change its structure.
-    #[error("an escape stands for a character that is not allowed here")]
+    #[error("an escape encodes a character that is not allowed here")]
     Forbidden,
     /// The decoded bytes are not text.
     #[error("escapes do not decode to UTF-8")]

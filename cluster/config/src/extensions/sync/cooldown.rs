@@ -24,17 +24,17 @@ words! {
 }
 
 section! {
-    /// The signatures with which new images come sooner, or without which they do not come.
+    /// Signatures that shorten the cooldown of new images, or that new images must have.
     pub struct CooldownTrusted {
-        /// Whether the signature of a trusted key makes an image trusted.
+        /// Whether a signature by a trusted key makes an image trusted.
         "requireSignature" => require_signature: bool = false;
-        /// The signers without a key whose signature makes an image trusted.
+        /// Keyless signers whose signature makes an image trusted.
         "signedBy" => signed_by: Vec<KeylessSignerConfig> = Vec::new();
-        /// The builders and sources of which a trusted image also needs signed provenance.
+        /// Builders and sources, for one of which a trusted image also needs signed provenance.
         "provenance" => provenance: Vec<ProvenanceConfig> = Vec::new();
-        /// How long a trusted image waits; as long as others if absent.
+        /// Cooldown of trusted images; the same as for others if absent.
         "cooldown" => cooldown: Option<Duration> = None;
-        /// Whether other images wait until an administrator accepts them.
+        /// Whether untrusted images are held until an administrator accepts them.
         "only" => only: bool = false;
     }
 }
@@ -55,16 +55,16 @@ impl CooldownTrusted {
     fn check(&self, of_others: Option<Duration>, path: &KeyPath, report: &ConfigReport) {
         let rules = self.rules();
         if !rules.needs_signature() {
-            let message = "needs `requireSignature` or `signedBy`, which say whom you trust";
+            let message = "needs `requireSignature` or `signedBy`, which name the trusted signers";
             return report.problem(path, message);
         }
         rules.check(path, report);
         if self.cooldown.is_none() && !self.only {
-            let message = "needs `cooldown`, such as `0s`, to take trusted images sooner, or `only` to take no others";
+            let message = "needs `cooldown`, such as `0s`, to accept trusted images sooner, or `only` to accept no others";
             report.problem(path, message);
         }
         if of_others.is_some() && self.cooldown > of_others {
-            let message = "is longer than the `cooldown` of images that are not trusted";
+            let message = "is longer than the `cooldown` of untrusted images";
             report.problem(&path.key("cooldown"), message);
         }
     }

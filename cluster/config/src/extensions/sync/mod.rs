@@ -20,19 +20,19 @@ use crate::setting::section::section;
 use crate::setting::size::SpaceShare;
 
 section! {
-    /// Fetching from other registries.
+    /// Pull-through cache and mirroring of upstream registries.
     pub struct SyncConfig {
-        /// Whether other registries are used.
+        /// Whether upstreams are used.
         "enable" => enable: bool = true;
-        /// File with names and passwords by registry.
+        /// File with user names and passwords by upstream.
         "credentialsFile" => credentials_file: Option<PathBuf> = None;
         /// Local directory for content that is being fetched; the root directory if absent. A
         /// remote store needs it.
         "downloadDir" => download_dir: Option<PathBuf> = None;
-        /// Space for copies in each store: a size, or a percentage of the disk. Those not pulled
-        /// for longest go first.
+        /// Maximum size of cached images in each store: a size, or a percentage of the disk. The
+        /// least recently pulled are evicted first.
         "cacheSize" => cache_size: Option<SpaceShare> = None;
-        /// The other registries.
+        /// The upstream registries.
         "registries" => registries: Vec<SyncRegistry> = Vec::new();
     }
 }
@@ -72,15 +72,19 @@ impl SyncConfig {
             if let Some((place, other, example)) = used[..number].iter().find_map(shared) {
                 if [place, *index].iter().any(|place| self.registries[*place].has_cooldown()) {
                     let message = format!(
-                        "repositories of {host} and {other} have the same names here, such as `{example}`: while a new image waits (`cooldown`), \
-                         clients could get one of the other registry. Give each a `destination` of its own in `content`"
+                        "repositories of {host} and {other} have the same names here, such as \
+                         `{example}`: while a new image is in `cooldown`, clients could get an \
+                         image from the other upstream. Give each a `destination` of its own in \
+                         `content`"
                     );
                     report.problem(&path.index(*index), message);
                     continue;
                 }
                 let message = format!(
-                    "repositories of {host} and {other} have the same names here, such as `{example}`: a client that does not name the registry \
-                     (`?ns=`) gets the image of the first one that has it. Give each a `destination` of its own in `content`"
+                    "repositories of {host} and {other} have the same names here, such as \
+                     `{example}`: a client that does not name the upstream (`?ns=`) gets the \
+                     image from the first one that has it. Give each a `destination` of its own \
+                     in `content`"
                 );
                 report.warning(&path.index(*index), message);
             }

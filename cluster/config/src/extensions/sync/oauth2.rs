@@ -12,19 +12,19 @@ use crate::url;
 const TOKEN_EXCHANGE: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
 
 section! {
-    /// A token service that issues passwords for another registry.
+    /// A token service that issues passwords for an upstream.
     pub struct OAuth2CredentialHelper {
-        /// URL of the service; it may hold a login.
+        /// URL of the service; it may contain credentials.
         "tokenURL" => token_url: Secret = Secret::default();
-        /// File with a token that identifies this registry. Another program must renew it.
+        /// File with a token that identifies this registry. Another process must renew it.
         "assertionFile" => assertion_file: Option<PathBuf> = None;
-        /// File with the key and claims to make such a token from.
+        /// File with the key and claims from which such a token is signed.
         "signingFile" => signing_file: Option<PathBuf> = None;
-        /// The grant, `client_credentials` if absent.
+        /// The grant type, `client_credentials` if absent.
         "grantType" => grant_type: Option<String> = None;
-        /// This registry's ID at the service.
+        /// This registry's client ID at the service.
         "clientID" => client_id: Option<String> = None;
-        /// File with this registry's secret at the service.
+        /// File with this registry's client secret.
         "clientSecretFile" => client_secret_file: Option<PathBuf> = None;
         /// Scopes of the token.
         "scopes" => scopes: Vec<String> = Vec::new();

@@ -15,103 +15,106 @@ use crate::setting::word::words;
 use crate::url;
 
 section! {
-    /// Another registry, and the images to copy from it.
+    /// An upstream registry, and the images to sync from it.
     pub struct SyncRegistry {
-        /// The registry, then its mirrors; their URLs may hold a login.
+        /// The upstream, then its mirrors; the URLs may contain credentials.
         "urls" => urls: Vec<Secret> = Vec::new();
-        /// Whether an image that is missing here is fetched when a client requests it.
+        /// Whether a missing image is fetched when a client requests it (pull-through cache).
         "onDemand" => on_demand: bool = false;
-        /// Pause between two scheduled copies of `content`; none are made if absent or zero.
+        /// Interval between scheduled syncs of `content`; there are none if absent or zero.
         "pollInterval" => poll_interval: Option<Duration> = None;
-        /// Platforms to copy by schedule, such as `linux/amd64`; all if empty.
+        /// Platforms for scheduled sync, such as `linux/amd64`; all if empty.
         "platforms" => platforms: Vec<String> = Vec::new();
-        /// Images to copy, and their names here.
+        /// Images to sync, and their local names.
         "content" => content: Vec<SyncContent> = Vec::new();
-        /// Whether the registry's certificate is checked.
+        /// Whether the upstream's TLS certificate is verified.
         "tlsVerify" => tls_verify: bool = true;
-        /// Directory with trusted certificates (`*.crt`) and the client's own (`*.cert` with
+        /// Directory with CA certificates (`*.crt`) and the client certificate (`*.cert` with
         /// `*.key`).
         "certDir" => cert_dir: Option<PathBuf> = None;
-        /// Hosts of token services on other domains that may see the registry's credentials: `host`
-        /// or `host:port`.
+        /// Hosts of token services on other domains that may receive the upstream's credentials:
+        /// `host` or `host:port`.
         "trustedTokenHosts" => trusted_token_hosts: Vec<String> = Vec::new();
-        /// How long a tag stays valid here before it is looked up again; forever if negative.
+        /// How long a cached tag is served before the upstream is checked again; forever if
+        /// negative.
         "manifestCheckInterval" => manifest_check_interval: CheckInterval = CheckInterval::after(Duration::ZERO);
-        /// How long a tag that the registry does not have is not looked up again.
+        /// How long a tag that the upstream does not have is cached as missing.
         "missingCheckInterval" => missing_check_interval: Duration = Duration::from_secs(5);
-        /// How often an interrupted blob is resumed.
+        /// How often an interrupted blob download is resumed.
         "maxRetries" => max_retries: Option<u32> = None;
-        /// Pause after the first failure; at most a second counts. Each further failure doubles it.
+        /// Delay after the first failure, capped at one second. Each further failure doubles it.
         "retryDelay" => retry_delay: Option<Duration> = None;
-        /// Longest pause after failures, `retryDelay` if absent; at most 30 seconds count.
+        /// Maximum delay after failures, capped at 30 seconds; `retryDelay` if absent.
         "maxRetryDelay" => max_retry_delay: Option<Duration> = None;
         /// Whether only signed images are copied and served.
         "onlySigned" => only_signed: bool = false;
-        /// Whether scheduled copies include signatures under cosign's tags.
+        /// Whether scheduled sync includes signatures under cosign's legacy tags.
         "syncLegacyCosignTags" => sync_legacy_cosign_tags: bool = true;
         /// Whether images are copied byte by byte instead of converted. They always are.
         "preserveDigest" => preserve_digest: bool = false;
-        /// Whether clients get an image while it is fetched. They always do.
+        /// Whether an image is streamed to clients while it is fetched. It always is.
         "stream" => stream: Option<bool> = None;
-        /// Most blobs that clients get while they are fetched. It has no effect: any number.
+        /// Maximum number of blobs streamed while they are fetched. It has no effect: there is no
+        /// limit.
         "maxConcurrentStreams" => max_concurrent_streams: Option<u32> = None;
-        /// Whether clients get no image until it is here. It has no effect: they get it at once.
+        /// Whether clients get no image until it is cached. It has no effect: they get it
+        /// immediately.
         "onDemandInBackground" => on_demand_in_background: bool = false;
-        /// Longest time for one image. It has no effect: an image may take any time while bytes
-        /// arrive.
+        /// Timeout for one image. It has no effect: an image may take any time while bytes arrive.
         "syncTimeout" => sync_timeout: Duration = Duration::from_secs(3 * 60 * 60);
-        /// Longest wait for the header of an answer.
+        /// Timeout for the headers of a response.
         "responseHeaderTimeout" => response_header_timeout: Duration = Duration::from_secs(30);
-        /// Most blobs fetched from the registry at a time; 16 if absent.
+        /// Maximum number of concurrent blob downloads from the upstream; 16 if absent.
         "reqConcurrent" => concurrent_requests: Option<u32> = None;
-        /// Most requests to one host in a second; any number if absent.
+        /// Maximum requests per second to one host; unlimited if absent.
         "reqPerSec" => requests_per_second: Option<f64> = None;
-        /// Whether HTTP/2 is never used.
+        /// Whether HTTP/2 is disabled.
         "disableHTTP2" => disable_http2: bool = false;
-        /// Most idle connections kept to one host.
+        /// Maximum number of idle connections per host.
         "maxIdleConnsPerHost" => max_idle_connections_per_host: Option<u32> = None;
-        /// Source of the credentials.
+        /// The credential helper.
         "credentialHelper" => credential_helper: Option<CredentialHelper> = None;
-        /// Settings of the helper `oauth2`.
+        /// Settings of the `oauth2` credential helper.
         "oauth2CredentialHelper" => oauth2: Option<OAuth2CredentialHelper> = None;
     }
 }
 
 section! {
-    /// The images to copy, and their names here.
+    /// The images to sync, and their local names.
     pub struct SyncContent {
-        /// Pattern of the other registry's repository names.
+        /// Pattern of the upstream's repository names.
         "prefix" => prefix: String = String::new();
-        /// Conditions on the tags.
+        /// Tag filters.
         "tags" => tags: Option<SyncTags> = None;
-        /// Platforms to copy by schedule instead of those of the registry; all if empty.
+        /// Platforms for scheduled sync, instead of those set for the upstream; all if empty.
         "platforms" => platforms: Option<Vec<String>> = None;
-        /// Prefix of the names here.
+        /// Prefix of the local names.
         "destination" => destination: Option<String> = None;
-        /// Whether the names here lack the other registry's prefix.
+        /// Whether the upstream's prefix is removed from the local names.
         "stripPrefix" => strip_prefix: bool = false;
-        /// How long a new image waits before a tag here follows it. Until then, clients get the
-        /// former one.
+        /// Delay before a tag moves to a new upstream image. Until then, clients get the previous
+        /// one.
         "cooldown" => cooldown: Option<Duration> = None;
-        /// The answer to clients for a tag that was never here, which has no former image.
+        /// How to respond for a tag that was never cached, and so has no previous image.
         "cooldownNewTags" => cooldown_new_tags: CooldownNewTags = CooldownNewTags::Serve;
-        /// Images that do not wait: `REPOSITORY`, `REPOSITORY:TAG`, with wildcards, or a digest.
+        /// Images without a cooldown: `REPOSITORY`, `REPOSITORY:TAG`, with wildcards, or a digest.
         "cooldownExcept" => cooldown_except: Vec<String> = Vec::new();
-        /// The signatures with which new images come sooner, or without which they do not come.
+        /// Signatures that shorten the cooldown of new images, or that new images must have.
         "cooldownTrusted" => cooldown_trusted: Option<CooldownTrusted> = None;
-        /// Whether new images are served at once, and the log says which ones would wait.
+        /// Whether new images are served immediately, and the log reports which ones would be
+        /// delayed.
         "cooldownDryRun" => cooldown_dry_run: bool = false;
     }
 }
 
 section! {
-    /// Conditions on the tags to copy.
+    /// Filters on the tags to sync.
     pub struct SyncTags {
-        /// Regular expression that they match.
+        /// Regular expression that tags must match.
         "regex" => regex: Option<String> = None;
-        /// Regular expression that they do not match.
+        /// Regular expression that tags must not match.
         "excludeRegex" => exclude_regex: Option<String> = None;
-        /// Whether they must be semantic versions.
+        /// Whether tags must be semantic versions.
         "semver" => semver: bool = false;
     }
 }
@@ -158,14 +161,14 @@ impl SyncRegistry {
         {
             report.warning(
                 &path.key("pollInterval"),
-                "has no effect without `content`, which names the repositories to copy",
+                "has no effect without `content`, which names the repositories to sync",
             );
         }
         if self.stream == Some(false) || self.on_demand_in_background {
             let key = if self.stream == Some(false) { "stream" } else { "onDemandInBackground" };
             report.warning(
                 &path.key(key),
-                "has no effect: clients always get an image while it is fetched",
+                "has no effect: images are always streamed to clients while they are fetched",
             );
         }
         check_platforms(&self.platforms, path, report);

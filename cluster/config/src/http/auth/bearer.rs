@@ -9,7 +9,7 @@ use crate::setting::section::section;
 use crate::url;
 
 section! {
-    /// Tokens of a token server or identity provider.
+    /// Bearer tokens from a token server or identity provider.
     pub struct BearerConfig {
         /// URL at which clients get a token.
         "realm" => realm: Option<String> = None;
@@ -21,7 +21,7 @@ section! {
         "cert" => cert: Option<PathBuf> = None;
         /// Secret in AWS Secrets Manager with the same content.
         "awsSecretsManager" => aws_secrets_manager: Option<AwsSecretsManager> = None;
-        /// Identity providers whose tokens are accepted.
+        /// OIDC providers whose identity tokens are accepted.
         "oidc" => oidc: Vec<BearerOidc> = Vec::new();
         /// Token server from which the registry itself fetches tokens for its clients.
         "upstreamTokenEndpoint" => upstream_token_endpoint: Option<UpstreamTokenEndpoint> = None;
@@ -35,19 +35,19 @@ section! {
         "region" => region: String = String::new();
         /// Name of the secret.
         "secretName" => secret_name: String = String::new();
-        /// How often the secret is read again.
+        /// How often the secret is reloaded.
         "refreshInterval" => refresh_interval: Duration = Duration::from_secs(60);
     }
 }
 
 section! {
-    /// A token server that the registry asks on behalf of its clients.
+    /// A token server that the registry calls on behalf of its clients.
     pub struct UpstreamTokenEndpoint {
         /// URL of the server.
         "realm" => realm: String = String::new();
         /// Name of this registry in the tokens.
         "service" => service: String = String::new();
-        /// Whether the URL may be one without TLS.
+        /// Whether a plain HTTP URL is allowed.
         "allowInsecureHttp" => allow_insecure_http: bool = false;
     }
 }
@@ -57,13 +57,13 @@ section! {
     pub struct BearerOidc {
         /// URL of the provider.
         "issuer" => issuer: String = String::new();
-        /// Names of this registry in tokens; one of them is enough.
+        /// Accepted audiences; a token must name one of them.
         "audiences" => audiences: Vec<String> = Vec::new();
-        /// Expressions that turn a token's claims into a user.
+        /// Expressions that map a token's claims to a user.
         "claimMapping" => claim_mapping: ClaimMapping = ClaimMapping::default();
-        /// Authority of the provider's certificate, in PEM.
+        /// CA certificate that verifies the provider, in PEM.
         "certificateAuthority" => certificate_authority: Option<String> = None;
-        /// File with the authority of the provider's certificate.
+        /// CA certificate file that verifies the provider.
         "certificateAuthorityFile" => certificate_authority_file: Option<PathBuf> = None;
         /// Whether tokens may name another issuer.
         "skipIssuerVerification" => skip_issuer_verification: bool = false;
@@ -71,7 +71,7 @@ section! {
 }
 
 section! {
-    /// Expressions in CEL that turn a token's claims into a user.
+    /// CEL expressions that map a token's claims to a user.
     pub struct ClaimMapping {
         /// Named expressions, for use in the others.
         "variables" => variables: Vec<ClaimVariable> = Vec::new();
@@ -126,7 +126,7 @@ impl BearerConfig {
         if let (Some(_), Some(_)) = (&self.cert, &self.aws_secrets_manager) {
             report.problem(
                 &path.key("awsSecretsManager"),
-                "exclusive with `cert`: keep one of the two",
+                "cannot be used with `cert`: keep one of the two",
             );
         }
         if let Some(secret) = &self.aws_secrets_manager {
@@ -175,7 +175,7 @@ impl BearerOidc {
         if self.certificate_authority.is_some() && self.certificate_authority_file.is_some() {
             report.problem(
                 &path.key("certificateAuthorityFile"),
-                "exclusive with `certificateAuthority`: keep one of the two",
+                "cannot be used with `certificateAuthority`: keep one of the two",
             );
         }
         let path = path.key("claimMapping");

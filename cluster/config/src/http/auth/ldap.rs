@@ -10,21 +10,22 @@ use crate::setting::section::section;
 use crate::source;
 
 section! {
-    /// An LDAP directory with users.
+    /// LDAP authentication.
     pub struct LdapConfig {
-        /// Host of the directory.
+        /// Host of the LDAP server.
         "address" => address: String = String::new();
-        /// Port of the directory.
+        /// Port of the LDAP server.
         "port" => port: u16 = 0;
         /// Whether the connection is made without TLS.
         "insecure" => insecure: bool = false;
-        /// Whether a connection without TLS changes to TLS.
+        /// Whether a plain connection is upgraded with StartTLS.
         "startTLS" => start_tls: bool = false;
-        /// Whether any certificate of the directory is accepted.
+        /// Whether verification of the server's certificate is skipped.
         "skipVerify" => skip_verify: bool = false;
-        /// Whether users are also searched below the direct children of the base.
+        /// Whether the user search covers the whole subtree, not only the direct children of the
+        /// base DN.
         "subtreeSearch" => subtree_search: bool = false;
-        /// Base of the search for users.
+        /// Base DN of the user search.
         "baseDN" => base_dn: String = String::new();
         /// Attribute that holds the name a user logs in with.
         "userAttribute" => user_attribute: String = String::new();
@@ -32,24 +33,24 @@ section! {
         "userFilter" => user_filter: Option<String> = None;
         /// Attribute that holds the groups of a user.
         "userGroupAttribute" => user_group_attribute: Option<String> = None;
-        /// File with the authority of the directory's certificate; the system's if absent.
+        /// CA certificate file that verifies the server; the system's CAs if absent.
         "caCert" => ca_cert: Option<PathBuf> = None;
         /// File with `bindDN` and `bindPassword`.
         "credentialsFile" => credentials_file: Option<PathBuf> = None;
-        /// Name with which the registry searches users. `credentialsFile` is the newer place for
-        /// it.
+        /// DN with which the registry binds to search for users. Prefer `credentialsFile`.
         "bindDN" => bind_dn: Option<String> = None;
-        /// Password of that name.
+        /// Password of that DN.
         "bindPassword" => bind_password: Option<Secret> = None;
     }
 }
 
 section! {
-    /// The credentials with which the registry searches users: the content of a `credentialsFile`.
+    /// The credentials with which the registry searches for users: the content of a
+    /// `credentialsFile`.
     pub struct BindCredentials {
-        /// The registry's name.
+        /// The bind DN.
         "bindDN" => bind_dn: Option<String> = None;
-        /// The registry's password.
+        /// The bind password.
         "bindPassword" => bind_password: Option<Secret> = None;
     }
 }
@@ -121,7 +122,7 @@ impl LdapConfig {
         if self.skip_verify {
             report.warning(
                 &path.key("skipVerify"),
-                "anyone on the way to the LDAP server can read passwords; set `caCert` instead",
+                "anyone on the network path to the LDAP server can read passwords; set `caCert` instead",
             );
         }
         if self.bind_dn.is_some() != self.bind_password.is_some() {
@@ -130,7 +131,7 @@ impl LdapConfig {
         if self.credentials_file.is_some() && self.bind_dn.is_some() {
             report.problem(
                 &path.key("credentialsFile"),
-                "exclusive with `bindDN` and `bindPassword`: keep one of the two",
+                "cannot be used with `bindDN` and `bindPassword`: keep one of the two",
             );
         }
     }

@@ -32,13 +32,13 @@ const CREDENTIAL_CACHE_MAX: Duration = Duration::from_secs(60 * 60);
 const FAIL_DELAY_SECONDS_MAX: i64 = 60;
 
 section! {
-    /// The ways to log in.
+    /// Authentication methods.
     pub struct AuthConfig {
         /// Delay before wrong credentials are refused, in seconds; negative for none.
         "failDelay" => fail_delay_seconds: i64 = 0;
         /// How long a correct password is cached; with zero, every request checks it.
         "credentialCache" => credential_cache: Duration = Duration::from_secs(60);
-        /// A file of names and hashed passwords.
+        /// A file of user names and password hashes.
         "htpasswd" => htpasswd: Option<HtpasswdConfig> = None;
         /// Whether users can create API keys; OpenID turns it on.
         "apikey" => api_key: bool = false;
@@ -47,23 +47,23 @@ section! {
         "secureSession" => secure_session: Option<bool> = None;
         /// File with the keys that sign and encrypt sessions.
         "sessionKeysFile" => session_keys_file: Option<PathBuf> = None;
-        /// Store of the sessions.
+        /// The session store.
         "sessionDriver" => session_driver: Option<SessionDriver> = None;
-        /// An LDAP directory with users.
+        /// LDAP authentication.
         "ldap" => ldap: Option<LdapConfig> = None;
-        /// Tokens of a token server or identity provider.
+        /// Bearer tokens from a token server or identity provider.
         "bearer" => bearer: Option<BearerConfig> = None;
-        /// Logins in the browser, at OpenID or OAuth 2.0 providers.
+        /// Single sign-on (SSO) with OpenID Connect or OAuth 2.0 providers.
         "openid" => openid: Option<OpenId> = None;
-        /// Names in client certificates.
+        /// Authentication with client certificates (mutual TLS).
         "mtls" => mtls: Option<MutualTls> = None;
     }
 }
 
 section! {
-    /// A file of names and hashed passwords.
+    /// A file of user names and password hashes.
     pub struct HtpasswdConfig {
-        /// The file.
+        /// Path of the htpasswd file.
         "path" => path: PathBuf = PathBuf::new();
     }
 }
@@ -93,7 +93,7 @@ impl AuthConfig {
         if self.fail_delay_seconds > FAIL_DELAY_SECONDS_MAX {
             report.warning(
                 &path.key("failDelay"),
-                format!("is shortened to the longest delay, {FAIL_DELAY_SECONDS_MAX} seconds"),
+                format!("is capped at the maximum delay, {FAIL_DELAY_SECONDS_MAX} seconds"),
             );
         }
         if self.credential_cache > CREDENTIAL_CACHE_MAX {
@@ -103,8 +103,9 @@ impl AuthConfig {
             );
         }
         if self.api_key && !self.ways(tls).into_iter().any(LoginWay::allows_new_keys) {
-            let message = "users cannot make their first API key, because that needs another login: configure `htpasswd`, `ldap`, `openid` or \
-                           `http.tls.cacert` as well";
+            let message = "users cannot create their first API key without another authentication \
+                           method: configure `htpasswd`, `ldap`, `openid` or `http.tls.cacert` as \
+                           well";
             report.warning(&path.key("apikey"), message);
         }
         self.check_sessions(path, report);

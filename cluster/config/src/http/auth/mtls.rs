@@ -11,10 +11,10 @@ use crate::setting::section::section;
 use crate::setting::{ConfigValue, Setting};
 
 section! {
-    /// The names of users in client certificates.
+    /// How user names are taken from client certificates.
     pub struct MutualTls {
         /// Attributes of a certificate that can hold the user's name; the first one that is present
-        /// counts.
+        /// is used.
         "identityAttributes" => identity_attributes: Vec<IdentityAttribute> = vec![IdentityAttribute::CommonName];
         /// Regular expression whose first group is the name in a URI.
         "uriSanPattern" => uri_san_pattern: Option<String> = None;

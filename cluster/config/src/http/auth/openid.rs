@@ -13,43 +13,43 @@ use crate::source::{ConfigError, read_section};
 const PUBLIC_ISSUERS: [&str; 2] = ["https://accounts.google.com", "https://gitlab.com"];
 
 section! {
-    /// Logins in the browser, at OpenID or OAuth 2.0 providers.
+    /// Single sign-on (SSO) with OpenID Connect or OAuth 2.0 providers.
     pub struct OpenId {
         /// The providers: `google`, `gitlab`, `oidc` (any provider with OpenID Connect) and
         /// `github`.
         "providers" => providers: BTreeMap<String, OpenIdProvider> = BTreeMap::new();
-        /// Origins to which a login may return, in addition to the registry's own.
+        /// Origins to which a login may redirect, in addition to the registry's own.
         "callbackAllowOrigins" => callback_allow_origins: Vec<String> = Vec::new();
     }
 }
 
 section! {
-    /// A provider at which users log in.
+    /// An identity provider for single sign-on.
     pub struct OpenIdProvider {
         /// Name shown to users.
         "name" => name: Option<String> = None;
         /// File with `clientid` and `clientsecret`.
         "credentialsFile" => credentials_file: Option<PathBuf> = None;
-        /// The registry's ID at the provider. `credentialsFile` is the newer place for it.
+        /// The registry's client ID. Prefer `credentialsFile`.
         "clientid" => client_id: Option<String> = None;
-        /// The registry's secret at the provider. `credentialsFile` is the newer place for it.
+        /// The registry's client secret. Prefer `credentialsFile`.
         "clientsecret" => client_secret: Option<Secret> = None;
         /// File with the private key that the registry uses instead of a secret.
         "keypath" => key_path: Option<PathBuf> = None;
-        /// URL of the provider.
+        /// Issuer URL of the provider.
         "issuer" => issuer: Option<String> = None;
         /// URL of the discovery document, if it is not at the usual path below the issuer.
         "discoveryurl" => discovery_url: Option<String> = None;
-        /// URL of the login page of a GitHub Enterprise server.
+        /// Authorization endpoint of a GitHub Enterprise server.
         "authurl" => auth_url: Option<String> = None;
-        /// URL of the tokens of a GitHub Enterprise server.
+        /// Token endpoint of a GitHub Enterprise server.
         "tokenurl" => token_url: Option<String> = None;
         /// Scopes that the registry requests.
         "scopes" => scopes: Vec<String> = Vec::new();
         /// Claims with a user's name and groups.
         "claimMapping" => claim_mapping: Option<OpenIdClaims> = None;
-        /// Whether users cannot log in by an email address that the provider calls unverified. Not
-        /// set: yes, except at Authentik.
+        /// Whether to refuse an email address that the provider reports as unverified. If absent:
+        /// yes, except for Authentik.
         "requireVerifiedEmail" => require_verified_email: Option<bool> = None;
     }
 }
@@ -67,9 +67,9 @@ section! {
 section! {
     /// The registry's credentials at a provider: the content of a `credentialsFile`.
     pub struct OpenIdClient {
-        /// The registry's ID.
+        /// The registry's client ID.
         "clientid" => id: String = String::new();
-        /// The registry's secret.
+        /// The registry's client secret.
         "clientsecret" => secret: Option<Secret> = None;
     }
 }
@@ -77,7 +77,7 @@ section! {
 impl OpenIdClient {
     fn check(&self, report: &ConfigReport) {
         if self.id.is_empty() {
-            report.problem(&KeyPath::of("clientid"), "must be given");
+            report.problem(&KeyPath::of("clientid"), "must be set");
         }
     }
 }
@@ -171,7 +171,8 @@ impl OpenIdProvider {
         let inline = self.client_id.is_some() || self.client_secret.is_some();
         match (&self.credentials_file, inline) {
             (Some(_), true) => {
-                let message = "exclusive with `clientid` and `clientsecret`: keep one of the two";
+                let message =
+                    "cannot be used with `clientid` and `clientsecret`: keep one of the two";
                 report.problem(&path.key("credentialsFile"), message);
             }
             (None, true) => report.warning(

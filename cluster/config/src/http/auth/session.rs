@@ -33,7 +33,7 @@ impl SessionKeys {
 
     pub(super) fn check(&self, report: &ConfigReport) {
         if self.signing_key().is_none_or(Secret::is_empty) {
-            report.problem(&KeyPath::root(), "must hold `hashKey`, of 32 or 64 characters");
+            report.problem(&KeyPath::root(), "must contain `hashKey`, of 32 or 64 characters");
         }
         if self
             .encrypt_key

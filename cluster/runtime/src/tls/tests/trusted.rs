@@ -67,7 +67,7 @@ async fn a_server_that_signs_itself_is_accepted_if_it_is_named_and_nothing_else_
         (signs_itself("localhost", tomorrow()), signs_itself("localhost", tomorrow()));
     ask(&[&other, &named], &named, &named).await.unwrap();
     let refusals = [
-        (ask(&[&named], &other, &other).await, "name it as trusted"),
+        (ask(&[&named], &other, &other).await, "configure it as a trusted certificate"),
         (ask(&[&named], &named, &other).await, "BadSignature"),
         (
             ask(

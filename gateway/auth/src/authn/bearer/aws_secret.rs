@@ -100,7 +100,7 @@ impl AwsSecretKeys {
         match self.source.read(&self.name).await {
             Ok(keys) => self.keys.store(Arc::new(keys)),
             Err(error) => {
-                tracing::warn!(secret = self.name, error = %chain(&error), "could not read the keys for tokens: the previous ones stay in use")
+                tracing::warn!(secret = self.name, error = %chain(&error), "could not reload the token verification keys: the previous ones stay in use")
             }
         }
     }
@@ -115,7 +115,7 @@ struct SecretsManagerClient {
 
 /// The service gave an error for an answer.
 #[derive(Debug, thiserror::Error)]
-#[error("the service answered {status}: {reason}")]
+#[error("the service returned {status}: {reason}")]
 struct SecretsManagerError {
     status: http::StatusCode,
     reason: String,

@@ -127,7 +127,7 @@ impl<'de> Visitor<'de> for TokenClaimsVisitor {
         let mut members = Map::new();
         while let Some((name, value)) = found.next_entry::<String, Value>()? {
             if members.insert(name, value).is_some() {
-                return Err(A::Error::custom("a member is there twice"));
+                return Err(A::Error::custom("duplicate member"));
             }
         }
         Ok(TokenClaims(members))

@@ -85,13 +85,13 @@ pub struct UpstreamTokenService {
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
     /// It did not answer.
-    #[error("ask the token service")]
+    #[error("call the token service")]
     Egress(#[source] EgressError),
     /// It redirects clients, with their credentials, to another URL.
-    #[error("the token service answered with a redirection")]
+    #[error("the token service responded with a redirect")]
     Redirection,
     /// The request cannot be made.
-    #[error("make a request for the token service")]
+    #[error("build a request for the token service")]
     Request(#[source] http::Error),
 }
 
@@ -102,7 +102,7 @@ pub enum InvalidTokenService {
     #[error("read its URL")]
     Url(#[source] url::ParseError),
     /// The HTTP client cannot be made.
-    #[error("prepare to ask it")]
+    #[error("create its HTTP client")]
     Egress(#[source] EgressError),
 }
 

@@ -15,7 +15,7 @@ pub(crate) enum InvalidToken {
     #[error("its header has a critical extension")]
     Critical,
     /// The signature does not fit any known key.
-    #[error("no known key of its algorithm has signed it")]
+    #[error("no known key verifies its signature")]
     Signature,
     /// A claim is missing or of another type.
     #[error("its claim {0} is missing or malformed")]
@@ -33,6 +33,6 @@ pub(crate) enum InvalidToken {
     #[error("it is from another issuer")]
     Issuer,
     /// It was issued for another login.
-    #[error("its nonce is that of another login")]
+    #[error("its nonce belongs to another login")]
     Nonce,
 }

@@ -75,10 +75,10 @@ pub enum InvalidJwtKeys {
     #[error("the set has no public key that signs tokens")]
     Empty,
     /// The text is too large for keys.
-    #[error("there are more than {KEYS_BYTES_MAX} bytes")]
+    #[error("the keys exceed {KEYS_BYTES_MAX} bytes")]
     TooLarge,
     /// A name has several keys.
-    #[error("a name of the secret stands for more than one key")]
+    #[error("an entry of the secret contains more than one key")]
     Several,
     /// The set has too many keys.
     #[error("the set has more than {KEYS_MAX} keys")]

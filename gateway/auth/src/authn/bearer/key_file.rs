@@ -78,11 +78,11 @@ impl LoadedKeyFile {
     fn read_again(&self) {
         match read(&self.path) {
             Ok(keys) => {
-                tracing::info!(file = %self.path.display(), "read the keys for tokens again");
+                tracing::info!(file = %self.path.display(), "reloaded the token verification keys");
                 self.keys.store(Arc::new(keys));
             }
             Err(error) => {
-                tracing::warn!(file = %self.path.display(), error = %chain(&error), "could not read the keys for tokens: the previous ones stay in use");
+                tracing::warn!(file = %self.path.display(), error = %chain(&error), "could not reload the token verification keys: the previous ones stay in use");
             }
         }
     }

@@ -64,7 +64,7 @@ impl TokenRealm {
         }
         if http.external_url.is_empty() {
             tracing::warn!(
-                "docker needs a login here also for what everybody may pull: set http.externalUrl to the address that it uses, and it needs none"
+                "docker requires a login even for anonymous pulls: set http.externalUrl to the address that docker uses to avoid that"
             );
             return None;
         }
@@ -86,8 +86,9 @@ pub(super) fn warn_of_unused_passwords(http: &HttpConfig) {
     if let (true, Some(TokenRealm::Service(url))) = (passwords, TokenRealm::of(http, true)) {
         tracing::warn!(
             realm = url,
-            "docker and skopeo log in at the token service only, not with this registry's own passwords and API keys: set http.externalUrl, and they \
-             log in at this registry, which takes both"
+            "docker and skopeo log in at the token service only, not with this registry's own \
+             passwords and API keys: set http.externalUrl, and they log in at this registry, \
+             which accepts both"
         );
     }
 }

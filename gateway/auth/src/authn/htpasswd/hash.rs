@@ -28,13 +28,13 @@ pub(super) enum HtpasswdHash {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum InvalidHtpasswdHash {
     #[error(
-        "the hash is of a kind that is not supported; supported are bcrypt (`htpasswd -B`), and SHA-256 and SHA-512 of crypt(3)"
+        "the hash type is not supported; supported are bcrypt (`htpasswd -B`), and SHA-256 and SHA-512 of crypt(3)"
     )]
     Kind,
     #[error("the hash is malformed")]
     Malformed,
     #[error(
-        "checking the hash would take too long: at most cost {BCRYPT_COST_MAX} of bcrypt and {SHA_ROUNDS_MAX} rounds are taken"
+        "checking the hash would take too long: the limits are bcrypt cost {BCRYPT_COST_MAX} and {SHA_ROUNDS_MAX} SHA rounds"
     )]
     TooCostly,
 }

@@ -121,7 +121,7 @@ impl UserFile {
         let path = self.path.display();
         match self.read() {
             Ok(()) => {
-                tracing::info!(%path, users = self.users.load().usable(), "read the htpasswd file again")
+                tracing::info!(%path, users = self.users.load().usable(), "reloaded the htpasswd file")
             }
             Err(error) => {
                 tracing::warn!(%path, error = %chain(&error), "could not read the htpasswd file: its previous users stay valid");

@@ -54,11 +54,11 @@ struct IdleLdapConnection(Ldap);
 pub(super) enum DirectoryError {
     #[error("connect to the directory")]
     Connect(#[source] LdapError),
-    #[error("bind to look users up")]
+    #[error("bind for the user search")]
     Bind(#[source] LdapError),
-    #[error("look a user up")]
+    #[error("search for a user")]
     Search(#[source] LdapError),
-    #[error("let a user bind")]
+    #[error("bind as a user")]
     UserBind(#[source] LdapError),
 }
 

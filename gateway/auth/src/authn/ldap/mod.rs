@@ -51,7 +51,7 @@ pub struct LdapUsers {
 #[derive(Debug, thiserror::Error)]
 pub enum LdapError {
     /// The search for users is malformed.
-    #[error("look for users as configured")]
+    #[error("build the user search")]
     Query(#[from] InvalidQuery),
     /// The trusted certificates cannot be read.
     #[error("use `caCert`")]
@@ -63,7 +63,7 @@ pub enum LdapError {
 
 /// A login took too long.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer in {} seconds", LOGIN_TIMEOUT.as_secs())]
+#[error("no response in {} seconds", LOGIN_TIMEOUT.as_secs())]
 struct LdapLoginTimeout;
 
 /// Problems with the files and filters of a configuration.
@@ -126,7 +126,7 @@ impl LdapUsers {
             Ok(directory) => {
                 self.directory.store(Arc::new(directory));
                 self.version.fetch_add(1, Ordering::AcqRel);
-                tracing::info!("read the files for the ldap directory again");
+                tracing::info!("reloaded the files for the ldap directory");
             }
             Err(error) => {
                 tracing::warn!(error = %chain(&error), "could not read the certificate or the credentials for the ldap directory: the previous ones stay in use")

@@ -26,10 +26,10 @@ pub(super) struct LdapUserQuery {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidQuery {
     /// `userAttribute` is no attribute.
-    #[error("`{0}` is not the name of an attribute")]
+    #[error("`{0}` is not an attribute name")]
     Attribute(String),
     /// `userFilter` is no filter.
-    #[error("`{0}` is not a filter of RFC 4515")]
+    #[error("`{0}` is not an RFC 4515 filter")]
     Filter(String),
 }
 

@@ -129,8 +129,8 @@ impl PasswordSource for PasswordCache {
                 CredentialVerdict::Unavailable { what, source: source.into() }
             }
             None => CredentialVerdict::Unavailable {
-                what: "the check of passwords",
-                source: "it broke off".into(),
+                what: "the password check",
+                source: "it was interrupted".into(),
             },
         }
     }

@@ -46,9 +46,9 @@ pub(super) enum ClaimMappingError {
     Evaluate { what: String, reason: String },
     #[error("claim validation failed: {0}")]
     Validation(String),
-    #[error("the username is not text, or empty")]
+    #[error("the username is empty or not a string")]
     Username,
-    #[error("the groups are not a list of text, or more than {GROUPS_MAX}")]
+    #[error("the groups are not a list of strings, or exceed {GROUPS_MAX}")]
     Groups,
 }
 

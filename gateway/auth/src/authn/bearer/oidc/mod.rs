@@ -46,13 +46,13 @@ pub struct VerifiedIdentityToken {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityTokenError {
     /// No provider here issues such tokens.
-    #[error("no provider here issues such tokens")]
+    #[error("no configured provider issues such tokens")]
     Foreign,
     /// A claim or the signature is wrong.
     #[error("the token is rejected: {0}")]
     Invalid(String),
     /// The provider's keys cannot be fetched.
-    #[error("ask {issuer}")]
+    #[error("contact {issuer}")]
     Unavailable {
         /// The provider.
         issuer: String,
@@ -69,7 +69,7 @@ pub enum ProviderError {
     #[error(transparent)]
     Expression(InvalidExpression),
     /// The client for requests to the provider cannot be made.
-    #[error("prepare to ask {issuer}")]
+    #[error("create an HTTP client for {issuer}")]
     Egress {
         /// The provider.
         issuer: String,
@@ -127,7 +127,7 @@ impl TokenSource for IdentityTokens {
             Ok(identified) => CredentialVerdict::Proved(identified.proof),
             Err(IdentityTokenError::Unavailable { issuer, source }) => {
                 CredentialVerdict::Unavailable {
-                    what: "the provider of identity tokens",
+                    what: "the identity provider",
                     source: IdentityTokenError::Unavailable { issuer, source }.into(),
                 }
             }

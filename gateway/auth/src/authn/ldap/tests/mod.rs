@@ -273,9 +273,9 @@ async fn a_service_that_is_not_let_in_is_no_wrong_password() {
     };
     let wrong = Settings { bind_password: Some(Secret::new("canary")), ..plain(&server) };
     let reason = unavailable(&open(&wrong), "alice", "pw-alice").await;
-    assert!(reason.contains("bind to look users up") && !reason.contains("canary"), "{reason}");
+    assert!(reason.contains("bind for the user search") && !reason.contains("canary"), "{reason}");
     let nobody = Settings { bind_dn: None, bind_password: None, ..plain(&server) };
-    assert!(unavailable(&open(&nobody), "alice", "pw-alice").await.contains("look a user up"));
+    assert!(unavailable(&open(&nobody), "alice", "pw-alice").await.contains("search for a user"));
 }
 
 #[tokio::test]
