@@ -1,5 +1,5 @@
-//! `zot mirror-config`: prints the files with which a machine pulls images of other registries
-//! through this one.
+//! `zot mirror-config`: prints the configuration that makes a container runtime use this registry
+//! as its mirror.
 
 use std::{
     fmt::Write as _,
@@ -36,7 +36,7 @@ pub(crate) struct MirrorArguments {
     write: Option<PathBuf>,
 }
 
-/// A program that pulls images, and can use mirrors.
+/// A container runtime that can use mirrors.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum MirrorClient {
     /// containerd, including in Kubernetes.
@@ -56,7 +56,7 @@ struct MachineFile {
     text: String,
 }
 
-/// Another registry whose images come through this one.
+/// An upstream whose images come through this registry.
 struct MirroredRegistry {
     /// Its host in the names of images.
     host: String,
@@ -116,7 +116,7 @@ fn print(arguments: &MirrorArguments, config: &Config) -> anyhow::Result<()> {
     output::print(&text).context("write the result")
 }
 
-/// Writes a file below a directory. An existing file stays: it may have settings for other
+/// Writes a file below a directory. An existing file stays: it may have settings for further
 /// registries.
 fn write(directory: &Path, path: &str, text: &str) -> anyhow::Result<()> {
     let file = directory.join(path.trim_start_matches('/'));

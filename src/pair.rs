@@ -1,4 +1,4 @@
-//! `zot pair`: says that a bucket and its metadata belong together from now on.
+//! `zot pair`: pairs a bucket with its metadata.
 
 use std::{collections::BTreeMap, path::Path, process::ExitCode};
 

@@ -1,8 +1,8 @@
-//! The progress of long work, for users who have no terminal to show a bar.
+//! Progress reports for long operations, when there is no terminal for a progress bar.
 
 use std::time::{Duration, Instant};
 
-/// How often to tell the progress in a line.
+/// How often to print a progress line.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
 /// The time of a step, and of the last line about it.

@@ -1,4 +1,4 @@
-//! Sizes, numbers and times as people write them.
+//! Human-readable sizes, numbers and times.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

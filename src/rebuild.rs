@@ -106,7 +106,7 @@ impl RebuildProgressBar {
     }
 }
 
-/// The look of the bar. Without a known whole, it is a spinner.
+/// The style of the bar. Without a known total, it is a spinner.
 fn style(step: RebuildStep, is_whole_known: bool) -> ProgressStyle {
     let template = match (is_whole_known, step.things()) {
         (true, things) => format!("{{bar:40}} {{msg}}: {{pos}} of {{len}} {things}, {{eta}} left"),

@@ -22,7 +22,7 @@ pub(crate) fn serve(path: &Path) -> ExitCode {
 }
 
 /// Opens the storage, while `/readyz` shows the progress. Returns `None` if a signal comes first. A
-/// member of a cluster also tells the others.
+/// member of a cluster also notifies the others.
 async fn open(
     process: &ServerProcess,
     front: &GatewayServer,

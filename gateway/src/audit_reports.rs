@@ -1,5 +1,5 @@
-//! The last changes in the audit log of this gateway. All nodes learn them, so that the page for
-//! administrators shows the changes of all gateways, whichever gateway answers.
+//! Recent audit log entries of this gateway. It reports them to all nodes, so that the Operations
+//! page shows the changes of all gateways, whichever gateway serves it.
 
 use std::{
     fs::File,
@@ -20,7 +20,7 @@ const READ_BYTES: u64 = 256 << 10;
 /// The longest path that is shown.
 const OBJECT_BYTES_MAX: usize = 300;
 
-/// How often to look whether the log has new lines.
+/// How often to check the log for new lines.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// How often the same changes are reported again, to nodes that started meanwhile.
@@ -39,7 +39,7 @@ struct StoredAuditLine {
     request: String,
 }
 
-/// Reports the last changes in the log to all nodes, until the future is dropped.
+/// Reports recent entries in the log to all nodes, until the future is dropped.
 pub(crate) async fn report_changes(cluster: ClusterRegistry, log: PathBuf) {
     let (mut reported, mut last) = (None, Instant::now());
     loop {
@@ -61,7 +61,7 @@ async fn state(file: &Path) -> Option<(u64, SystemTime)> {
     Some((metadata.len(), metadata.modified().ok()?))
 }
 
-/// Reads the last changes in the log, the last one first. There are none if it cannot be read.
+/// Reads the recent entries in the log, newest first. There are none if it cannot be read.
 pub(crate) async fn read_last_changes(log: PathBuf) -> Vec<AuditedChange> {
     let read = tokio::task::spawn_blocking(move || last_changes(&log)).await;
     read.ok().and_then(Result::ok).unwrap_or_default()

@@ -51,8 +51,8 @@ const KEEPERS_MAY_TAKE: Duration = Duration::from_secs(1);
 /// the configuration that names it.
 const OPEN_AGAIN: Duration = Duration::from_secs(10);
 
-/// How long nodes may take to answer before the log says that the gateway waits for them, and how
-/// often it looks.
+/// How long nodes may take to respond before the log says that the gateway waits for them, and how
+/// often it checks.
 const NODES_ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -107,7 +107,7 @@ pub struct GatewayServer {
 }
 
 impl GatewayServer {
-    /// Starts to listen. Health checks are answered from now on, other requests wait or are refused
+    /// Starts to listen. Health checks are served from now on, other requests wait or are refused
     /// until [`GatewayServer::open`].
     #[boxed]
     pub async fn listen(process: &ServerProcess) -> anyhow::Result<Self> {
@@ -205,7 +205,7 @@ impl GatewayServer {
         });
     }
 
-    /// Accepts no more requests, and waits until those under way have ended or run out of time.
+    /// Accepts no more requests, and waits until those in progress have ended or run out of time.
     #[boxed]
     pub async fn drain(self) -> anyhow::Result<DrainResult> {
         self.stop.cancel();
@@ -221,7 +221,7 @@ struct AccessReloader {
     shared_keys: Option<SharedKeys>,
     /// Unfinished logins. They survive changes of the configuration.
     logins: Arc<MemoryStore>,
-    /// Told when a file has changed that the access rules read only once.
+    /// Notified when a file has changed that the access rules read only once.
     renew: Arc<Notify>,
 }
 
@@ -279,8 +279,8 @@ impl AccessReloader {
             match self.open(&config).await {
                 Ok((access, tasks)) => {
                     gateway.replace_access(access);
-                    // Pages show the ways to log in. All other options are those of the start,
-                    // which were usable.
+                    // The web UI shows the authentication methods. All other options are those of
+                    // the start, which were usable.
                     if let Ok(options) = GatewayOptions::configured(&config) {
                         gateway.replace_options(options);
                     }
@@ -334,7 +334,7 @@ fn finder(
     SearchExtension { search, accounts }
 }
 
-/// Verifies the signatures of the programs that the configuration names.
+/// Verifies the signatures of the signing tools that the configuration names.
 pub(crate) fn trust(config: &Config) -> anyhow::Result<SignatureVerifier> {
     SignatureVerifier::configured(config).context("read extensions.trust.trustedRoot")
 }
@@ -355,7 +355,7 @@ fn accounts(registry: &Arc<dyn Registry>, claims: Option<Arc<ClaimSealer>>) -> U
         .asking_as(Arc::new(move || internal(claims.as_deref())))
 }
 
-/// Seals the claims about what this gateway has allowed, so that nodes can trust them.
+/// Signs the claims that state what this gateway has authorized, so that nodes can trust them.
 fn sealer(process: &ServerProcess) -> anyhow::Result<Option<Arc<ClaimSealer>>> {
     let keys = process.config.cluster.is_some().then(|| process.claim_keys()).transpose()?;
     Ok(keys.map(|keys| Arc::new(ClaimSealer::new(keys))))
@@ -382,7 +382,7 @@ fn tls(process: &ServerProcess) -> anyhow::Result<Option<Arc<TlsSource>>> {
     Ok(Some(source))
 }
 
-/// Waits until a storage node answers. If that takes a moment, logs the addresses of the nodes.
+/// Waits until a storage node responds. If that takes a moment, logs the addresses of the nodes.
 async fn wait_for_nodes(health: &Health, nodes: &[String]) {
     let ready = async {
         while !health.is_ready() {

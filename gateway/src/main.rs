@@ -1,4 +1,4 @@
-//! The gateway program. Any number of gateways run behind a load balancer.
+//! The gateway binary. Any number of gateways run behind a load balancer.
 
 use std::process::ExitCode;
 

@@ -17,12 +17,12 @@ use crate::{
     gateway_server::memory,
 };
 
-/// How long a command waits for a node, and how often it looks whether one has answered.
+/// How long a command waits for a node, and how often it checks whether one has responded.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Warns if few of the configured nodes belong to the cluster. Asks the nodes, and Redis if none of
-/// them answers, unless `offline` forbids it.
+/// them responds, unless `offline` forbids it.
 #[boxed]
 pub async fn check_nodes(config: &Config, offline: bool) -> ConfigFindings {
     let Some(cluster) = config.cluster.as_ref().filter(|_| !offline) else {
@@ -61,7 +61,7 @@ pub async fn remembered_nodes(cluster: &ClusterConfig) -> anyhow::Result<Vec<Str
 /// Returns the registry of a cluster, as gateways with the same configuration see it. For commands.
 ///
 /// # Errors
-/// No node answers within some seconds, or the configuration names files that cannot be read.
+/// No node responds within some seconds, or the configuration names files that cannot be read.
 #[boxed]
 pub async fn reach_cluster(
     cluster: &ClusterConfig,

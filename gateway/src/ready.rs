@@ -1,5 +1,5 @@
-//! Asks whether the process of a configuration is ready on this host: `/readyz` for supervisors
-//! that can only run programs.
+//! Checks whether the process of a configuration is ready on this host: `/readyz` for supervisors
+//! that can only run commands.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use zot_macros::boxed;
 use zot_process::http_tls_files;
 use zot_runtime::tls::connect_to_itself;
 
-/// The longest accepted answer to `/readyz`. Real ones are far shorter.
+/// The longest accepted response to `/readyz`. Real ones are far shorter.
 const ANSWER_BYTES_MAX: u64 = 16 * 1024;
 
 /// Asks the process that listens at the address of `http`, on this host. The error says why it is

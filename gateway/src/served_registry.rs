@@ -17,7 +17,7 @@ pub struct ServedRegistry {
     pub registry: Arc<dyn Registry>,
     /// Reports what changes in it from then on.
     pub changes: Box<dyn FnOnce() -> BoxStream<'static, RegistryChanges> + Send>,
-    /// Tells what the gateway waits for before it can answer requests.
+    /// Returns what the gateway waits for before it can serve requests.
     pub lacks: Lacks,
     /// Describes the processes that store its images.
     pub overlook: Overlook,

@@ -36,7 +36,7 @@ pub(super) fn status() -> ClusterState {
     }
 }
 
-/// The details of the first node. The second one does not answer.
+/// The details of the first node. The second one does not respond.
 pub(super) fn details() -> BTreeMap<NodeId, MemberDetails> {
     let details = MemberDetails {
         share: Some(251),

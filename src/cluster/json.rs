@@ -1,7 +1,7 @@
 //! The status of a cluster as JSON.
 //!
-//! Identities of nodes are numbers above 2^53, which many programs round. So each one is there a
-//! second time, as text.
+//! Node IDs are numbers above 2^53, which many JSON parsers round. So each one appears a second
+//! time, as a string.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ struct ShownMember<'a> {
     identity: String,
     /// With one decimal; 0 for a member that owns nothing.
     share_percent: f64,
-    /// Absent for a member that did not answer.
+    /// Absent for a member that did not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<&'a str>,
     /// Absent unless the configuration names an old secret.

@@ -158,7 +158,7 @@ impl ClusterCommand {
 struct MemberDetails {
     /// Its share of all repositories, in 1/1000; nothing if it owns none.
     share: Option<u64>,
-    /// Its version and commit, if it told them.
+    /// Its version and commit, if it reported them.
     version: Option<String>,
     /// The newest secret of the configuration that it knows, if that names an old one too.
     secret: Option<SecretAge>,

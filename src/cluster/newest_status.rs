@@ -18,23 +18,23 @@ use zot_runtime::{telemetry, tls::TlsSource};
 
 use super::{ClusterArguments, MemberDetails, RefusingNode, SecretAge};
 
-/// How long the other nodes may take once one has answered that knows the leader.
+/// How long the other nodes may take once one has responded that knows the leader.
 const OTHERS_WITHIN: Duration = Duration::from_millis(500);
 
-/// How long they may take otherwise. The node that answers first may be cut off from the others,
+/// How long they may take otherwise. The node that responds first may be cut off from the others,
 /// and these may be busy.
 const LEADER_WITHIN: Duration = Duration::from_secs(5);
 
 /// How long a node may take to probe its stores. It has a shorter limit for each.
 const PROBED_WITHIN: Duration = Duration::from_secs(4);
 
-/// The node with the newest state, and its answer.
+/// The node with the newest state, and its response.
 pub(super) struct NewestStatus {
     pub(super) client: ClusterClient,
     pub(super) status: ClusterState,
     /// The nodes that refuse this command.
     pub(super) refusals: Vec<RefusingNode>,
-    /// The facts that nodes told about themselves.
+    /// The facts that nodes reported about themselves.
     told: BTreeMap<NodeId, MemberDetails>,
     /// The nodes that responded.
     clients: Vec<(NodeId, ClusterClient)>,
@@ -50,7 +50,7 @@ struct NodeDialers {
     newest: Option<NodeDialer>,
 }
 
-/// The nodes' answers to the request for their status.
+/// The nodes' responses to the request for their status.
 #[derive(Default)]
 struct StatusResponses {
     told: Vec<(ClusterClient, ClusterState, Option<SecretAge>)>,
@@ -83,7 +83,7 @@ impl NewestStatus {
     }
 
     /// Does the same, and also returns the member with this name, ID or address, and the name that
-    /// tells it from the others.
+    /// distinguishes it from the others.
     pub(super) async fn about(
         arguments: &ClusterArguments,
         node: &str,
@@ -110,8 +110,8 @@ impl NewestStatus {
         }
     }
 
-    /// Fails unless the node that answered is up, and hears the leader. Otherwise it only remembers
-    /// that it was up, and a rolling update would stop the next node too early.
+    /// Fails unless the node that responded is up, and is in contact with the leader. Otherwise it
+    /// only remembers that it was up, and a rolling update would stop the next node too early.
     pub(super) fn expect_up(&self) -> anyhow::Result<()> {
         match self.status.view.member(self.status.node) {
             Some(Member { name, .. }) if self.status.leader.is_none() => bail!(
@@ -153,7 +153,7 @@ impl NewestStatus {
 }
 
 impl StatusResponses {
-    /// Asks the nodes at these addresses. Once one has answered, the others get only a little more
+    /// Asks the nodes at these addresses. Once one has responded, the others get only a little more
     /// time, or some seconds if it knows of no leader.
     async fn gather(&mut self, dialers: &NodeDialers, addresses: &[String]) -> anyhow::Result<()> {
         let mut asking = JoinSet::new();
@@ -183,7 +183,7 @@ impl StatusResponses {
         }
     }
 
-    /// Returns the addresses of all members in the answers, except the `known` ones.
+    /// Returns the addresses of all members in the responses, except the `known` ones.
     fn members_besides(&self, known: &[String]) -> Vec<String> {
         let members = self
             .told
@@ -239,7 +239,7 @@ fn explain(address: &str, error: &PlaneError, config: &Path) -> String {
 }
 
 /// Returns the refusal of a node that rejects this command, or that the cluster rejects. Returns
-/// `None` for a node that does not answer: the status shows it as down.
+/// `None` for a node that does not respond: the status shows it as down.
 fn refusal(
     status: &ClusterState,
     address: String,

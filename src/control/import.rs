@@ -19,7 +19,7 @@ use zot_process::output;
 use super::{ControlArguments, audit, print, registry::with_archive_access};
 use crate::readable::{count, size};
 
-/// The most tags of one kind that the text names. `--json` has all.
+/// The maximum number of tags of one kind that the text names. `--json` has all.
 const NAMED_MAX: usize = 20;
 
 /// The arguments of the command.

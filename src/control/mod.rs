@@ -1,4 +1,4 @@
-//! Commands on the stores: has them executed, shows the progress on a terminal, and prints the
+//! Commands that act on the stores: runs them, shows their progress on a terminal, and prints the
 //! result.
 
 pub(crate) mod backup;
@@ -159,7 +159,7 @@ fn watch<T>(
     Ok(outcome)
 }
 
-/// Tells the progress in a line now and then. `step` is the current one, with its time.
+/// Prints a progress line now and then. `step` is the current one, with its time.
 fn tell(
     step: &mut Option<(String, StepTime)>,
     ControlProgress { doing, done, all }: ControlProgress,

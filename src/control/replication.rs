@@ -1,4 +1,4 @@
-//! `zot replication`: shows how far other sites and targets are.
+//! `zot replication`: shows the status of replication to other sites and targets.
 
 use std::{process::ExitCode, time::SystemTime};
 

@@ -1,4 +1,4 @@
-//! `zot restore`: brings back what the registry lacks from a backup.
+//! `zot restore`: restores missing images and users from a backup.
 
 use std::{path::PathBuf, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! `zot rules`: says which images the rules of `http.accessControl` let clients pull, and why.
+//! `zot rules`: shows which images the pull policies in `http.accessControl` allow, and why.
 
 use std::{process::ExitCode, str::FromStr, time::SystemTime};
 
@@ -12,7 +12,7 @@ use zot_process::output;
 use super::{ControlArguments, registry::with_registry};
 use crate::{readable::ago, table::align};
 
-/// The commands on rules for pulls.
+/// The commands on pull policies.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RulesCommand {
     /// Check an image against the pull policies in this file, and show the reasons. Fails if one

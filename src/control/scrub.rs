@@ -1,4 +1,4 @@
-//! `zot scrub`: checks everything that is stored, and shows which images are damaged.
+//! `zot scrub`: verifies all stored content, and shows which images are damaged.
 
 use std::process::ExitCode;
 

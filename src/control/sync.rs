@@ -1,4 +1,4 @@
-//! `zot sync`: shows how copying from other registries goes, and copies now.
+//! `zot sync`: shows the sync status, and syncs images now.
 
 use std::{
     process::ExitCode,
@@ -17,7 +17,7 @@ use crate::{
     table::align,
 };
 
-/// The commands on copies of other registries' images.
+/// The commands for the pull-through cache and scheduled sync.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SyncCommand {
     /// Show the status of scheduled sync: what is synced, when it is next due, and what failed.

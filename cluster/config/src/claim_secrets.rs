@@ -1,5 +1,5 @@
-//! The secret by which the members of a cluster trust each other, and the one that it replaces,
-//! while the cluster changes from one to the next.
+//! The cluster secret with which members authenticate each other, and the previous one during a
+//! rotation.
 
 use crate::cluster::ClusterConfig;
 use crate::key_path::KeyPath;

@@ -1,4 +1,4 @@
-//! The configuration file that all programs share: reads it, checks it, and reports all problems at
+//! The configuration file that all binaries share: reads it, checks it, and reports all problems at
 //! once.
 
 mod claim_secrets;
@@ -82,12 +82,12 @@ section! {
     }
 }
 
-/// The program that reads the file. All share one file, and each uses the settings that it needs.
+/// The binary that reads the file. All share one file, and each uses the settings that it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerProgram {
     /// `zot`: gateway and node in one process.
     AllInOne,
-    /// `zot-gateway`: answers clients.
+    /// `zot-gateway`: serves clients.
     Gateway,
     /// `zot-node`: stores images.
     Node,
@@ -148,7 +148,7 @@ impl Config {
         Ok(LoadedConfig { config, warnings })
     }
 
-    /// The JSON Schema of configuration files, for editors and other programs that check files.
+    /// The JSON Schema of configuration files, for editors and other tools that check files.
     #[must_use]
     pub fn json_schema() -> Value {
         let mut schema = Self::schema();

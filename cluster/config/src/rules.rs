@@ -1,4 +1,4 @@
-//! The rules between sections of the configuration. A section's own module checks the rest, and
+//! Validation across sections of the configuration. Each section's module checks the rest, and
 //! knows no other section.
 
 use crate::Config;
@@ -24,7 +24,7 @@ pub(crate) fn settle(config: &mut Config) {
 }
 
 /// Uses the certificate for clients between members too, if the file names no other: zot's
-/// scale-out files name the authority only.
+/// scale-out files name the CA only.
 fn share_certificate(members: &mut ClusterTls, clients: &HttpTls) {
     if members.cert.is_none() && members.key.is_none() {
         (members.cert, members.key) = (Some(clients.cert.clone()), Some(clients.key.clone()));
@@ -119,7 +119,7 @@ fn check_extensions(
     }
 }
 
-/// Rules for pulls and for new images of other registries need what finds out whether an image meets them.
+/// Pull policies and cooldown rules need the extensions that verify whether an image meets them.
 fn check_pull_rules(extensions: &ExtensionsConfig, http: &HttpConfig, report: &ConfigReport) {
     let verifies = extensions.trust.as_ref().is_some_and(TrustConfig::is_on);
     let trust = extensions.trust.as_ref().filter(|trust| trust.enable && trust.cosign);

@@ -10,13 +10,13 @@ section! {
     }
 }
 
-/// The most jobs for each processor if the file says nothing, and the least that this makes. Some,
-/// such as a scrub, take hours, and others should not have to wait for them.
+/// The default number of concurrent jobs per CPU, and the minimum total. Some, such as a scrub,
+/// take hours, and others should not have to wait for them.
 const JOBS_PER_PROCESSOR: usize = 4;
 const JOBS_MIN: usize = 16;
 
 impl SchedulerConfig {
-    /// The most background jobs at a time.
+    /// The maximum number of background jobs at a time.
     #[must_use]
     pub fn jobs_max(&self) -> usize {
         match self.workers {

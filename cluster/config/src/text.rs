@@ -1,4 +1,4 @@
-//! The text of files that people write: every common encoding and line end becomes UTF-8 with `\n`.
+//! Normalises hand-written files: every common encoding and line ending becomes UTF-8 with `\n`.
 
 /// A line that is not UTF-8, in a file that does not say which other encoding it has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +17,7 @@ enum TextEncoding {
 
 impl TextEncoding {
     /// Returns the encoding and the length of the byte order mark. Without a mark, zeros around the
-    /// first two characters tell UTF-16.
+    /// first two characters indicate UTF-16.
     fn of(bytes: &[u8]) -> (Self, usize) {
         match bytes {
             [0xff, 0xfe, 0, 0, ..] => (Self::Utf32(u32::from_le_bytes), 4),

@@ -1,4 +1,4 @@
-//! Warns of settings without an effect.
+//! Warns about settings that have no effect.
 
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ enum EnablingValues {
 /// The sections of stores, and those of their storage drivers.
 const STORES: &[&str] = &["storage", "storage.subPaths.*"];
 const DRIVERS: &[&str] = &["storage.storageDriver", "storage.subPaths.*.storageDriver"];
-/// The sections of other registries.
+/// The sections of upstreams.
 const UPSTREAMS: &[&str] = &["extensions.sync.registries.*"];
 
 const NOTHING_IS_COPIED: &str = "objects are never copied";

@@ -1,4 +1,4 @@
-//! Reads that a cache could answer.
+//! Cache hit and size metrics.
 
 use crate::{Counters, Gauges};
 
@@ -14,7 +14,7 @@ static BYTES: Gauges<1> =
 /// A cache.
 #[derive(Clone, Copy, Debug)]
 pub enum MeasuredCache {
-    /// Images of other registries that are stored here.
+    /// The pull-through cache.
     Images,
     /// Content of a remote store that is on the local disk too.
     Disk,

@@ -1,4 +1,4 @@
-//! The space on local disks, for decisions and for people.
+//! Free and total space on local disks, for decisions and for metrics.
 
 use std::{
     io,
@@ -45,7 +45,7 @@ impl DiskSpace {
     /// Measures the disk of an open file.
     ///
     /// # Errors
-    /// The system cannot tell.
+    /// The system does not report it.
     pub fn of_file(file: impl AsFd) -> io::Result<Self> {
         Ok(Self::new(rustix::fs::fstatvfs(file)?))
     }

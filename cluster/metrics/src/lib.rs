@@ -1,4 +1,4 @@
-//! Metrics in the format of Prometheus.
+//! Prometheus metrics.
 //!
 //! A crate defines its metrics as statics, in a file `metrics.rs`, and counts where things happen.
 //! They all belong to the process, like its log:
@@ -241,8 +241,7 @@ impl Histogram {
     }
 }
 
-/// Calls `read` before each answer to Prometheus, so that it can set gauges. It must be quick and
-/// must not wait.
+/// Calls `read` before each scrape, so that it can set gauges. It must be quick and must not wait.
 pub fn before_each_answer(read: impl Fn() + Send + Sync + 'static) {
     READINGS.lock().push(Box::new(read));
 }

@@ -1,4 +1,4 @@
-//! Metrics of the process itself, under the names that all programs use.
+//! Process metrics, under Prometheus's standard names.
 
 use std::{fmt::Write as _, fs, sync::LazyLock};
 
@@ -12,7 +12,7 @@ static START: LazyLock<Option<f64>> = LazyLock::new(|| {
     Some(booted + seconds(field(&stat()?, 22)?))
 });
 
-/// Appends the metrics that the system tells.
+/// Appends the metrics that the system reports.
 pub(crate) fn write(text: &mut String) {
     let stat = stat().unwrap_or_default();
     let cpu = field(&stat, 14).zip(field(&stat, 15)).map(|(user, system)| seconds(user + system));

@@ -1,4 +1,4 @@
-//! The calls to disks and services that hold data. All of them have the same metrics, so that one
+//! Metrics of calls to disks and storage services. All of them have the same metrics, so that one
 //! graph compares them.
 
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Follows the cluster's secret, which changes while processes run.
+//! Tracks the cluster secret, which can be rotated while processes run.
 //!
 //! A secret that was replaced is still valid for a day in every process that knew it. So machines
 //! may get a new `claimKeyFile` one after the other.
@@ -22,10 +22,10 @@ use zot_runtime::{
 /// How long a secret that was replaced is still valid.
 const VALID_AFTERWARDS: Duration = Duration::from_secs(24 * 3600);
 
-/// The most secrets that are valid at a time. A further one ends the oldest.
+/// The maximum number of secrets that are valid at a time. A further one ends the oldest.
 const SECRETS_MAX: usize = 4;
 
-/// How often secrets that were replaced are looked at.
+/// How often replaced secrets are checked for expiry.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 /// Returns the keys of the secrets in a configuration, for a process that ends soon.

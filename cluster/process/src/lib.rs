@@ -1,4 +1,4 @@
-//! The common part of all programs: configuration, logs, threads, signals, and an orderly shutdown.
+//! Shared by all binaries: configuration, logging, threads, signals and graceful shutdown.
 
 mod claim_keys;
 pub mod escape;

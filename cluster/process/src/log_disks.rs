@@ -1,4 +1,4 @@
-//! Shows the space on the disks of log files. Nodes show those of their stores themselves.
+//! Reports the free space on the disks of log files. Nodes report that of their stores themselves.
 
 use std::{path::PathBuf, time::Duration};
 

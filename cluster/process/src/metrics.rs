@@ -1,5 +1,5 @@
-//! Serves the metrics of a process on a port of their own (`extensions.metrics.prometheus.listen`),
-//! without TLS and without a login. Without such a port, the gateway serves them to clients who may
+//! Serves the metrics of a process on a dedicated port (`extensions.metrics.prometheus.listen`),
+//! without TLS or authentication. Without such a port, the gateway serves them to clients who may
 //! read them.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -24,7 +24,7 @@ use zot_runtime::{
     version::{self, VERSION},
 };
 
-/// The most connections. Each server of Prometheus has one.
+/// The maximum number of connections. Each server of Prometheus has one.
 const CONNECTIONS_MAX: usize = 32;
 
 /// How long a client may take to send a request.
@@ -89,7 +89,7 @@ async fn accept(listener: TcpListener, path: Arc<str>) {
     }
 }
 
-/// Answers the requests of a connection.
+/// Serves the requests of a connection.
 async fn answer(connection: TcpStream, path: &str) {
     let service =
         service_fn(async |request: Request<_>| Ok::<_, Infallible>(respond(&request, path)));

@@ -1,4 +1,4 @@
-//! The output of commands: text on standard error for people, and log lines for programs. On a
+//! The output of commands: text on standard error for people, and log lines for machines. On a
 //! terminal, which shows both, each message appears once.
 
 use std::{
@@ -23,8 +23,8 @@ use crate::escape;
 /// The name of standard error.
 const STANDARD_ERROR: &str = "/dev/stderr";
 
-/// Shows the usage of the program. Returns success if the user asked for it, and failure after a
-/// wrong call.
+/// Shows the usage. Returns success if the user asked for it, and failure after an invalid command
+/// line.
 pub fn usage(error: &clap::Error) -> ExitCode {
     // If this fails, there is no other output to report it on.
     error.print().ok();
@@ -36,7 +36,7 @@ pub fn help(command: &mut clap::Command) -> ExitCode {
     command.print_help().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-/// Shows the versions, for programs in the form of zot's log.
+/// Shows the versions; for machines, in the format of zot's log.
 pub fn version(binary_type: &'static str) -> ExitCode {
     let Some(logs) = logs() else { return ExitCode::FAILURE };
     let (version, commit) = (VERSION, version::commit());

@@ -1,4 +1,4 @@
-//! `ready`: the exit code tells whether the registry on this host is ready.
+//! `ready`: the exit code reports whether the registry on this host is ready.
 
 use std::{path::Path, process::ExitCode, time::Duration};
 

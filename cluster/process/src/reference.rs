@@ -1,5 +1,4 @@
-//! Descriptions of a program that packages install beside it: manual pages, and completions for
-//! shells.
+//! The man pages and shell completions that packages install with a binary.
 
 use std::{fs, io, path::PathBuf, process::ExitCode};
 
@@ -9,7 +8,7 @@ use clap_complete::Shell;
 
 use crate::output;
 
-/// The commands that describe a program.
+/// The commands that generate man pages and shell completions.
 #[derive(Debug, Subcommand)]
 pub enum ReferenceCommand {
     /// Print a shell completion script. For bash, for example: source <(zot completions bash)
@@ -26,7 +25,7 @@ pub enum ReferenceCommand {
 }
 
 impl ReferenceCommand {
-    /// Describes the program with this command line.
+    /// Generates them for this command line.
     pub fn run(self, mut program: clap::Command) -> ExitCode {
         let name = program.get_name().to_owned();
         let done = match self {

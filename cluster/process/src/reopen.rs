@@ -1,5 +1,4 @@
-//! Handles SIGHUP: opens the log files again, after a log rotation, and reads the configuration
-//! again.
+//! Handles SIGHUP: reopens the log files after a log rotation, and reloads the configuration.
 
 use std::sync::Arc;
 

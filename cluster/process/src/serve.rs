@@ -1,5 +1,5 @@
-//! Runs a process that serves: reads the configuration, starts logs and threads, runs its part of
-//! the registry, and stops after a signal.
+//! Runs a server process: reads the configuration, starts logging and threads, runs its part of the
+//! registry, and stops on a signal.
 
 use std::{path::Path, process::ExitCode, sync::Arc, time::Duration};
 
@@ -28,8 +28,8 @@ use crate::{
     traces::TraceExporter,
 };
 
-/// The most threads for blocking work. They mostly wait for the disk, so more of them would only
-/// cost memory.
+/// The maximum number of threads for blocking work. They mostly wait for the disk, so more of them
+/// would only cost memory.
 const BLOCKING_THREADS_MAX: usize = 64;
 
 /// The common state of all parts of a process that serves.
@@ -78,7 +78,7 @@ pub fn serve(
         });
         // It sends the last spans.
         drop(traces);
-        // Blocking work cannot be cancelled, and may wait for a disk that never answers.
+        // Blocking work cannot be cancelled, and may wait for a disk that never responds.
         runtime.shutdown_timeout(left);
         served
     });

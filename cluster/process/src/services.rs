@@ -1,4 +1,4 @@
-//! Checks whether the services in a configuration answer.
+//! Checks whether the configured services respond.
 
 use std::{collections::BTreeSet, io, time::Duration};
 
@@ -24,7 +24,7 @@ impl AnsweringServices {
         Self { offline: true, ..Self::default() }
     }
 
-    /// Whether the service of this setting answers.
+    /// Whether the service of this setting responds.
     pub fn is_at(&self, setting: &KeyPath) -> bool {
         self.settings.contains(setting)
     }

@@ -1,5 +1,4 @@
-//! The shutdown of a process: one time limit, which starts with the signal, and the share of each
-//! step.
+//! Graceful shutdown: one deadline, counted from the signal, and each step's share of it.
 
 use std::{sync::OnceLock, time::Duration};
 

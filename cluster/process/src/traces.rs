@@ -1,4 +1,4 @@
-//! Sends traces of requests to a collector (`extensions.traces`).
+//! Exports request traces to a collector (`extensions.traces`).
 
 use std::{
     fs,
@@ -97,14 +97,14 @@ pub(crate) fn check(config: &Config) -> Option<ConfigWarning> {
     })
 }
 
-/// Prepares to send traces. The collector need not answer yet.
+/// Prepares to send traces. The collector need not be reachable yet.
 fn exporter(collector: &TraceCollector) -> anyhow::Result<SpanExporter> {
     match collector.protocol {
         TracesProtocol::Grpc => {
             let mut builder = SpanExporter::builder().with_tonic().with_timeout(collector.timeout);
             if let Some(endpoint) = &collector.endpoint {
                 builder = builder.with_endpoint(endpoint);
-                // Without TLS, a system without authorities is no fault.
+                // Without TLS, a system without CAs is no fault.
                 if !endpoint.starts_with("http://") {
                     builder = builder.with_tls_config(grpc_tls(collector)?);
                 }
@@ -192,7 +192,7 @@ impl HttpClient for TraceHttpClient {
     }
 }
 
-/// An exporter that logs when the collector stops to answer, and when it answers again.
+/// An exporter that logs when the collector stops responding, and when it recovers.
 #[derive(Debug)]
 struct LoggingExporter {
     exporter: SpanExporter,

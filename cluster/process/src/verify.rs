@@ -59,7 +59,7 @@ pub struct VerifyArguments {
 
 /// Checks a configuration file, and the files and services that it names, as far as `part` uses
 /// them. `understood` adds the checks of the gateway and the node, and may use the services that
-/// answer.
+/// respond.
 pub fn verify(
     arguments: &VerifyArguments,
     part: ServerProgram,

@@ -1,4 +1,4 @@
-//! A process that gets a signal to stop while its storage does not answer.
+//! A process that gets a signal to stop while its storage does not respond.
 
 use std::{process::ExitCode, sync::mpsc};
 

@@ -1,4 +1,4 @@
-//! Detects changes of files by their metadata, without reading them.
+//! Detects file changes from their metadata, without reading them.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -1,6 +1,5 @@
 //! The basis of every process: logs, watched files, TLS with reload, named tasks, background jobs,
-//! signals, timeouts on progress, listening addresses, the limit on open files, and the program's
-//! version.
+//! signals, idle timeouts, listening addresses, the limit on open files, and the binary's version.
 
 pub mod descriptors;
 pub mod file_watch;

@@ -26,7 +26,7 @@ pub async fn bind(address: &str) -> io::Result<TcpSocket> {
     for address in lookup_host(address).await? {
         let everywhere = (address.ip() == Ipv4Addr::UNSPECIFIED)
             .then(|| SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port())));
-        // IPv4 alone is next, because the machine may have no IPv6, or another program may have the
+        // IPv4 alone is next, because the machine may have no IPv6, or another process may have the
         // port there.
         for address in everywhere.into_iter().chain([address]) {
             match bind_one(address) {

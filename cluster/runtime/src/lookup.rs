@@ -1,4 +1,4 @@
-//! Finds the addresses of hosts.
+//! Resolves host names.
 
 use std::{
     io,
@@ -10,8 +10,8 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use crate::tasks::{BackgroundTasks, DeduplicatedTasks};
 
-/// The most lookups at a time. While no name server answers, each keeps a thread for ten seconds or
-/// more, even if nobody waits for it any more. The stores need these threads too.
+/// The maximum number of lookups at a time. While no name server responds, each keeps a thread for
+/// ten seconds or more, even if nobody waits for it any more. The stores need these threads too.
 const LOOKUPS_MAX: usize = 16;
 
 static LOOKUPS: LazyLock<HostLookups> = LazyLock::new(HostLookups::new);
@@ -22,7 +22,7 @@ static LOOKUPS_OF_MEMBERS: LazyLock<HostLookups> = LazyLock::new(HostLookups::ne
 /// Returns the addresses of a `host:port`.
 ///
 /// # Errors
-/// The host has no address, or no name server answers.
+/// The host has no address, or no name server responds.
 pub async fn addresses(host: &str) -> io::Result<Vec<SocketAddr>> {
     LOOKUPS.find(host).await
 }
@@ -30,13 +30,13 @@ pub async fn addresses(host: &str) -> io::Result<Vec<SocketAddr>> {
 /// Returns the addresses of a member of the cluster.
 ///
 /// # Errors
-/// The host has no address, or no name server answers.
+/// The host has no address, or no name server responds.
 pub async fn addresses_of_member(host: &str) -> io::Result<Vec<SocketAddr>> {
     LOOKUPS_OF_MEMBERS.find(host).await
 }
 
 /// Lookups that share a limit. Each host has one lookup at a time, so that a host whose name server
-/// does not answer holds up no other.
+/// does not respond holds up no other.
 struct HostLookups {
     turns: Arc<Semaphore>,
     /// The lookups in progress, by `host:port`.

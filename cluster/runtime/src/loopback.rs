@@ -1,4 +1,4 @@
-//! Tells this machine from others.
+//! Recognises loopback hosts and addresses.
 
 use url::{Host, Url};
 

@@ -1,4 +1,4 @@
-//! Receives signals: SIGTERM and SIGINT stop the process, SIGHUP makes it read its files again.
+//! Receives signals: SIGTERM and SIGINT stop the process, SIGHUP reloads its files.
 
 use std::fmt;
 use std::io;

@@ -1,12 +1,12 @@
-//! The version of the running program, and the commit that it was built from.
+//! The version of the running binary, and the commit that it was built from.
 
 use std::sync::OnceLock;
 
-/// The version that all programs share. Builds between two versions have the same one, and differ
+/// The version that all binaries share. Builds between two versions have the same one, and differ
 /// in their commits.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Stands for the commit of a program that has not named it, as in tests.
+/// Stands for the commit of a binary that has not named it, as in tests.
 const UNKNOWN: &str = "unknown";
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
@@ -14,7 +14,7 @@ static COMMIT: OnceLock<&'static str> = OnceLock::new();
 /// Records the commit. Each `main` calls this first, because a library that knew the commit would
 /// be compiled again after each one.
 pub fn built_from(commit: &'static str) {
-    // The first call counts: a program has one `main`.
+    // The first call counts: a binary has one `main`.
     COMMIT.set(commit).ok();
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use zot_runtime::telemetry::{LogError, LogFormat, LogLevel, LogOptions, init, log_panics};
 
-/// The variable that marks the process under test, which runs this program again.
+/// The variable that marks the process under test, which runs this binary again.
 const SUBJECT: &str = "ZOT_RUNTIME_TEST_SUBJECT";
 const TEST: &str = "a_process_logs_its_events_and_panics_to_standard_output";
 
@@ -46,7 +46,7 @@ fn a_process_logs_its_events_and_panics_to_standard_output() {
 }
 
 /// Runs this test in a process of its own. The test harness writes lines that are not JSON, and on
-/// one processor the beginning of the first that is.
+/// one CPU the beginning of the first that is.
 fn lines_of_the_subject() -> Vec<serde_json::Value> {
     let program = std::env::current_exe().unwrap_or_default();
     let run = Command::new(program)

@@ -1,8 +1,8 @@
 //! The spans of a request, in every process that works on it.
 //!
 //! The gateway begins a trace, or continues that of the client, and decides whether it is recorded.
-//! Every later span asks only whether the one before it is. So requests that are not recorded cost
-//! next to nothing, and without [`record`] none is.
+//! Every later span follows its parent's decision. So requests that are not recorded cost next to
+//! nothing, and without [`record`] none is.
 
 use std::{
     borrow::Cow,
@@ -20,7 +20,7 @@ use opentelemetry::{
     },
 };
 
-/// The name of this program's tracer.
+/// The name of this binary's tracer.
 const TRACER: &str = "zot";
 
 static IS_RECORDING: AtomicBool = AtomicBool::new(false);

@@ -15,8 +15,8 @@ const KIND: &str = "vnd.docker.reference.type";
 const ATTESTATION: &str = "attestation-manifest";
 const IMAGE: &str = "vnd.docker.reference.digest";
 
-/// The most statements about an image that are read, and the largest one, in bytes. They may hold
-/// whole Dockerfiles.
+/// The maximum number of statements about an image that are read, and the largest one, in bytes.
+/// They may hold whole Dockerfiles.
 const STATEMENTS_MAX: usize = 8;
 const STATEMENT_BYTES_MAX: u64 = 4 << 20;
 
@@ -30,7 +30,7 @@ impl SignedRepository<'_> {
     /// verified that `signer` signed the index.
     ///
     /// # Errors
-    /// The registry does not answer.
+    /// The registry does not respond.
     pub async fn has_provenance_of_all(
         &self,
         index: &Manifest,

@@ -1,4 +1,4 @@
-//! Certificates of signers: whether a trusted authority vouches for one, and whom it names.
+//! Signing certificates: whether one chains to a trusted CA, and whom it names.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,7 @@ use x509_parser::{
 
 use crate::public_key::PublicKey;
 
-/// The most certificates of one signature.
+/// The maximum number of certificates of one signature.
 const CHAIN_MAX: usize = 10;
 
 /// The parts of a name in the order in which notation writes them.
@@ -38,8 +38,8 @@ pub(crate) struct CertifiedSigner {
     pub(crate) until: i64,
 }
 
-/// Returns the signer to whom the first certificate of `chain` belongs, if one of `trusted` vouches
-/// for it. Each certificate is in DER, and is followed by that of its issuer.
+/// Returns the signer to whom the first certificate of `chain` belongs, if it chains to one of
+/// `trusted`. Each certificate is in DER, and is followed by that of its issuer.
 pub(crate) fn vouched(chain: &[Vec<u8>], trusted: &HashSet<Vec<u8>>) -> Option<CertifiedSigner> {
     let end = chain.iter().take(CHAIN_MAX).position(|certificate| trusted.contains(certificate))?;
     let chain = chain
@@ -66,7 +66,7 @@ pub(crate) fn vouched(chain: &[Vec<u8>], trusted: &HashSet<Vec<u8>>) -> Option<C
     })
 }
 
-/// Whether one of `trusted` vouched for `signer` at a time, in seconds since the Unix epoch:
+/// Whether `signer` chained to one of `trusted` at a time, in seconds since the Unix epoch:
 /// directly, or through some of `others`, which are in no order.
 pub(crate) fn is_vouched_at(
     time: i64,
@@ -82,7 +82,7 @@ pub(crate) fn is_vouched_at(
         certificate.validity().not_before.timestamp() <= time
             && time <= certificate.validity().not_after.timestamp()
     };
-    // Each certificate is followed once, so that certificates which vouch for each other end too.
+    // Each certificate is followed once, so that certificates which sign each other do not loop.
     let mut unused: Vec<&X509Certificate<'_>> = others.iter().chain(&authorities).collect();
     let mut vouched = vec![signer];
     while let Some(certificate) = vouched.pop() {
@@ -100,7 +100,7 @@ pub(crate) fn is_vouched_at(
     false
 }
 
-/// Whether `issuer` is an authority that issued a certificate.
+/// Whether `issuer` is a CA that issued a certificate.
 pub(crate) fn is_issued(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
     let is_authority =
         issuer.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
@@ -122,7 +122,7 @@ pub(crate) fn signs_code(certificate: &X509Certificate<'_>) -> bool {
     for_code && for_signing
 }
 
-/// Whether a certificate is for time stamps alone (RFC 3161 section 2.3).
+/// Whether a certificate is for timestamps alone (RFC 3161 section 2.3).
 pub(crate) fn stamps_times(certificate: &X509Certificate<'_>) -> bool {
     let is_for_times = |usage: &ExtendedKeyUsage<'_>| {
         let ExtendedKeyUsage {

@@ -25,7 +25,7 @@ pub enum TrustedRootError {
     /// It cannot be read.
     #[error(transparent)]
     Unreadable(#[from] io::Error),
-    /// It has no authorities and logs.
+    /// It has no CAs and logs.
     #[error(transparent)]
     Invalid(#[from] InvalidTrustedRoot),
 }
@@ -42,7 +42,7 @@ fn trusted_root_path(config: &Config) -> Option<&Path> {
 }
 
 impl SigstoreRoots {
-    /// Reads the authorities and logs that vouch for signers without a key.
+    /// Reads the CAs and transparency logs for keyless signing.
     ///
     /// # Errors
     /// Their file cannot be used.
@@ -56,10 +56,10 @@ impl SigstoreRoots {
 }
 
 impl SignatureVerifier {
-    /// Verifies the signatures of the programs that the configuration names.
+    /// Verifies the signatures of the signing tools that the configuration names.
     ///
     /// # Errors
-    /// The file with the authorities cannot be used.
+    /// The file with the CAs cannot be used.
     pub fn configured(config: &Config) -> Result<Self, TrustedRootError> {
         let settings = config.extensions.trust.as_ref().filter(|trust| trust.enable);
         let tools = settings.into_iter().flat_map(|trust| {

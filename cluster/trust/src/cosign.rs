@@ -1,5 +1,4 @@
-//! Signatures of cosign: a payload with the digest of the image, or a statement in a bundle of
-//! sigstore.
+//! cosign signatures: a payload with the image digest, or a statement in a Sigstore bundle.
 
 use std::sync::Arc;
 
@@ -20,8 +19,8 @@ pub(crate) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 /// The annotation of a manifest that says what its bundle attests.
 pub(crate) const ATTESTS: &str = "dev.sigstore.bundle.predicateType";
 
-/// The most bytes that a signature can be about. cosign signs a few hundred, and each trusted key is
-/// tried with several hashes of them.
+/// The maximum number of bytes that a signature can be about. cosign signs a few hundred, and each
+/// trusted key is tried with several hashes of them.
 pub(crate) const SIGNED_BYTES_MAX: usize = 64 << 10;
 
 /// A key that an administrator has uploaded.
@@ -48,7 +47,7 @@ struct CosignImage {
     digest: String,
 }
 
-/// A bundle of sigstore: a signed statement, with what vouches for its signer.
+/// A Sigstore bundle: a signed statement with its verification material.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SigstoreBundle {

@@ -1,4 +1,4 @@
-//! Reads the elements of ASN.1 in the encoding DER, one after the other.
+//! Reads DER-encoded ASN.1 elements in sequence.
 
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Tag};
 

@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` verify signatures that it makes up.
+//! Lets `tests/fuzz` verify generated signatures.
 
 use std::collections::HashSet;
 

@@ -39,12 +39,12 @@ pub(crate) struct SignatureKeyring {
 pub(crate) enum StoredSignature<'a> {
     /// A payload of cosign, with the signature beside it.
     Payload(&'a [u8], &'a str),
-    /// The same by a signer without a key, with what vouches for that one.
+    /// The same by a keyless signer, with its verification material.
     CertifiedPayload(&'a [u8], &'a str, &'a SigningMaterial),
     /// A bundle of sigstore.
     Bundle(&'a [u8]),
-    /// The statement of a bundle alone, as cosign's older releases store it, with what vouches for
-    /// a signer without a key.
+    /// The statement of a bundle alone, as cosign's older releases store it, with the verification
+    /// material of a keyless signer.
     Statement(&'a [u8], Option<&'a SigningMaterial>),
     /// An envelope of notation, with its media type.
     Envelope(&'a [u8], &'a str),
@@ -71,7 +71,7 @@ impl SignatureKeyring {
         keyring
     }
 
-    /// Also trusts signers without a key for whom these authorities vouch.
+    /// Also trusts keyless signers that these CAs have certified.
     pub(crate) fn with_roots(self, roots: Arc<SigstoreRoots>) -> Self {
         Self { roots, ..self }
     }

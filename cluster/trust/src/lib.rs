@@ -1,10 +1,10 @@
-//! Verifies signatures of images, made with cosign or notation, by the keys and certificates that
-//! administrators have uploaded, and by the authorities that vouch for signers without a key.
+//! Verifies cosign and notation image signatures against the keys and certificates that
+//! administrators have uploaded, and against the CAs for keyless signing.
 //!
 //! [`SignatureVerifier`] finds the signatures of an image in a registry, which `reading` reads. The
 //! formats have modules of their own, which are pure: `cosign` and `notation`, `statement` and
-//! `provenance` for what a signature says, `keyless` for signers without a key, and `certificate`
-//! and `timestamp`.
+//! `provenance` for what a signature says, `keyless` for keyless signatures, and `certificate` and
+//! `timestamp`.
 
 mod buildkit;
 mod certificate;
@@ -41,7 +41,7 @@ pub use rejection::{SignatureRejection, SignerVerdict};
 pub use verifier::{ImageSignature, SignatureVerifier, candidates, key_label};
 pub use wanted_signer::{KeylessSigner, WantedSigner};
 
-/// A program that signs images.
+/// A signing tool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SigningTool {
     /// Sigstore's cosign.
@@ -51,7 +51,7 @@ pub enum SigningTool {
 }
 
 impl SigningTool {
-    /// The name of the program.
+    /// The name of the tool.
     pub fn name(self) -> &'static str {
         match self {
             Self::Cosign => "cosign",
@@ -59,7 +59,7 @@ impl SigningTool {
         }
     }
 
-    /// The program that made a referrer, if it is a signature.
+    /// The tool that made a referrer, if it is a signature.
     pub fn of(referrer: &Descriptor) -> Option<Self> {
         match referrer.artifact_type.as_deref()? {
             "application/vnd.cncf.notary.signature" => Some(Self::Notation),
@@ -82,11 +82,11 @@ impl SigningTool {
 pub enum TrustStore {
     /// Public keys of cosign.
     Cosign,
-    /// Authorities that vouch for notation's signers.
+    /// CAs of notation's signers.
     Ca,
-    /// Authorities that vouch for services which sign in the format of notation.
+    /// CAs of signing services that use notation's format.
     SigningAuthority,
-    /// Authorities of time stamps, which say when a signature of notation was made.
+    /// Timestamp authorities, which attest when a notation signature was made.
     Tsa,
 }
 
@@ -113,8 +113,8 @@ impl TrustStore {
 /// A signer with a trusted key or certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrustedSigner {
-    /// The public key in PEM, or the subject of the certificate, or the account or job of a signer
-    /// without a key.
+    /// The public key in PEM, or the subject of the certificate, or the account or job of a keyless
+    /// signer.
     pub name: Arc<str>,
     /// The identity of a keyless signer. Anybody can be one, so only a [`WantedSigner`] is to be
     /// trusted.

@@ -1,8 +1,7 @@
-//! Signatures of notation: an envelope with the signer's certificates, as a JSON web signature or
-//! as COSE.
+//! notation signatures: a JWS or COSE envelope with the signer's certificates.
 //!
-//! A signature usually counts as long as the signer's certificate is valid. It counts longer if a
-//! trusted authority confirms that it was made in that time.
+//! A signature is usually valid as long as the signer's certificate is. It stays valid longer if a
+//! trusted timestamp authority confirms that it was made in that period.
 
 use std::collections::HashSet;
 
@@ -68,7 +67,7 @@ struct NotationEnvelope {
     expiry: Option<i64>,
     /// When a signing service made the signature.
     signing_time: Option<i64>,
-    /// The time stamp of the signature.
+    /// The timestamp of the signature.
     time_stamp: Option<Vec<u8>>,
     certificates: Vec<Vec<u8>>,
     payload: Vec<u8>,

@@ -1,5 +1,4 @@
-//! The origin of an image: its builder and its source code, in the format of SLSA, releases 0.2 and
-//! 1.
+//! SLSA provenance, versions 0.2 and 1: the builder and the source code of an image.
 
 use serde_json::Value;
 use zot_config::http::keyless_signer::is_github_issuer;

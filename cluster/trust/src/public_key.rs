@@ -76,8 +76,8 @@ impl PublicKey {
         rest.is_empty().then(|| Self { kind: PublicKeyType::Rsa, bytes: bytes.into() })
     }
 
-    /// Whether this key signed `message`, with any hash of SHA-2. Programs, authorities and
-    /// services for keys choose different ones for the same type of key.
+    /// Whether this key signed `message`, with any hash of SHA-2. Signing tools, CAs and key
+    /// management services choose different ones for the same type of key.
     pub(crate) fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
         let usual: &[&'static dyn VerificationAlgorithm] = match self.kind {
             PublicKeyType::Rsa => &[

@@ -19,15 +19,15 @@ use crate::{
 /// The largest signature that is read, in bytes.
 const SIGNATURE_BYTES_MAX: u64 = 1 << 20;
 
-/// The most signatures of one manifest that are read. cosign's older releases put all signatures of
-/// an image into one, the newest last.
+/// The maximum number of signatures of one manifest that are read. cosign's older releases put all
+/// signatures of an image into one, the newest last.
 const LAYERS_MAX: usize = 50;
 
-/// The most pages of an image's referrers that are looked through for signatures: 160,000
-/// referrers, or 64 MiB of them.
+/// The maximum number of result pages of an image's referrers that are searched for signatures:
+/// 160,000 referrers, or 64 MiB of them.
 const PAGES_MAX: usize = 16;
 
-/// The most signatures that are added to a description.
+/// The maximum number of signatures that are added to a description.
 const ADDED_MAX: usize = 1000;
 
 /// A repository from which signatures are read.
@@ -53,7 +53,7 @@ pub(crate) struct VerifiedSignatures {
 /// no room.
 ///
 /// # Errors
-/// The registry does not answer.
+/// The registry does not respond.
 pub async fn with_all_signatures(
     registry: &dyn Registry,
     cx: &CallContext,
@@ -99,8 +99,8 @@ impl SignedRepository<'_> {
         content: TaggedContent,
     ) -> Result<Option<Digest>> {
         let Some(tag) = content.tag(image) else { return Ok(None) };
-        // A cache looks single tags up at the other registry, but lists only its own. This tag is
-        // the first one after its own beginning.
+        // A cache looks single tags up at the upstream, but lists only its own. This tag is the
+        // first one after its own beginning.
         let beginning = tag.as_str().get(..tag.as_str().len() - 1).unwrap_or_default();
         let page = PageRequest::after(beginning, 1);
         match self.registry.list_images(self.cx, self.name, &page).await {
@@ -114,7 +114,7 @@ impl SignedRepository<'_> {
         }
     }
 
-    /// Does the same here and at other registries.
+    /// Does the same here and at upstreams.
     pub(crate) async fn tagged(
         &self,
         image: &Digest,
@@ -130,7 +130,7 @@ impl SignedRepository<'_> {
         }
     }
 
-    /// Returns the referrers of an image, here and at other registries.
+    /// Returns the referrers of an image, here and at upstreams.
     pub(crate) async fn referrers(&self, image: &Digest) -> Result<Vec<Descriptor>> {
         Ok(self
             .registry
@@ -140,7 +140,7 @@ impl SignedRepository<'_> {
     }
 
     /// Reads a manifest that belongs to an image, unless it is malformed. A cache fetches and keeps
-    /// one that only another registry has.
+    /// one that only an upstream has.
     pub(crate) async fn manifest(&self, digest: Digest) -> Result<Option<Manifest>> {
         let (media_type, bytes) = match self.describe(digest).await? {
             Some(described) => (described.media_type, described.manifest),
@@ -195,7 +195,7 @@ impl SignedRepository<'_> {
         let mut bytes = Vec::new();
         while let Some(piece) = pieces.try_next().await? {
             bytes.extend_from_slice(&piece);
-            // Manifests of other registries may state a wrong size.
+            // Manifests of upstreams may state a wrong size.
             if bytes.len() as u64 > bytes_max {
                 return Ok(None);
             }

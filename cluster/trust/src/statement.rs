@@ -1,5 +1,5 @@
-//! Signed statements about images, such as "signed" or their provenance: the format of in-toto in
-//! an envelope of DSSE.
+//! Signed statements about images, such as "signed" or their provenance: in-toto statements in a
+//! DSSE envelope.
 
 use std::collections::HashMap;
 
@@ -16,12 +16,12 @@ pub(crate) const ENVELOPE: &str = "application/vnd.dsse.envelope.v1+json";
 /// The media type of a statement.
 pub(crate) const STATEMENT: &str = "application/vnd.in-toto+json";
 
-/// The type of the statement that an image is signed. Others, such as bills of materials, do not
-/// say that the image is good.
+/// The type of the statement that an image is signed. Others, such as SBOMs, do not say that the
+/// image is good.
 pub(crate) const IS_SIGNED: &str = "https://sigstore.dev/cosign/sign/v1";
 
-/// The most signatures of an envelope that are verified. Envelopes have one, and each takes a hash
-/// of the whole payload for each trusted key.
+/// The maximum number of signatures of an envelope that are verified. Envelopes have one, and each
+/// takes a hash of the whole payload for each trusted key.
 pub(crate) const SIGNATURES_MAX: usize = 4;
 
 /// An envelope of DSSE, a format for signed documents of any type.

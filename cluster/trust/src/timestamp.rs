@@ -1,5 +1,5 @@
-//! Time stamps (RFC 3161): an authority confirms that a signature existed at a time. It signs that
-//! in the format CMS (RFC 5652).
+//! Timestamps (RFC 3161): a timestamp authority confirms that a signature existed at a given time,
+//! in a signed CMS message (RFC 5652).
 
 use std::{collections::HashSet, ops::RangeInclusive};
 
@@ -16,7 +16,7 @@ use crate::{
     public_key::PublicKey,
 };
 
-/// The object identifiers of signed data, and of a time stamp in it.
+/// The object identifiers of signed data, and of a timestamp in it.
 const SIGNED_DATA: &str = "1.2.840.113549.1.7.2";
 const TIME_STAMP: &str = "1.2.840.113549.1.9.16.1.4";
 
@@ -26,7 +26,7 @@ const CONTENT_TYPE: &str = "1.2.840.113549.1.9.3";
 const CONTENT_HASH: &str = "1.2.840.113549.1.9.4";
 const CERTIFICATE_HASH: &str = "1.2.840.113549.1.9.16.2.47";
 
-/// The most certificates and signers of a time stamp that are read.
+/// The maximum number of certificates and signers of a timestamp that are read.
 const CERTIFICATES_MAX: usize = 10;
 const SIGNERS_MAX: usize = 4;
 
@@ -36,15 +36,15 @@ const SECONDS_END: usize = 14;
 /// The first byte of a set.
 const SET: u8 = 0x31;
 
-/// A time stamp, as far as it matters here.
+/// A timestamp, as far as it matters here.
 struct TimeStamp<'a> {
     content: &'a [u8],
     certificates: Vec<X509Certificate<'a>>,
     signers: DerElements<'a>,
 }
 
-/// Returns when `message` existed, if one of the `trusted` authorities confirms it: the earliest
-/// and the latest time, in seconds since the Unix epoch.
+/// Returns when `message` existed, if one of the `trusted` timestamp authorities confirms it: the
+/// earliest and the latest time, in seconds since the Unix epoch.
 pub(crate) fn confirmed(
     stamp: &[u8],
     message: &[u8],
@@ -53,7 +53,7 @@ pub(crate) fn confirmed(
     confirmed_with(stamp, message, trusted, &[])
 }
 
-/// Does the same for a time stamp that may lack certificates, which are among these `others`.
+/// Does the same for a timestamp that may lack certificates, which are among these `others`.
 pub(crate) fn confirmed_with(
     stamp: &[u8],
     message: &[u8],
@@ -105,7 +105,7 @@ fn parse(stamp: &[u8]) -> Option<TimeStamp<'_>> {
     Some(TimeStamp { content, certificates, signers: data.set()? })
 }
 
-/// Returns the time in a time stamp and its accuracy in seconds, if it is about `message`.
+/// Returns the time in a timestamp and its accuracy in seconds, if it is about `message`.
 fn stated(content: &[u8], message: &[u8]) -> Option<(i64, i64)> {
     let mut content = DerElements(content).sequence()?;
     let (_version, _policy) = (content.next(Tag::Integer)?, content.identifier()?);
@@ -128,7 +128,7 @@ fn stated(content: &[u8], message: &[u8]) -> Option<(i64, i64)> {
     Some((time.and_utc().timestamp(), seconds.saturating_add(1)))
 }
 
-/// Returns the certificate of a signer who has signed the content of a time stamp.
+/// Returns the certificate of a signer who has signed the content of a timestamp.
 fn signer_of<'s, 'a>(
     mut signer: DerElements<'a>,
     stamp: &'s TimeStamp<'a>,

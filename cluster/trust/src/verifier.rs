@@ -26,27 +26,27 @@ use crate::{
 /// The characters of a key's identifier that people see.
 const LABEL_LENGTH: usize = 12;
 
-/// The most signatures that one call reads. Remembered verdicts do not count, so the next call
-/// reads further ones.
+/// The maximum number of signatures that one call reads. Remembered verdicts do not count, so the
+/// next call reads further ones.
 const READ_MAX: usize = 50;
 
-/// The most signatures of one image that people see.
+/// The maximum number of signatures of one image that people see.
 const SHOWN_MAX: usize = 50;
 
 /// When a client should ask again for an image whose signatures are not all verified yet.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a call looks for signatures at other registries after a lookup has failed.
+/// How long a call looks for signatures at upstreams after a lookup has failed.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The most manifests whose signatures are looked for at other registries: the image, and indexes
-/// that list it.
+/// The maximum number of manifests whose signatures are searched for at upstreams: the image, and
+/// indexes that list it.
 const LOOKED_UP_MAX: usize = 8;
 
 /// The results that are kept: about 20 MiB, or 100 MiB if all are keyless.
 const VERDICTS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 
-/// Verifies signatures with the keys that it was told last.
+/// Verifies signatures with the keys that were set last.
 #[derive(Debug)]
 pub struct SignatureVerifier {
     tools: Vec<SigningTool>,
@@ -67,7 +67,7 @@ struct SignatureVerdictKey {
 /// A signature of an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageSignature {
-    /// The program that made it.
+    /// The tool that made it.
     pub tool: SigningTool,
     /// The manifest of the signature.
     pub manifest: Digest,
@@ -197,13 +197,13 @@ impl VerificationBudget {
     /// Notes that a signature could not be read.
     fn fail(&mut self, error: RegistryError) {
         self.error.get_or_insert(error);
-        // A store that does not answer takes long to say so.
+        // A store that does not respond takes long to fail.
         self.reads /= 4;
     }
 }
 
 impl SignatureVerifier {
-    /// Verifies the signatures of these programs.
+    /// Verifies the signatures of these signing tools.
     pub fn new(tools: Vec<SigningTool>) -> Self {
         Self {
             tools,
@@ -213,7 +213,7 @@ impl SignatureVerifier {
         }
     }
 
-    /// Whether the signatures of a program are verified.
+    /// Whether the signatures of a signing tool are verified.
     pub fn verifies(&self, tool: SigningTool) -> bool {
         self.tools.contains(&tool)
     }
@@ -233,11 +233,11 @@ impl SignatureVerifier {
     /// Returns a `wanted` signer of an image, or of an index of the repository that lists it, or
     /// why there is none. `listed_by` is such an index too.
     ///
-    /// A cache asks other registries only if no signature here is trusted. It keeps the signatures
-    /// that are read there.
+    /// A cache asks upstreams only if no signature here is trusted. It keeps the signatures that
+    /// are read there.
     ///
     /// # Errors
-    /// The registry does not answer, or the image has so many signatures that the next call has to
+    /// The registry does not respond, or the image has so many signatures that the next call has to
     /// verify the rest.
     #[boxed]
     pub async fn find_signer(
@@ -248,7 +248,7 @@ impl SignatureVerifier {
         wanted: &WantedSigner,
     ) -> Result<SignerVerdict> {
         let mut search = SignerSearch::new(repository, wanted);
-        // An image that still comes from another registry has no description.
+        // An image that still comes from an upstream has no description.
         let described = repository
             .describe(image)
             .await?
@@ -272,7 +272,7 @@ impl SignatureVerifier {
         self.signer_elsewhere(search, iter::once(image).chain(indexes)).await
     }
 
-    /// Looks for signatures at other registries too.
+    /// Looks for signatures at upstreams too.
     async fn signer_elsewhere(
         &self,
         mut search: SignerSearch<'_>,
@@ -395,7 +395,7 @@ impl SignatureVerifier {
     }
 
     /// Returns the signatures of an image, which are among its [`candidates`]. One that is not
-    /// verified yet, or cannot be read, counts as not trusted; the second part of the answer says
+    /// verified yet, or cannot be read, counts as not trusted; the second part of the result says
     /// why it cannot be read.
     #[boxed]
     pub async fn signatures(
@@ -415,7 +415,7 @@ impl SignatureVerifier {
             } else {
                 Arc::default()
             };
-            // Without a rule that names them, signers without a key may be anybody.
+            // Without a rule that names them, keyless signers may be anybody.
             let wanted = WantedSigner::with_key();
             let signer =
                 verified.signers.iter().find(|signer| wanted.check(signer).is_ok()).cloned();

@@ -1,4 +1,4 @@
-//! The signers whose signature makes an image good, and what it has to say.
+//! The signers that a policy trusts, and the provenance that they must attest.
 
 use crate::{
     KeylessIdentity, SignatureRejection, TrustedSigner,
@@ -84,8 +84,8 @@ impl WantedSigner {
             Some(found) if self.keyless.iter().any(|wanted| wanted.matches(found)) => {}
             Some(found) => return Err(SignatureRejection::OtherSigner(found.clone())),
         }
-        // Who builds an image answers for it. A key may be that of a service that only notes what
-        // others build.
+        // The builder of an image is responsible for it. A key may be that of a service that only
+        // notes what others build.
         let is_signature = signer.provenance.is_none() || signer.keyless.is_some();
         if !self.needs_signed_provenance() && !is_signature {
             return Err(SignatureRejection::Untrusted);

@@ -1,5 +1,5 @@
-//! Encrypts what leaves the process, so that only processes with the same secret can read it or
-//! make something like it.
+//! Authenticated encryption of data that leaves the process: only processes with the same secret
+//! can read or forge it.
 
 use std::fmt;
 

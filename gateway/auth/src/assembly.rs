@@ -1,4 +1,4 @@
-//! Opens the ways to log in and the rules of a configuration.
+//! Builds the configured authentication methods and access control policies.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -135,7 +135,7 @@ impl PasswordSources {
     /// are checked by LDAP, then by the htpasswd file.
     ///
     /// Right passwords are cached for both together, so that users of the htpasswd file do not wait
-    /// for a directory that does not answer.
+    /// for a directory that does not respond.
     fn open(
         http: &HttpConfig,
         accounts: &Arc<UserRecordStore>,

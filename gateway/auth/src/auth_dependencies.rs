@@ -1,4 +1,4 @@
-//! The parts of the process that access needs beside the configuration.
+//! The dependencies of authentication, other than the configuration.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{accounts::Internal, authn::SharedKeys, sessions::MemoryStore};
 
-/// The parts of the process that access needs beside the configuration.
+/// The dependencies of authentication, other than the configuration.
 #[derive(Clone)]
 pub struct AuthDependencies {
-    /// The registry, which keeps the records of users.
+    /// The registry, which keeps the user records.
     pub registry: Arc<dyn Registry>,
     /// The background tasks.
     pub tasks: BackgroundTasks,

@@ -1,4 +1,4 @@
-//! The reasons why the ways to log in of a configuration cannot be used.
+//! The errors that prevent the configured authentication methods from starting.
 
 use zot_config::{ConfigError, ConfigProblem};
 use zot_contract::BoxError;
@@ -8,7 +8,7 @@ use crate::{
     openid::LoginsError,
 };
 
-/// The configuration's ways to log in cannot be used.
+/// The configuration's authentication methods cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthOpenError {
     /// The pattern for names in client certificates is wrong.
@@ -29,7 +29,7 @@ pub enum AuthOpenError {
         /// Each problem.
         problems: Vec<ConfigProblem>,
     },
-    /// The store of sessions cannot be opened.
+    /// The session store cannot be opened.
     #[error("open the session store")]
     Sessions(#[source] BoxError),
     /// The keys for the cookies of sessions cannot be read.

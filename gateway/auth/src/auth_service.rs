@@ -1,5 +1,5 @@
-//! Everything about access that one state of the configuration defines. A reload replaces it as a
-//! whole.
+//! The authentication and authorization state for one version of the configuration. A reload
+//! replaces it as a whole.
 
 use std::time::{Duration, SystemTime};
 
@@ -86,7 +86,7 @@ impl AuthService {
     }
 
     /// A token for the registry's own users, if they get tokens here. A client without a login gets
-    /// one if anonymous clients may do anything.
+    /// one if anonymous clients have any permission.
     ///
     /// # Errors
     /// The login is wrong, or cannot be checked now.
@@ -173,7 +173,7 @@ impl AuthService {
     /// Starts a login at a provider; see [`ProviderLogins::begin`].
     ///
     /// # Errors
-    /// The provider is unknown or does not answer, or the login cannot be stored.
+    /// The provider is unknown or does not respond, or the login cannot be stored.
     #[boxed]
     pub async fn begin_login(&self, query: Option<&str>) -> Result<BrowserResponse, LoginError> {
         self.logins.as_ref().ok_or(LoginError::ProviderUnknown)?.begin(query).await
@@ -197,7 +197,7 @@ impl AuthService {
     /// browser, and the provider's URL for logging out.
     ///
     /// # Errors
-    /// The store of sessions does not answer, so the session may go on.
+    /// The session store does not respond, so the session may go on.
     #[boxed]
     pub async fn log_out(&self, headers: &HeaderMap) -> Result<BrowserResponse, StoreError> {
         match &self.authenticators.sessions {
@@ -210,7 +210,7 @@ impl AuthService {
     /// `None`.
     ///
     /// # Errors
-    /// The store of sessions or the records of users do not answer, so the sessions may go on.
+    /// The session store or the user records do not respond, so the sessions may go on.
     #[boxed]
     pub async fn log_out_everywhere(
         &self,
@@ -236,7 +236,7 @@ impl AuthService {
     /// The open sessions of a user, the newest first.
     ///
     /// # Errors
-    /// The store of sessions or the records of users do not answer.
+    /// The session store or the user records do not respond.
     #[boxed]
     pub async fn sessions_of(
         &self,
@@ -253,7 +253,7 @@ impl AuthService {
     /// user had it.
     ///
     /// # Errors
-    /// The store of sessions does not answer, so the session may go on.
+    /// The session store does not respond, so the session may go on.
     #[boxed]
     pub async fn end_session(&self, user: &UserName, id: &str) -> Result<bool, StoreError> {
         match &self.authenticators.sessions {
@@ -262,7 +262,7 @@ impl AuthService {
         }
     }
 
-    /// The answer to a browser whose session has ended.
+    /// The response to a browser whose session has ended.
     async fn left(&self, sessions: &BrowserSessions, session: Option<Session>) -> BrowserResponse {
         let location = match session.as_ref().zip(self.logins.as_ref()) {
             Some((session, logins)) => logins.log_out(session).await,
@@ -271,13 +271,13 @@ impl AuthService {
         BrowserResponse { location, cookies: sessions.forgotten() }
     }
 
-    /// Whether `origin` is the origin of the registry's own pages.
+    /// Whether `origin` is the origin of the registry's web UI.
     pub fn is_own_origin(&self, origin: &str) -> bool {
         self.logins.as_ref().is_some_and(|logins| logins.is_own(origin))
     }
 
-    /// Starts a session for a login on the registry's own pages. Deletes the cookie of a session
-    /// that does not exist.
+    /// Starts a session for a login in the registry's web UI. Deletes the cookie of a session that
+    /// does not exist.
     async fn cookies(&self, headers: &HeaderMap, identity: &Identity) -> Vec<HeaderValue> {
         let Some(sessions) =
             self.authenticators.sessions.as_ref().filter(|_| sessions::is_from_pages(headers))

@@ -1,4 +1,4 @@
-//! Opens the sessions of browsers, and the providers at which they log in.
+//! Builds the session store and the single sign-on providers.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ fn sealed(
     Ok([Arc::new(sessions?), Arc::new(logins?)])
 }
 
-/// The stores of sessions and of unfinished logins.
+/// The session stores and of unfinished logins.
 fn stores(
     config: &Config,
     surroundings: &AuthDependencies,

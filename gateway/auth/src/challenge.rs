@@ -1,4 +1,5 @@
-//! The `WWW-Authenticate` header, which tells clients how to log in (RFC 9110 section 11.6.1).
+//! The `WWW-Authenticate` header, which tells clients how to authenticate (RFC 9110 section
+//! 11.6.1).
 
 use http::HeaderValue;
 use url::Url;
@@ -9,7 +10,7 @@ use crate::authn::bearer::TokenRealm;
 /// The default realm.
 const REALM: &str = "Authorization Required";
 
-/// The ways to log in that clients are offered.
+/// The authentication methods that clients are offered.
 #[derive(Debug, Clone, Default)]
 pub struct LoginChallenges {
     /// With a name and a password, in this realm.

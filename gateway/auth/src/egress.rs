@@ -1,5 +1,5 @@
-//! Requests that the registry itself sends, to services that the configuration names: bounded in
-//! time and size, and without following redirects.
+//! Outbound requests to configured services: bounded in time and size, and without following
+//! redirects.
 //!
 //! They go through the proxy of the environment (`HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY`), except
 //! to hosts in `NO_PROXY` and to this machine.
@@ -17,7 +17,7 @@ use zot_runtime::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of a whole request. A client waits for its outcome.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The largest answer, in bytes: keys, tokens and descriptions of users are small.
+/// The maximum size of a response, in bytes: keys, tokens and user information are small.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// The `User-Agent`; some services reject requests without one.
 const USER_AGENT: &str = concat!("zot/", env!("CARGO_PKG_VERSION"));
@@ -34,7 +34,7 @@ pub enum EgressError {
     /// The request is malformed.
     #[error("build a request")]
     Request(#[source] reqwest::Error),
-    /// There was no answer, or it broke off.
+    /// There was no response, or it was interrupted.
     #[error("contact {host}")]
     Unreachable {
         /// The host of the service.
@@ -43,7 +43,7 @@ pub enum EgressError {
         #[source]
         source: reqwest::Error,
     },
-    /// The answer was too large.
+    /// The response was too large.
     #[error("contact {host}: the response is larger than {ANSWER_BYTES_MAX} bytes")]
     TooLarge {
         /// The host of the service.
@@ -89,10 +89,10 @@ impl Egress {
         Ok(Self { client: made(Client::builder())?, local: made(Client::builder().no_proxy())? })
     }
 
-    /// Sends a request and reads the whole answer, whatever its status is.
+    /// Sends a request and reads the whole response, whatever its status is.
     ///
     /// # Errors
-    /// There is no answer in time, or it is too large.
+    /// There is no response in time, or it is too large.
     pub async fn send(
         &self,
         request: http::Request<Vec<u8>>,

@@ -1,5 +1,5 @@
-//! The functions that CEL expressions can call, in conditions of policies and in mappings of
-//! claims. They are the same as zot's.
+//! The functions that CEL expressions can call, in policy conditions and claim mappings. They are
+//! the same as zot's.
 
 use std::collections::HashMap;
 

@@ -1,7 +1,7 @@
-//! Authentication and authorization: finds the [`Identity`] behind a request, and decides what it
-//! may do.
+//! Authentication and authorization: finds the [`Identity`] behind a request, and decides its
+//! permissions.
 //!
-//! Nothing here answers HTTP requests; the gateway renders the results. [`authn`] checks
+//! Nothing here handles HTTP requests; the gateway renders the results. [`authn`] checks
 //! credentials, [`authz`] makes pure decisions.
 
 pub mod accounts;

@@ -1,4 +1,5 @@
-//! The key of a registry without a cluster. It seals tokens that clients keep over a restart.
+//! The key of a registry without a cluster. It encrypts tokens that must stay valid across a
+//! restart.
 
 use std::{
     fs::{self, File},

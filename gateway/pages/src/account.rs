@@ -20,7 +20,7 @@ pub struct ApiKeyView {
     pub id: String,
     /// The name that the user gave it.
     pub label: String,
-    /// Its scopes; without any it may do everything that the user may.
+    /// Its scopes; without any, it has all permissions of its user.
     pub scopes: Vec<String>,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_unix_ms: i64,

@@ -1,4 +1,4 @@
-//! The page of an attachment of an image, such as a bill of materials.
+//! The page of an attachment of an image, such as an SBOM.
 
 use maud::{Markup, html};
 use zot_oci::Descriptor;
@@ -12,7 +12,7 @@ use crate::{
     markdown::markdown,
 };
 
-/// The most packages on a page. The file has all.
+/// The maximum number of packages on a page. The file has all.
 const PACKAGES: usize = 1000;
 
 /// The page of what is attached to an image.

@@ -6,7 +6,7 @@ use zot_search::ArtifactKind;
 
 use crate::frame::PageFrame;
 
-/// The commands that pull an artifact. The first one is for the usual program.
+/// The commands that pull an artifact. The first one is for the usual client.
 pub(crate) fn commands(frame: &PageFrame, name: &str, tag: &str, kind: ArtifactKind) -> Markup {
     let commands = of_kind(kind, &frame.address, name, tag);
     html! {

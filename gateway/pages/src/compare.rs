@@ -1,4 +1,4 @@
-//! Two tags of a repository beside each other: first what changed, then the files.
+//! The comparison of two tags: first what changed, then the files.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ pub struct PageFrame {
     pub address: String,
     /// The user, if one is logged in.
     pub user: Option<String>,
-    /// Whether there is a way to log in.
+    /// Whether there is an authentication method.
     pub can_log_in: bool,
     /// Whether the user is an administrator.
     pub is_admin: bool,
@@ -33,7 +33,7 @@ pub const LOGO_PATH: &str = "/assets/logo";
 /// A file that pages load. Its address changes with its content, so browsers can keep it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageAsset {
-    /// The look.
+    /// The stylesheet.
     Style,
     /// The buttons that change something.
     Script,

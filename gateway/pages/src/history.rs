@@ -1,4 +1,4 @@
-//! Earlier values of tags, with buttons that restore them.
+//! The tag history, with buttons that restore earlier values.
 
 use maud::{Markup, html};
 use zot_contract::PastTag;
@@ -20,7 +20,7 @@ pub struct TagHistory {
     pub can_restore: bool,
 }
 
-/// Says what was deleted a moment ago, and offers to bring it back.
+/// Says what was deleted a moment ago, and offers to undo that.
 pub(crate) fn just_deleted(name: &str, history: &TagHistory) -> Markup {
     let deleted = &history.just_deleted;
     html! {

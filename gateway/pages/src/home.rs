@@ -1,4 +1,4 @@
-//! The first page: what is new, what is pulled, and how much space it takes.
+//! The home page: recently pushed and most pulled repositories, and storage use.
 
 use maud::{Markup, html};
 use zot_search::{HomeView, RepositoryView};
@@ -10,7 +10,7 @@ use crate::{
     names::space,
 };
 
-/// The first page.
+/// The home page.
 pub fn home(frame: &PageFrame, view: &HomeView) -> String {
     let names = &view.names;
     let size =

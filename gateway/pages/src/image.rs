@@ -1,4 +1,5 @@
-//! An image or another artifact: its platforms, layers and settings, and the images around it.
+//! An image or another artifact: its platforms, layers and settings, and its base and derived
+//! images.
 
 use maud::{Markup, html};
 use zot_search::{ArtifactKind, ImageAround, ImageView, ManifestDetails, SeverityCounts};
@@ -27,7 +28,7 @@ pub struct ImagePage<'a> {
     pub history: TagHistory,
     /// The known vulnerabilities for this platform.
     pub scan: ImageScanState,
-    /// The rules for pulls of its repository, with what they say about this platform.
+    /// The pull policies of its repository, with what they say about this platform.
     pub rules: Vec<(String, String)>,
     /// The first of its files in Markdown.
     pub readme: Option<String>,

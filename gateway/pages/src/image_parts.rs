@@ -12,7 +12,7 @@ const BAR: f64 = 960.0;
 /// The rows of a table that are shown at first.
 const FIRST: usize = 12;
 
-/// The most rows of a table. A config of 1 MiB can have 300,000 steps or variables.
+/// The maximum number of rows of a table. A config of 1 MiB can have 300,000 steps or variables.
 const ROWS_MAX: usize = 1000;
 
 /// The longest label that a search finds, in characters.
@@ -128,7 +128,7 @@ pub(crate) fn values(title: &str, values: &[(String, String)], are_labels: bool)
     }
 }
 
-/// The attachments of an image, such as signatures and bills of materials.
+/// The attachments of an image, such as signatures and SBOMs.
 pub(crate) fn attached(name: &str, tag: &str, referrers: &[Descriptor]) -> Markup {
     html! {
         @if !referrers.is_empty() {
@@ -190,7 +190,7 @@ pub(crate) fn related(title: &str, id: &str, images: &[ImageView], frame: &PageF
     }
 }
 
-/// The images that are built on this one. All of them have its last layer.
+/// The derived images, which use this one as their base image. All of them have its last layer.
 pub(crate) fn derived(around: &ImageAround, frame: &PageFrame) -> Markup {
     let left = around.derived.total - around.derived.entries.len();
     html! {

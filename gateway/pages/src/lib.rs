@@ -1,8 +1,8 @@
-//! Pages for browsers. A page is complete HTML without a script, and needs one request; a script
-//! adds buttons that change something.
+//! The web UI. Each page is complete HTML without JavaScript, and needs one request; a script adds
+//! the buttons that change something.
 //!
-//! Every text of users passes through the macro `html!`, which escapes it, or through `markdown`.
-//! The functions here know nothing of HTTP.
+//! All user-supplied text passes through the macro `html!`, which escapes it, or through
+//! `markdown`. The functions here know nothing of HTTP.
 
 mod account;
 mod attachment;

@@ -1,4 +1,4 @@
-//! Addresses of pages. They are those of zot's interface, so that bookmarks keep working.
+//! URLs of the web UI. They are the same as in zot's web UI, so that bookmarks keep working.
 
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

@@ -1,17 +1,17 @@
-//! The page for logging in, by every configured way.
+//! The login page, with every configured authentication method.
 
 use maud::html;
 
 use crate::{frame::PageFrame, link::encoded};
 
-/// The ways to log in.
+/// The authentication methods.
 #[derive(Debug, Default)]
 pub struct LoginPage {
     /// Whether there are users with passwords.
     pub has_passwords: bool,
     /// The providers, by their key in the configuration, with the name for people.
     pub providers: Vec<(String, String)>,
-    /// Whether people may look around without a login.
+    /// Whether anonymous users may browse.
     pub admits_guests: bool,
     /// The page to return to.
     pub back: String,
@@ -21,7 +21,7 @@ pub struct LoginPage {
     pub needs_https: bool,
 }
 
-/// The page for logging in.
+/// The login page.
 pub fn login(frame: &PageFrame, login: &LoginPage) -> String {
     let content = html! {
         h1 { "Log in" }

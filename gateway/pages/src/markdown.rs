@@ -1,5 +1,5 @@
-//! Texts in Markdown as HTML. Nothing that an author writes can run or load anything: HTML in the
-//! text is left out, and pictures become links.
+//! Renders Markdown as HTML. Nothing that an author writes can run or load anything: raw HTML is
+//! dropped, and pictures become links.
 
 use maud::{Escaper, Markup, PreEscaped};
 use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 /// The schemes of links. Others could run a script.
 const SCHEMES: [&str; 3] = ["https://", "http://", "mailto:"];
 
-/// The most characters of a beginning.
+/// The maximum number of characters of a beginning.
 const BEGINNING_MAX: usize = 240;
 
 /// Shows a text in Markdown.

@@ -8,7 +8,7 @@ use crate::{
     treemap::{TreemapTile, treemap},
 };
 
-/// The most groups in the picture. The others are summed up.
+/// The maximum number of groups in the picture. The others are summed up.
 const PICTURED: usize = 24;
 
 /// A picture of the space that groups take, and a list of them.

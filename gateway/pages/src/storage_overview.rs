@@ -130,12 +130,12 @@ impl StorageOverview {
         Some(all)
     }
 
-    /// The last changes in the audit logs of gateways. Several nodes may know the same one.
+    /// Recent entries in the audit logs of gateways. Several nodes may know the same one.
     pub fn changes(&self) -> Vec<AuditedChange> {
         self.activities().flat_map(|(_, activity)| activity.changes.iter().cloned()).collect()
     }
 
-    /// The new images of other registries that wait, by name, and whether there may be more.
+    /// The upstream images in cooldown, by name, and whether there may be more.
     pub(crate) fn held_back(&self) -> (Vec<&HeldBackTag>, bool) {
         let mut held: Vec<&HeldBackTag> =
             self.activities().flat_map(|(_, activity)| &activity.held_back).collect();
@@ -144,7 +144,7 @@ impl StorageOverview {
         (held, self.activities().any(|(_, activity)| activity.is_held_back_cut))
     }
 
-    /// The copies of each registry. Every node copies its own repositories.
+    /// The sync status of each upstream. Every node syncs its own repositories.
     pub(crate) fn upstreams(&self) -> Vec<UpstreamActivity> {
         let mut upstreams: BTreeMap<&str, UpstreamActivity> = BTreeMap::new();
         for upstream in self.activities().flat_map(|(_, activity)| &activity.upstreams) {

@@ -1,4 +1,4 @@
-//! A picture of the space: a rectangle for each part, as large as its share.
+//! A treemap of storage use: a rectangle for each part, as large as its share.
 
 use maud::{Markup, html};
 

@@ -1,10 +1,10 @@
-//! The page that tells why another one cannot be shown.
+//! The error page.
 
 use maud::html;
 
 use crate::{frame::PageFrame, link};
 
-/// A page that tells what is wrong, and who the user is: another one may see more.
+/// An error page that says what is wrong, and who the user is: another one may see more.
 pub fn trouble(frame: &PageFrame, title: &str, text: &str) -> String {
     let login = format!("/login?back={}", link::encoded(&frame.here));
     let content = html! {

@@ -6,7 +6,7 @@ use zot_search::{BuildStep, ManifestDetails, SeverityCounts};
 
 use crate::{commands::readable, format, frame::PageFrame, link, markdown::is_link};
 
-/// The most vulnerabilities on a page, and those that are shown at first.
+/// The maximum number of vulnerabilities on a page, and those that are shown at first.
 const SHOWN: usize = 200;
 const FIRST: usize = 15;
 
@@ -47,7 +47,7 @@ fn look(severity: Severity) -> &'static str {
     }
 }
 
-/// The part of an image's page. `details` tell which command brought a package.
+/// The part of an image's page. `details` show which command added a package.
 pub(crate) fn vulnerabilities(
     frame: &PageFrame,
     image: &str,

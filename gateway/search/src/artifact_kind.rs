@@ -1,4 +1,4 @@
-//! The kinds of artifacts, which decide the program that pulls them.
+//! The kinds of artifacts, which decide the client that pulls them.
 
 /// The kind of an artifact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

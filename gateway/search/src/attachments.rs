@@ -1,4 +1,4 @@
-//! Files that pages show: what is attached to an image, and descriptions in Markdown.
+//! Files that the web UI shows: attachments of an image, and Markdown descriptions.
 
 use futures::TryStreamExt as _;
 use serde_json::Value;
@@ -40,7 +40,7 @@ pub enum AttachmentText {
     /// It is no text, or too large.
     #[default]
     None,
-    /// A bill of materials.
+    /// An SBOM.
     Packages(Vec<ListedPackage>),
     /// A text in Markdown.
     Markdown(String),
@@ -48,7 +48,7 @@ pub enum AttachmentText {
     Plain(String),
 }
 
-/// A package in a bill of materials.
+/// A package in an SBOM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListedPackage {
     /// Its name.

@@ -1,4 +1,4 @@
-//! Labels, annotations and the commit of an image, as far as a search for a whole one needs them.
+//! Labels, annotations and the commit of an image, for exact-match searches.
 //!
 //! Their texts would take more memory than everything else about an image, so the index has their
 //! hashes.

@@ -1,7 +1,7 @@
-//! Finds images. An index in memory follows the registry, so that a search asks no storage and
+//! Image search. An in-memory index follows the registry, so that a search reads no storage and
 //! costs the same in a cluster as in one process.
 //!
-//! [`ImageSearch::follow`] keeps the index up to date; [`ImageSearch::answer`] answers queries in
+//! [`ImageSearch::follow`] keeps the index up to date; [`ImageSearch::answer`] executes queries in
 //! zot's GraphQL schema. Readers find only what they may see.
 
 mod artifact_kind;
@@ -60,7 +60,7 @@ pub use self::{
     untagged_images::UntaggedImages,
 };
 
-/// The most different manifests in the index. Each takes about 2 KiB of memory.
+/// The maximum number of different manifests in the index. Each takes about 2 KiB of memory.
 const MANIFESTS_MAX: usize = 1_000_000;
 
 /// How long a query waits for the index to be complete after the start.
@@ -102,7 +102,7 @@ enum IndexingProgress {
 pub struct SearchedRegistry {
     /// The registry.
     pub registry: Arc<dyn Registry>,
-    /// Makes the context of a call, with the claim that it needs.
+    /// Makes the context of a call, with the signed claim that it needs.
     pub context: Box<dyn Fn(RegistryCallScope<'_>) -> CallContext + Send + Sync>,
     /// Verifies signatures of images.
     pub trust: Arc<SignatureVerifier>,
@@ -117,11 +117,11 @@ pub enum RegistryCallScope<'a> {
     Catalog,
     /// The content of a repository.
     Repository(&'a RepositoryName),
-    /// The records of users.
+    /// The user records.
     Users,
 }
 
-/// Why a search has no answer.
+/// Why a search has no result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SearchUnavailable {
     /// Not even the names of all repositories are known yet.

@@ -1,4 +1,4 @@
-//! A manifest as people search it: read once, when its digest is first seen.
+//! The searchable facts of a manifest: read once, when its digest is first seen.
 
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 

@@ -1,5 +1,5 @@
 //! Known vulnerabilities of images, as nodes found them. The index has their identifiers; their
-//! texts are read when someone asks for them.
+//! texts are read on demand.
 
 use std::{
     collections::HashSet,
@@ -31,7 +31,7 @@ pub(crate) struct ManifestFindings {
 pub(crate) struct VulnerabilityHash(u64);
 
 /// Findings that images have. Images on one base often have the same, which take memory once, and
-/// are in the processor's cache while a search compares them.
+/// are in the CPU cache while a search compares them.
 #[derive(Debug, Default)]
 pub(crate) struct SharedFindings(Mutex<HashSet<Arc<ManifestFindings>>>);
 

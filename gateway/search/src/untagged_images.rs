@@ -2,7 +2,7 @@
 //! was moved or deleted.
 //!
 //! The index has tagged images only, because the others can be many and users seldom search for
-//! them. So the registry is asked when a user searches for a whole digest.
+//! them. So the registry is queried when a user searches for a full digest.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -18,7 +18,7 @@ use crate::{
     manifest_facts::ManifestFacts,
 };
 
-/// The most repositories that are asked for one digest: those that changed last.
+/// The maximum number of repositories that are asked for one digest: those that changed last.
 const REPOSITORIES_MAX: usize = 10_000;
 
 /// Repositories that are asked at a time. Other searches of this kind wait, so that they do not

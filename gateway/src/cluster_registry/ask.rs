@@ -1,4 +1,4 @@
-//! Sends a call to the member that can answer it.
+//! Routes a call to the member that can serve it.
 
 use std::{future, sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use super::{
     unavailable,
 };
 
-/// The most members that one call is tried with.
+/// The maximum number of members that one call is tried with.
 const TRIED_MAX: usize = 3;
 
 /// How long a member may take to learn of a view that this gateway knows already.
@@ -29,9 +29,9 @@ const NEWS_PAUSE: Duration = Duration::from_millis(50);
 /// Whether a call may run on several members at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CallEffect {
-    /// It may, and the first answer counts.
+    /// It may, and the first response counts.
     Read,
-    /// It may not: the next member is tried only when the one before will certainly not answer.
+    /// It may not: the next member is tried only when the one before will certainly not respond.
     Change,
 }
 
@@ -61,11 +61,11 @@ pub(super) struct MemberCandidate {
     prospect: MemberHealth,
 }
 
-/// The members that have not answered yet.
+/// The members that have not responded yet.
 type Asked<'a, T> = Vec<BoxFuture<'a, (Result<T>, Arc<MemberBackend>)>>;
 
 impl ClusterRegistry {
-    /// Returns the answer of the owner, or of the next member if the owner cannot be reached. If
+    /// Returns the response of the owner, or of the next member if the owner cannot be reached. If
     /// the repository moved, tries once more with the newer view. If the owner has not learnt yet
     /// that it moved, waits for that.
     ///
@@ -116,11 +116,11 @@ impl ClusterRegistry {
         }
     }
 
-    /// Returns the first answer of some members.
+    /// Returns the first response of some members.
     ///
     /// A member that falls silent is tried last from then on. A read then also goes to the next
-    /// member, and the first answer counts. An answer that only says that a member cannot tell does
-    /// not count while another member may still answer.
+    /// member, and the first response counts. A response that only says that a member is
+    /// unavailable does not count while another member may still respond.
     ///
     /// If a member does not reach a store, the next one is asked, unless it did not reach it
     /// either: then the store is down, and more attempts would only let the client wait.
@@ -223,10 +223,10 @@ impl ClusterRegistry {
         }
     }
 
-    /// Returns the members to try, in order. Those that did not answer lately, or did not reach a
-    /// store, come last. With local storage only the owner can answer. With shared storage every
-    /// member can, whatever the view says of it: the view stays as it is while most members are
-    /// gone, and this gateway may reach a member that the others do not.
+    /// Returns the members to try, in order. Those that did not respond lately, or did not reach a
+    /// store, come last. With local storage only the owner can serve the call. With shared storage
+    /// every member can, whatever the view says of it: the view stays as it is while most members
+    /// are gone, and this gateway may reach a member that the others do not.
     pub(super) fn candidates<'a>(
         &self,
         placement: &'a RepositoryPlacement,
@@ -247,8 +247,8 @@ impl ClusterRegistry {
         for member in members {
             let backend = match self.members.backend(member, view) {
                 Ok(backend) => backend,
-                // The member advertises an invalid address. Calls that other members can answer
-                // must not fail because of it.
+                // The member advertises an invalid address. Calls that other members can serve must
+                // not fail because of it.
                 Err(error) => {
                     undialable = Some(error);
                     continue;
@@ -272,7 +272,7 @@ impl ClusterRegistry {
     }
 }
 
-/// Returns the first answer, or `None` if no member was asked. There are few members, so looking at
+/// Returns the first response, or `None` if no member was asked. There are few members, so polling
 /// all of them is cheaper than `FuturesUnordered`, which wakes another thread for each.
 async fn first<T>(asked: &mut Asked<'_, T>) -> Option<(Result<T>, Arc<MemberBackend>)> {
     if asked.is_empty() {

@@ -1,4 +1,4 @@
-//! Lists of the cluster.
+//! Cluster-wide lists.
 
 use std::{iter, sync::Arc};
 
@@ -9,7 +9,7 @@ use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
 use super::{ClusterRegistry, ask::CallEffect, members::MemberBackend, merge::merge, unavailable};
 
-/// The most members that are asked for a page at a time.
+/// The maximum number of members that are asked for a result page at a time.
 const ASKED_AT_ONCE_MAX: usize = 16;
 
 #[async_trait::async_trait]
@@ -49,7 +49,7 @@ impl Catalog for ClusterRegistry {
 }
 
 impl ClusterRegistry {
-    /// Returns a page of a list of the whole cluster. `list` asks one member for it.
+    /// Returns a result page of a list of the whole cluster. `list` asks one member for it.
     pub(super) async fn list<T, F>(
         &self,
         cx: &CallContext,
@@ -73,7 +73,7 @@ impl ClusterRegistry {
         }
     }
 
-    /// Returns a page of a list that every member has. The members take turns.
+    /// Returns a result page of a list that every member has. The members take turns.
     async fn list_of_any<T, F>(
         &self,
         placement: &RepositoryPlacement,
@@ -91,7 +91,7 @@ impl ClusterRegistry {
         self.ask_by(placement, cx, candidates, CallEffect::Read, list).await
     }
 
-    /// Returns a page of the lists of all members together. Each of them must answer.
+    /// Returns a result page of the lists of all members together. Each of them must respond.
     async fn list_of_all<T, F>(
         &self,
         placement: &RepositoryPlacement,

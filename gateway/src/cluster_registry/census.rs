@@ -1,11 +1,10 @@
 //! Decides which cluster this gateway belongs to when nodes name several: a cluster may have been
 //! formed anew at the old addresses, or one node may remain of a cluster that is gone.
 //!
-//! All nodes are asked once. The gateway keeps its cluster while most of that cluster's members
+//! All nodes are queried once. The gateway keeps its cluster while most of that cluster's members
 //! name it. Otherwise it changes to the cluster that most of the configured nodes name. So a single
-//! node with another opinion can never take the gateway along. The first node that answers at the
-//! start may be such a node: until most of the configured nodes have named one cluster, only they
-//! decide.
+//! node that disagrees can never make the gateway switch. The first node that responds at startup
+//! may be such a node: until most of the configured nodes have named one cluster, only they decide.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +24,7 @@ pub(super) fn successor<'a>(
     if tell_of(known, census, &members) { None } else { of_most(known, census, seeds) }
 }
 
-/// Returns the newest view of another cluster than `told`, if most of the configured nodes name
+/// Returns the newest view of another cluster than `reported`, if most of the configured nodes name
 /// that cluster.
 pub(super) fn of_most<'a>(
     told: &ClusterView,

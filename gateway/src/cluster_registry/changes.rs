@@ -81,7 +81,7 @@ async fn follow_all(
 
 /// Follows one member until it is dropped.
 async fn follow(dialer: NodeDialer, address: String, reports: mpsc::Sender<RegistryChanges>) {
-    // When the member ended, if its last changes may not have been told.
+    // When the member ended, if its last changes may not have been reported.
     let mut ended: Option<Instant> = None;
     loop {
         let mut is_followed = false;

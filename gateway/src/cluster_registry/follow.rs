@@ -98,7 +98,7 @@ pub(super) async fn follow(
     }
 }
 
-/// Returns the pause after this one. `has_view` tells whether clients can be served meanwhile.
+/// Returns the pause after this one. `has_view` says whether clients can be served meanwhile.
 fn longer(pause: Duration, has_view: bool) -> Duration {
     (pause * 2).min(if has_view { PAUSE_MAX } else { PAUSE_UNKNOWN_MAX })
 }

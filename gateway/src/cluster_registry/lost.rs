@@ -1,4 +1,4 @@
-//! Looks for members that did not answer, so that no client has to wait for them to find out.
+//! Probes unresponsive members in the background, so that no client request has to wait for them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ const PAUSE_FIRST: Duration = Duration::from_millis(250);
 /// The longest pause. A new view ends it, because it may contain the returned member.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// Looks for every lost member until it is dropped.
+/// Probes every lost member until it is dropped.
 pub(super) async fn look_for_lost(
     directory: Arc<OwnerDirectory>,
     mut losses: mpsc::UnboundedReceiver<Arc<MemberBackend>>,
@@ -32,7 +32,7 @@ pub(super) async fn look_for_lost(
     }
 }
 
-/// Asks a member for a sign of life until it answers or leaves the cluster.
+/// Pings a member until it responds or leaves the cluster.
 async fn look_for(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
     // The reason of a refusal is logged already.
     if !directory.is_refused_by(&backend.address) {
@@ -54,7 +54,7 @@ async fn look_for(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
             backend.find();
         }
     }
-    // If the member is lost again, it is looked for again.
+    // If the member is lost again, it is probed again.
     backend.find();
     tracing::info!(address = backend.address, "{} receives requests again", backend.address);
 }

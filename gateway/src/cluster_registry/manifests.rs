@@ -1,5 +1,5 @@
-//! Manifests of the cluster. Every call can be repeated: a pushed manifest is in memory, and
-//! members make a change once, however often they are asked.
+//! Manifests of the cluster. Every call can be retried: a pushed manifest is in memory, and members
+//! make a change once, however often they receive it.
 
 use std::sync::Arc;
 

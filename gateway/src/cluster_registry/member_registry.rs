@@ -1,5 +1,5 @@
-//! The two ways to a member: a connection to another process, or a direct call if the member is the
-//! node of this process.
+//! The two ways to reach a member: a connection to another process, or a direct call if the member
+//! is the node of this process.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use zot_proto::RemoteRegistry;
 /// The registry of a member.
 #[async_trait::async_trait]
 pub(super) trait MemberRegistry: Registry {
-    /// Returns whether the member answers within a time, without using its stores.
+    /// Returns whether the member responds within a time, without using its stores.
     async fn answers(&self, within: Duration) -> bool;
 }
 

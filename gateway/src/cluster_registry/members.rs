@@ -1,4 +1,4 @@
-//! The members as this gateway calls them, and which of them do not answer.
+//! The members as this gateway calls them, and which of them are unresponsive.
 
 use std::{
     collections::HashMap,
@@ -24,9 +24,9 @@ use super::{
     member_registry::{MemberRegistry, OwnNode},
 };
 
-/// How long a member may take to answer before it is asked for a sign of life.
+/// How long a member may take to respond before it is pinged.
 const LATE_AFTER: Duration = Duration::from_millis(500);
-/// How long the sign of life may take. The member needs no other process for it.
+/// The timeout of a ping. The member needs no other process for it.
 pub(super) const PONG_WITHIN: Duration = Duration::from_millis(500);
 
 /// How long a member that did not reach a store is tried after the others, until a read finds out
@@ -43,13 +43,13 @@ pub(super) struct ClusterMembers {
     lost: mpsc::UnboundedSender<Arc<MemberBackend>>,
 }
 
-/// The prospect of an answer from a member. Members with a better one are tried first.
+/// How likely a member is to respond. More likely ones are tried first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MemberHealth {
     Answer,
     /// It did not reach a store lately.
     NoStore,
-    /// It did not answer the last time.
+    /// It did not respond the last time.
     Silence,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct MemberBackend {
     pub(super) address: String,
     registry: Box<dyn MemberRegistry>,
     heard: Mutex<Instant>,
-    /// Whether it did not answer the last time. Other members are then tried first.
+    /// Whether it did not respond the last time. Other members are then tried first.
     lost: AtomicBool,
     /// When a read may find out whether the member reaches a store again that it did not reach the
     /// last time.
@@ -83,7 +83,7 @@ impl ClusterMembers {
         &self.dialer
     }
 
-    /// Returns a number that grows with each call, to spread calls that any member can answer.
+    /// Returns a number that grows with each call, to spread calls that any member can serve.
     pub(super) fn turn(&self) -> usize {
         self.turns.fetch_add(1, Ordering::Relaxed)
     }
@@ -113,7 +113,7 @@ impl ClusterMembers {
         Ok(backend)
     }
 
-    /// Returns whether none of the members answered the last time. Those that the view calls down
+    /// Returns whether none of the members responded the last time. Those that the view calls down
     /// may never have been asked.
     pub(super) fn are_all_lost(&self, view: &ClusterView) -> bool {
         let backends = self.backends.lock();
@@ -139,7 +139,7 @@ impl ClusterMembers {
 }
 
 impl MemberBackend {
-    /// Notes that the member did not answer, and has it looked for.
+    /// Notes that the member did not respond, and has it probed.
     pub(super) fn lose(self: &Arc<Self>) {
         if !self.lost.swap(true, Ordering::Relaxed)
             && let Some(losses) = self.losses.upgrade()
@@ -149,13 +149,13 @@ impl MemberBackend {
         }
     }
 
-    /// Notes that the member answered.
+    /// Notes that the member responded.
     pub(super) fn find(&self) {
         *self.heard.lock() = Instant::now();
         self.lost.store(false, Ordering::Relaxed);
     }
 
-    /// Returns whether the member did not answer the last time.
+    /// Returns whether the member did not respond the last time.
     pub(super) fn is_lost(&self) -> bool {
         self.lost.load(Ordering::Relaxed)
     }
@@ -195,7 +195,8 @@ impl MemberBackend {
         }
     }
 
-    /// Ends when the member gives no sign of life. It never ends for a member that is only slow.
+    /// Ends when the member does not respond to a ping. It never ends for a member that is only
+    /// slow.
     pub(super) async fn falls_silent(&self) {
         loop {
             sleep(LATE_AFTER).await;

@@ -1,12 +1,12 @@
-//! Merges pages of several members. Pure.
+//! Merges the result pages of several members. Pure.
 
 use std::collections::BTreeSet;
 
 use zot_contract::ListPage;
 
-/// Returns the first `entries_max` entries of all pages together, without duplicates. If a page has
-/// more entries, those of other pages that come after its end must wait: its member may have some
-/// that come before them.
+/// Returns the first `entries_max` entries of all result pages together, without duplicates. If a
+/// page has more entries, those of other pages that come after its end must wait: its member may
+/// have some that come before them.
 pub(super) fn merge<T: Ord + Clone>(pages: Vec<ListPage<T>>, entries_max: usize) -> ListPage<T> {
     // A page without entries that has more holds back everything.
     let known_to: Option<Option<T>> =
@@ -28,7 +28,7 @@ mod tests {
     /// The names on one member.
     type Names = BTreeSet<u8>;
 
-    /// The answer of a member. It may have fewer entries than requested, but at least one.
+    /// The response of a member. It may have fewer entries than requested, but at least one.
     fn page(names: &Names, after: Option<u8>, entries_max: usize) -> ListPage<u8> {
         let mut following =
             names.iter().copied().filter(|name| after.is_none_or(|after| *name > after));

@@ -4,17 +4,16 @@
 //! - **The owner** follows from the newest view that a node has named (`owner_directory`,
 //!   `follow`). A call carries the number of that view. A node that knows a newer one says so, and
 //!   the call is repeated by the newer view.
-//! - **If the owner does not answer**, the next member is tried, where all members reach the same
-//!   stores and the call can be repeated. A body that was partly sent cannot be repeated: the
-//!   client is asked to continue. With local storage no other member has the repository.
+//! - **If the owner does not respond**, the next member is tried, where all members reach the same
+//!   stores and the call can be retried. A body that was partly sent cannot be retried: the client
+//!   is asked to continue. With local storage no other member has the repository.
 //! - **The node of this process**, if it has one, is a member like the others, but is called
 //!   without a connection (`member_registry`).
-//! - **Members that did not answer are tried last** (`members`, `lost`) until they answer a
-//!   background request. A late member is asked for a sign of life. If it gives none, a read goes
-//!   to another member at once.
-//! - **A member that does not reach a store** is also tried after the others, until a read finds
-//!   out that it does again.
-//! - **Unknown is never "not found".** If a member does not answer, the call is
+//! - **Unresponsive members are tried last** (`members`, `lost`) until they respond to a background
+//!   probe. A slow member is pinged. If it does not respond, a read goes to another member at once.
+//! - **A member that cannot reach a store** is also tried after the others, until a read shows that
+//!   it has recovered.
+//! - **Unknown is never "not found".** If a member does not respond, the call is
 //!   [`zot_contract::RegistryError::Unavailable`], and no list is shorter than it should be.
 
 mod ask;
@@ -55,7 +54,7 @@ pub use self::{
 /// How to find and call a cluster.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
-    /// Configured nodes, as `host:port`. At least one must answer until the first view is known.
+    /// Configured nodes, as `host:port`. At least one must respond until the first view is known.
     pub seeds: Vec<String>,
     /// The key by which repositories are placed.
     pub hash_key: HashKey,
@@ -109,7 +108,7 @@ impl ClusterRegistry {
         Self { directory, members: Arc::new(members), shares_uploads: options.shares_uploads }
     }
 
-    /// Returns whether requests can be served: a node names its views, and a member may answer.
+    /// Returns whether requests can be served: a node names its views, and a member may respond.
     pub fn is_ready(&self) -> bool {
         let may_answer = |view: ClusterView| {
             view.members.iter().any(|member| member.state != MemberState::Joining)

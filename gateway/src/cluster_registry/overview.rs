@@ -1,4 +1,4 @@
-//! Asks every member what it does, for administrators, and tells it what they changed.
+//! Collects every member's activity for administrators, and reports audited changes to the members.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use zot_runtime::telemetry::chain;
 
 use super::ClusterRegistry;
 
-/// How long a member may take to answer.
+/// How long a member may take to respond.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 impl ClusterRegistry {
-    /// Describes all members of the cluster. A member that does not answer is described by the
+    /// Describes all members of the cluster. A member that does not respond is described by the
     /// others.
     pub async fn overview(&self) -> StorageOverview {
         let Ok(placement) = self.directory.placement() else { return StorageOverview::default() };
@@ -32,8 +32,8 @@ impl ClusterRegistry {
         }
     }
 
-    /// Reports the last changes in the audit log of this gateway to all members. One that does not
-    /// answer learns them later.
+    /// Reports recent entries in the audit log of this gateway to all members. One that does not
+    /// respond learns them later.
     pub(crate) async fn report_audit(&self, changes: &[AuditedChange]) {
         let Ok(placement) = self.directory.placement() else { return };
         let reports = placement.view().members.iter().map(|member| async {

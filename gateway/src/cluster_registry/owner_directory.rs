@@ -202,7 +202,7 @@ impl OwnerDirectory {
         *self.heard.lock() = Some(Instant::now());
     }
 
-    /// Notes that no node answers. The next view that a node names ends this.
+    /// Notes that no node responds. The next view that a node names ends this.
     pub(super) fn lose(&self) {
         *self.heard.lock() = None;
     }

@@ -59,7 +59,7 @@ fn warn(lost: &[String], seeds: usize, correction: &str) {
 }
 
 /// Returns whether a view may replace the remembered one. The gateway may follow a single node that
-/// belongs to another cluster, as long as most seeds do not answer.
+/// belongs to another cluster, as long as most seeds do not respond.
 fn may_remember(seeds: &[String], view: &ClusterView, remembered: Option<&ClusterView>) -> bool {
     let named = seeds
         .iter()

@@ -98,7 +98,7 @@ impl Uploads for ClusterRegistry {
             answer
         };
         match self.ask_holder(cx, repository, upload, cancel).await {
-            // An earlier attempt, whose answer was lost, has cancelled it.
+            // An earlier attempt, whose response was lost, has cancelled it.
             Err(RegistryError::UploadUnknown { .. }) if unheard.load(Ordering::Relaxed) => Ok(()),
             answer => answer,
         }
@@ -158,7 +158,7 @@ impl ClusterRegistry {
     }
 }
 
-/// Returns whether a member may have made a change although it answered with this error.
+/// Returns whether a member may have made a change although it responded with this error.
 fn leaves_open(error: &RegistryError) -> bool {
     UnreachablePeer::caused(error) || OutOfReach::caused(error)
 }

@@ -1,4 +1,4 @@
-//! Records of users in the cluster. If a save is repeated after its answer was lost, it finds a
+//! User records in the cluster. If a save is retried after its response was lost, it finds a
 //! changed record, and its caller reads it again.
 
 use zot_contract::{

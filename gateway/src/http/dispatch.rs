@@ -17,7 +17,7 @@ use super::{
     signatures::keys,
 };
 
-/// Answers the health endpoints, also before the gateway is open.
+/// Serves the health endpoints, also before the gateway is open.
 pub(super) fn of_process(route: &Route, method: &Method, health: &Health) -> Option<Response> {
     match (route, method) {
         (Route::Live, &Method::GET | &Method::HEAD) => Some(health::live()),
@@ -27,7 +27,7 @@ pub(super) fn of_process(route: &Route, method: &Method, health: &Health) -> Opt
     }
 }
 
-/// Answers one request. Pages of other origins can also read why it was refused.
+/// Serves one request. Pages of other origins can also read why it was refused.
 pub(super) async fn dispatch(
     call: &HandlerContext<'_>,
     route: &Route,
@@ -119,7 +119,7 @@ async fn answer(
     Ok(response)
 }
 
-/// Answers for the endpoints of logins and extensions, and for methods that have no handler.
+/// Serves the login and extension endpoints, and methods that have no handler.
 async fn answer_beside_images(
     call: &HandlerContext<'_>,
     route: &Route,

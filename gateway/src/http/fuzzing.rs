@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` make up requests.
+//! Lets `tests/fuzz` generate requests.
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ pub(crate) const DOCKER_API_VERSION: HeaderName =
     HeaderName::from_static("docker-distribution-api-version");
 /// The version of docker's API, which is the specification's.
 pub(crate) const API_VERSION: HeaderValue = HeaderValue::from_static("registry/2.0");
-/// `X-ZOT-API-CLIENT`: which of zot's programs sends the request.
+/// `X-ZOT-API-CLIENT`: which of zot's clients sends the request.
 pub(crate) const ZOT_API_CLIENT: HeaderName = HeaderName::from_static("x-zot-api-client");
 /// The web UI, in that header.
 pub(crate) const ZOT_UI: HeaderValue = HeaderValue::from_static("zot-ui");
@@ -30,7 +30,7 @@ pub(crate) const OCI_NAMESPACE: HeaderName = HeaderName::from_static("oci-namesp
 /// `OCI-Filters-Applied`: which filters a list of referrers went through.
 pub(crate) const OCI_FILTERS_APPLIED: HeaderName = HeaderName::from_static("oci-filters-applied");
 /// `Zot-Pushed`: whether a client is known to have pushed the tag or the manifest here. Registries
-/// that copy each other do not bring back what was deleted where it was pushed.
+/// that copy each other do not restore what was deleted where it was pushed.
 pub(crate) const PUSHED: HeaderName = HeaderName::from_static("zot-pushed");
 /// `X-Request-Id`: the request's ID, as in the log.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

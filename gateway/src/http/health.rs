@@ -29,7 +29,7 @@ pub enum HealthStage {
     Draining,
 }
 
-/// Tells what a process waits for before it can answer requests, if it does.
+/// Returns what a process waits for before it can serve requests, if anything.
 pub type Lacks = Box<dyn Fn() -> Option<Cow<'static, str>> + Send + Sync>;
 
 /// The health of a process; clones share it.
@@ -40,7 +40,7 @@ pub struct Health {
     drains: CancellationToken,
     /// The current step of the start.
     doing: Arc<Mutex<Cow<'static, str>>>,
-    /// Tells which of the services that the process depends on do not answer, if there are any.
+    /// Returns which of the services that the process depends on do not respond, if there are any.
     lacks: Arc<OnceLock<Lacks>>,
     /// When it was first noticed that one does not.
     unsupplied_since: Arc<Mutex<Option<Instant>>>,
@@ -82,7 +82,7 @@ impl Health {
         self.stage() == HealthStage::Ready && self.unsupplied_since().is_none()
     }
 
-    /// Since when the services that the process depends on do not answer; nothing if they do.
+    /// Since when the services that the process depends on do not respond; nothing if they do.
     pub fn unsupplied_since(&self) -> Option<Instant> {
         let lacks = self.lacks();
         let mut since = self.unsupplied_since.lock();
@@ -121,7 +121,7 @@ impl std::fmt::Debug for Health {
     }
 }
 
-/// `/livez`: 200 as long as the process answers.
+/// `/livez`: 200 as long as the process responds.
 pub(super) fn live() -> Response {
     answer(StatusCode::OK, Cow::Borrowed("ok"))
 }

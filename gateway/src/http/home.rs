@@ -15,8 +15,8 @@ use super::{
 /// it.
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// Whether a browser asks for the page. Other clients get the same answer at `/` as at any unknown
-/// path.
+/// Whether a browser asks for the page. Other clients get the same response at `/` as at any
+/// unknown path.
 pub(super) fn is_wanted(head: &Parts) -> bool {
     let accepted = head
         .headers

@@ -86,12 +86,12 @@ pub use self::{
     response::cors::AllowedOrigins,
 };
 
-/// Whether a path is one that the gateway answers, whatever the configuration says.
+/// Whether a path is one that the gateway serves, whatever the configuration says.
 pub(crate) fn is_endpoint(path: &str) -> bool {
     Route::parse(path).is_ok()
 }
 
-/// Answers requests with the help of a registry, once that is open.
+/// Serves requests from a registry, once that is open.
 pub struct Gateway {
     opened: OnceLock<GatewayServices>,
     early: EarlyRequests,
@@ -104,7 +104,7 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// A gateway of a process that starts. Until [`Self::open`], it only answers the health
+    /// A gateway of a process that starts. Until [`Self::open`], it only serves the health
     /// endpoints, from `health`.
     pub fn new(options: GatewayOptions, health: Health, logs: RequestLogs) -> Self {
         let meter = options.metrics.as_ref().map(RequestMeter::new);
@@ -120,7 +120,7 @@ impl Gateway {
         }
     }
 
-    /// Answers all requests from now on. A second call changes nothing.
+    /// Serves all requests from now on. A second call changes nothing.
     pub fn open(&self, opened: GatewayServices) {
         if self.opened.set(opened).is_ok() {
             self.health.enter(HealthStage::Ready);
@@ -137,7 +137,7 @@ impl Gateway {
         self.records.unreadable(peer, status);
     }
 
-    /// The number of requests that panicked. Each was answered with 500 and is in the log.
+    /// The number of requests that panicked. Each got a 500 and is in the log.
     pub fn panics(&self) -> u64 {
         self.panics.load(Ordering::Relaxed)
     }
@@ -154,7 +154,7 @@ impl Gateway {
         self.options.store(Arc::new(options));
     }
 
-    /// Answers one request from `peer`, on a connection that may have an outlet. The request is
+    /// Serves one request from `peer`, on a connection that may have an outlet. The request is
     /// logged when the body of the response has been sent or is dropped.
     pub(crate) async fn respond(
         self: &Arc<Self>,
@@ -223,7 +223,7 @@ impl Gateway {
         response.map(|body| LoggedBody::new(body, report))
     }
 
-    /// Identifies the client, checks its rights, and runs the endpoint's handler.
+    /// Identifies the client, checks its permissions, and runs the endpoint's handler.
     async fn answer(
         &self,
         ClientConnection { peer, outlet }: ClientConnection<'_>,
@@ -337,7 +337,7 @@ impl Gateway {
         }
     }
 
-    /// The page for browsers that a request is for, if there are any.
+    /// The web UI page that a request is for, if the web UI is enabled.
     fn page(&self, head: &Parts) -> Option<PageRoute> {
         let options = self.options.load();
         let is_read = matches!(head.method, Method::GET | Method::HEAD);
@@ -377,7 +377,7 @@ struct ClientConnection<'a> {
     outlet: Option<ZeroCopyQueue>,
 }
 
-/// Whether a request is about the process itself, which answers it from its beginning on.
+/// Whether a request is about the process itself, which serves it from the moment it starts.
 fn is_of_process(route: &Result<Route, RouteError>) -> bool {
     matches!(route, Ok(Route::Live | Route::Ready | Route::Started))
 }

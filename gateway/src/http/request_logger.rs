@@ -1,5 +1,5 @@
-//! Logs a request when it is over: one access line for every request, one audit line for every
-//! change and every denial.
+//! Logs a request when it is over: one access log line for every request, one audit log line for
+//! every change and every denial.
 
 use std::{
     net::SocketAddr,
@@ -52,9 +52,9 @@ pub(super) struct RequestLogger {
     request: RequestId,
     head: Arc<Parts>,
     began: Instant,
-    /// 0 if the client went away before the answer.
+    /// 0 if the client went away before the response.
     status: u16,
-    /// Whether a refusal is a denial. Without a refusal, the status tells.
+    /// Whether a refusal is a denial. Without a refusal, the status decides.
     denied: Option<bool>,
     body_bytes: u64,
     /// The endpoint, if the path has one.
@@ -62,7 +62,7 @@ pub(super) struct RequestLogger {
     repository: Option<RepositoryName>,
     /// The time until the request got to the registry, if it did.
     passed: Option<Duration>,
-    /// The time until the answer began.
+    /// The time until the response began.
     answered: Duration,
     waited: BodyWaitTime,
     trace: Option<TraceParent>,
@@ -132,7 +132,7 @@ impl RequestLogger {
         }
     }
 
-    /// The parts of the time until the answer began.
+    /// The parts of the time until the response began.
     fn phases(&self) -> RequestLatency {
         let (access, client) = (self.passed.unwrap_or(self.answered), self.waited.total());
         RequestLatency { access, client, registry: self.answered.saturating_sub(access + client) }

@@ -7,7 +7,7 @@ use zot_oci::Tag;
 
 use super::RuledRepository;
 
-/// The most images that are looked at, the newest first.
+/// The maximum number of images that are checked, the newest first.
 const IMAGES_MAX: usize = 20;
 
 /// A tag whose index has more entries is not suggested, because all of its images would be in memory.
@@ -15,7 +15,7 @@ const INDEX_ENTRIES_MAX: usize = 50;
 
 impl RuledRepository<'_> {
     /// Returns the newest tag whose images all meet the rules that refuse pulls. Of a repository
-    /// with very many tags, only the first page is looked at.
+    /// with very many tags, only the first result page is checked.
     pub(super) async fn newest_allowed_tag(&self) -> Result<Option<Tag>> {
         let page = PageRequest::first(PAGE_ENTRIES_MAX);
         let mut tags = self.registry.list_images(self.cx, self.name, &page).await?.entries;

@@ -1,9 +1,9 @@
-//! Decides whether an image meets the rules for pulls of its repository: `requireSignature`,
+//! Decides whether an image meets its repository's pull policies: `requireSignature`,
 //! `vulnerabilities` and others in `http.accessControl`.
 //!
-//! [`PullRuleJudge`] asks the registry for what a rule needs to know, and remembers the verdicts for
-//! some seconds: a pull of an image that was pulled a moment ago costs a look into a map. `images`
-//! says which manifests are images, and `vulnerabilities` weighs the findings of a scan.
+//! [`PullRuleJudge`] reads what a policy needs from the registry, and caches the verdicts for a few
+//! seconds: a repeated pull of an image costs one map lookup. `images` decides which manifests are
+//! images, and `vulnerabilities` evaluates the findings of a scan.
 
 mod allowed_tag;
 mod images;
@@ -36,7 +36,7 @@ use crate::http::ImageSignatureVerifier;
 pub use self::report::{CheckedRule, PullRuleReport, RefusedImage};
 pub(crate) use self::verdicts::LastPass;
 
-/// A repository with rules for pulls, and how to read from it.
+/// A repository with pull policies, and how to read from it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RuledRepository<'a> {
     pub(crate) registry: &'a dyn Registry,
@@ -100,7 +100,7 @@ impl RuleVerdict {
 pub struct PullRuleJudge {
     verdicts: VerdictCache,
     notices: RuleNotices,
-    /// The newest allowed tag of repositories, and when it was looked for.
+    /// The newest allowed tag of repositories, and when it was searched for.
     allowed_tags: Mutex<HashMap<RepositoryName, (Instant, Option<Tag>)>>,
 }
 
@@ -111,7 +111,7 @@ impl PullRuleJudge {
     /// Returns what a rule says about an image, if that is known from a moment ago.
     ///
     /// # Errors
-    /// The registry does not tell which keys are trusted.
+    /// The registry cannot report which keys are trusted.
     pub(crate) async fn recall(
         &self,
         repository: &RuledRepository<'_>,
@@ -130,7 +130,7 @@ impl PullRuleJudge {
     /// Finds out what a rule says about an image. A refusal names another tag.
     ///
     /// # Errors
-    /// The registry does not answer.
+    /// The registry does not respond.
     #[boxed]
     pub(crate) async fn judge(
         &self,
@@ -294,7 +294,7 @@ impl RuledRepository<'_> {
     async fn read_scan(&self, image: Digest, whole: bool) -> Result<Option<ScanReport>> {
         let found = match self.registry.find_scans(self.cx, self.name, &[image], whole).await {
             Ok(found) => found,
-            // Another registry has it, and nothing of it is here yet.
+            // An upstream has it, and nothing of it is here yet.
             Err(RegistryError::NameUnknown { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };

@@ -1,4 +1,4 @@
-//! Tells administrators what the rules for pulls refuse, or would refuse without a dry run.
+//! Logs and counts what pull policies refuse, or would refuse if they were not a dry run.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -9,7 +9,7 @@ use zot_config::http::pull_rules::PullRule;
 use zot_metrics::Counters;
 use zot_oci::{Digest, RepositoryName};
 
-/// How long nothing more is told about an image and a rule. Clusters try again and again.
+/// How long nothing more is logged about an image and a rule. Clusters retry again and again.
 const QUIET_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// The notices that are remembered. Further ones are repeated sooner.
@@ -21,7 +21,7 @@ static REFUSED: Counters<2> = Counters::new(
     ["rule", "dry_run"],
 );
 
-/// The images and rules that were told of lately.
+/// The images and rules that were logged recently.
 #[derive(Debug)]
 pub(super) struct RuleNotices(Mutex<LruCache<(RepositoryName, Digest, PullRule), Instant>>);
 

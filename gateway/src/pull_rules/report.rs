@@ -1,4 +1,4 @@
-//! Applies the rules for pulls of a configuration to the images of a registry, for the command line.
+//! Applies the configured pull policies to the images of a registry, for the command line.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -93,7 +93,7 @@ impl PullRuleReport {
     /// Says which rules hold for an image, or for each image of an index, and why.
     ///
     /// # Errors
-    /// The image does not exist, or the registry does not answer.
+    /// The image does not exist, or the registry does not respond.
     #[boxed]
     pub async fn of_image(
         &self,
@@ -120,7 +120,7 @@ impl PullRuleReport {
     /// Lists the tagged images that were pulled and are refused by now, the last pull first.
     ///
     /// # Errors
-    /// The registry does not answer.
+    /// The registry does not respond.
     #[boxed]
     pub async fn refused(&self) -> anyhow::Result<Vec<RefusedImage>> {
         let catalog = internal_for(self.claims.as_deref(), || GrantedRights::Catalog);

@@ -1,4 +1,4 @@
-//! Verdicts on images, remembered for some seconds.
+//! Verdicts on images, cached for a few seconds.
 
 use std::{num::NonZeroUsize, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ pub(super) const ALLOWED_FOR: Duration = Duration::from_secs(3);
 /// How long it counts as refused. The search for a tag that is allowed costs more than a pull.
 pub(super) const REFUSED_FOR: Duration = Duration::from_secs(10);
 
-/// How long pulls of an image that has passed need no look at the verdicts and the trusted keys.
+/// How long pulls of an image that has passed skip checking the verdicts and the trusted keys.
 const UNCHECKED_FOR: Duration = Duration::from_millis(100);
 
 /// The verdicts that are kept: about 8 MiB.

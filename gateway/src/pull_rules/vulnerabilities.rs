@@ -1,11 +1,12 @@
-//! Weighs the known vulnerabilities of an image by a rule for pulls.
+//! Evaluates the known vulnerabilities of an image against a pull policy.
 
 use std::fmt;
 
 use zot_config::http::pull_rules::{CalendarDate, RefusedSeverity, VulnerabilityRule};
 use zot_findings::{ScanReport, Severity, Vulnerability};
 
-/// The most vulnerabilities that a refusal describes, and the most packages of each.
+/// The maximum number of vulnerabilities that a refusal describes, and the maximum number of
+/// packages of each.
 const SHOWN_MAX: usize = 5;
 const PACKAGES_MAX: usize = 3;
 

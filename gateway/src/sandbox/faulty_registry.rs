@@ -19,17 +19,17 @@ use super::held;
 /// The fault or peculiarity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RegistryFault {
-    /// Looking at a manifest panics.
+    /// Reading a manifest panics.
     Panic,
-    /// Looking at a manifest fails.
+    /// Reading a manifest fails.
     Internal,
-    /// Looking at a manifest fails for now.
+    /// Reading a manifest fails for now.
     Unavailable,
     /// Blobs end too early.
     ShortBlobs,
     /// Blobs stop after their first bytes.
     StuckBlobs,
-    /// Looking at a manifest waits until the test lets it go on.
+    /// Reading a manifest waits until the test lets it go on.
     Held,
     /// The kernel holds most bytes of blobs: in files and in pipes, with bytes in memory between
     /// them.

@@ -210,12 +210,12 @@ impl GatewaySandbox {
         reply.header("location").to_owned()
     }
 
-    /// Tells the server to stop, without waiting.
+    /// Signals the server to stop, without waiting.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// Stops the server and tells how it ended.
+    /// Stops the server and returns how it ended.
     pub(crate) async fn stopped(self) -> DrainResult {
         self.stop.cancel();
         drop(self.client);

@@ -1,4 +1,4 @@
-//! A registry that records for which user it is called. It can fail instead of answering.
+//! A registry that records for which user it is called. It can fail instead of responding.
 
 use bytes::Bytes;
 use std::{fmt, sync::Arc, time::Duration};
@@ -15,7 +15,7 @@ use zot_oci::{
     ByteRange, Descriptor, Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag,
 };
 
-/// The answers to looking at blobs and users, and to finishing uploads.
+/// The responses to reading blobs and users, and to finishing uploads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SimulatedAnswer {
     Given,
@@ -23,7 +23,7 @@ pub(crate) enum SimulatedAnswer {
     Refused,
     /// This node does not reach the storage.
     CutOff,
-    /// The call succeeds, but its answer is lost.
+    /// The call succeeds, but its response is lost.
     Lost,
 }
 

@@ -33,18 +33,18 @@ use crate::{
     zero_copy_queue::ZeroCopyQueue,
 };
 
-/// The most bytes of a request's head. The longest path and a large token fit.
+/// The maximum number of bytes of a request's head. The longest path and a large token fit.
 const HEAD_BYTES_MAX: usize = 32 * 1024;
-/// The most bytes that are read ahead or buffered for writing on an HTTP/1 connection. Uploads
-/// arrive in pieces of at most this size.
+/// The maximum number of bytes that are read ahead or buffered for writing on an HTTP/1 connection.
+/// Uploads arrive in pieces of at most this size.
 const BUFFER_BYTES_MAX: usize = 256 * 1024;
-/// The most bytes that a client may send ahead on one HTTP/2 stream, and on all streams of a
-/// connection together.
+/// The maximum number of bytes that a client may send ahead on one HTTP/2 stream, and on all
+/// streams of a connection together.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// The largest HTTP/2 frame. Larger frames have less overhead; smaller ones let streams take turns.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
-/// The most concurrent requests on one HTTP/2 connection.
+/// The maximum number of concurrent requests on one HTTP/2 connection.
 const STREAMS_MAX: u32 = 128;
 /// The interval of pings on a silent HTTP/2 connection, which find out whether the client is still
 /// there.
@@ -207,8 +207,8 @@ impl ConnectionHandler {
     }
 }
 
-/// The status that hyper answered by itself, if that ended the connection. For HTTP/2, hyper does
-/// not report it.
+/// The status that hyper sent by itself, if that ended the connection. For HTTP/2, hyper does not
+/// report it.
 fn refused_with(error: &hyper::Error) -> Option<StatusCode> {
     if error.is_parse_too_large() {
         Some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
@@ -246,8 +246,8 @@ fn http1() -> http1::Builder {
     builder
 }
 
-/// The client answers a ping only after it has taken all bytes before it, so it may take as long
-/// for that as for the next bytes of a response.
+/// The client acknowledges a ping only after it has taken all bytes before it, so it may take as
+/// long for that as for the next bytes of a response.
 fn http2(pong_within: Duration) -> http2::Builder<TokioExecutor> {
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder

@@ -27,7 +27,7 @@ use crate::{
 /// How long a connection lasts at least that was made while this gateway reached no node.
 const CONNECT_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// Answers one request, on a connection that may have an outlet.
+/// Serves one request, on a connection that may have an outlet.
 pub(super) async fn answer(
     gateway: Arc<Gateway>,
     peer: Arc<ClientPeer>,

@@ -1,4 +1,4 @@
-//! The files that the ways to log in need.
+//! The files that the authentication methods need.
 
 use super::NamedFile;
 use crate::ConfigError;
@@ -43,7 +43,7 @@ fn of_way(way: LoginWay<'_>, path: &KeyPath) -> Vec<NamedFile> {
             }
             files
         }
-        // `http.tls` names the authority of client certificates.
+        // `http.tls` names the CA of client certificates.
         LoginWay::ApiKey | LoginWay::Certificate(_) => Vec::new(),
     }
 }

@@ -1,4 +1,4 @@
-//! Programs that scan images: their environment, and whether this machine has them.
+//! Vulnerability scanners: their environment, and whether they are installed on this machine.
 
 use std::env;
 use std::fs;
@@ -9,7 +9,7 @@ use crate::key_path::KeyPath;
 use crate::report::ConfigWarning;
 use crate::{Config, ServerProgram};
 
-/// Variables that every program may have.
+/// Variables that every child process may have.
 const COMMON: [&str; 9] = [
     "PATH",
     "HTTP_PROXY",
@@ -39,14 +39,14 @@ pub fn for_scanners() -> Vec<(String, String)> {
 }
 
 impl Config {
-    /// Warns if `part` of the registry scans images, and this machine lacks the program for that.
-    /// The registry starts without it.
+    /// Warns if `part` of the registry scans images, and this machine lacks the scanner. The
+    /// registry starts without it.
     #[must_use]
     pub fn missing_scanner(&self, part: ServerProgram) -> Option<ConfigWarning> {
         let search =
             self.extensions.search.as_ref().filter(|search| search.enable && part.stores())?;
         let cve = search.cve.as_ref()?;
-        // The words for scanners are the names of their programs.
+        // The configuration values for scanners are the names of their binaries.
         let named = || (PathBuf::from(cve.scanner.as_str()), "scanner");
         let (program, key) = cve.program.clone().map_or_else(named, |program| (program, "program"));
         let message = format!(
@@ -58,7 +58,7 @@ impl Config {
     }
 }
 
-/// Whether a program can be started. A name without a directory is looked for in `PATH`.
+/// Whether a binary can be executed. A name without a directory is searched in `PATH`.
 fn is_installed(program: &Path) -> bool {
     let is_program = |file: &Path| {
         fs::metadata(file)

@@ -1,4 +1,4 @@
-//! The services that a process needs to serve, and the addresses that the file gives them.
+//! The external services that a process needs, and their configured addresses.
 
 use crate::external_service::ExternalService;
 use crate::http::auth::{LoginWay, SessionDriver};
@@ -8,7 +8,7 @@ use crate::{Config, ServerProgram};
 
 impl Config {
     /// The services that `part` of the registry needs and whose addresses are in the file, and the
-    /// sinks of events. Other registries and login providers are not among them, because a process
+    /// sinks of events. Upstreams and identity providers are not among them, because a process
     /// serves without them.
     #[must_use]
     pub fn services(&self, part: ServerProgram) -> Vec<ExternalService> {

@@ -1,4 +1,4 @@
-//! `extensions.events`: notifications about changes.
+//! `extensions.events`: webhooks and NATS events.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -119,7 +119,7 @@ impl SinkKind {
     }
 }
 
-/// The most sinks. Each change of an image writes an event for each of them.
+/// The maximum number of sinks. Each change of an image writes an event for each of them.
 const SINKS_MAX: usize = 8;
 
 impl EventsConfig {

@@ -1,4 +1,4 @@
-//! `extensions.metrics`: metrics for monitoring.
+//! `extensions.metrics`: Prometheus metrics.
 
 use crate::cluster::check_address;
 use crate::key_path::KeyPath;

@@ -114,7 +114,7 @@ section! {
 }
 
 impl TrustConfig {
-    /// Whether signatures of any program are verified.
+    /// Whether signatures of any signing tool are verified.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.enable && (self.cosign || self.notation)
@@ -158,7 +158,7 @@ impl ExtensionsConfig {
         self.replication.as_ref().filter(|replication| replication.enable)
     }
 
-    /// Whether nodes verify signatures, to decide about new images of other registries.
+    /// Whether nodes verify signatures, to decide about new upstream images.
     #[must_use]
     pub fn verifies_new_images(&self) -> bool {
         self.sync.iter().flat_map(SyncConfig::trusted_cooldowns).next().is_some()

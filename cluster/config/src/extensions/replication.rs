@@ -1,5 +1,4 @@
-//! `extensions.replication`: keeps this registry in step with other sites, and pushes to other
-//! registries.
+//! `extensions.replication`: multi-site replication, and push replication to other registries.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use crate::setting::section::section;
 use crate::setting::word::words;
 use crate::{pattern, url};
 
-/// The most sites and targets together. Each adds a row to the transaction of a push.
+/// The maximum number of sites and targets together. Each adds a row to the transaction of a push.
 const PEERS_MAX: usize = 16;
 /// The longest name of a site or a target.
 const NAME_BYTES_MAX: usize = 63;

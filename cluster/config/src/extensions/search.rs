@@ -1,4 +1,4 @@
-//! `extensions.search`: search, and scans for known vulnerabilities.
+//! `extensions.search`: search and vulnerability scanning.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -66,7 +66,7 @@ words! {
 }
 
 words! {
-    /// A program that finds known vulnerabilities.
+    /// A vulnerability scanner.
     pub enum ScannerName {
         /// Aqua Security's Trivy.
         "trivy" => Trivy,
@@ -86,7 +86,7 @@ section! {
 }
 
 words! {
-    /// The format of a bill of materials.
+    /// The format of an SBOM.
     pub enum SbomFormat {
         /// SPDX in JSON.
         "spdx-json" => SpdxJson,

@@ -1,7 +1,7 @@
-//! `extensions.traces`: traces of requests, sent by OpenTelemetry's protocol.
+//! `extensions.traces`: request traces, exported with OTLP.
 //!
-//! OpenTelemetry has standard variables for what the configuration does not say. Those about
-//! sending are read here, and the library reads the others.
+//! OpenTelemetry's standard environment variables supply what the configuration omits. Those for
+//! the exporter are read here, and the library reads the others.
 
 use std::env;
 use std::path::PathBuf;
@@ -56,7 +56,7 @@ pub struct TraceCollector {
     pub endpoint: Option<String>,
     /// The longest wait for it.
     pub timeout: Duration,
-    /// File with the authority of its certificate; the system's if absent.
+    /// CA certificate file that verifies it; the system's CAs if absent.
     pub ca_cert_file: Option<PathBuf>,
     /// Files with the registry's certificate and the key of that.
     pub identity: Option<(PathBuf, PathBuf)>,

@@ -1,4 +1,4 @@
-//! `http.accessControl`: the rights of users and groups.
+//! `http.accessControl`: the permissions of users and groups.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +116,7 @@ section! {
 }
 
 impl AccessControl {
-    /// Checks the rules. `others_tell_groups` says whether logins tell groups too.
+    /// Checks the rules. `others_provide_groups` says whether authentication provides groups too.
     pub(super) fn check(
         &self,
         can_log_in: bool,
@@ -182,7 +182,7 @@ impl AccessControl {
 }
 
 impl AccessControl {
-    /// The rules for pulls, by the pattern of their repositories.
+    /// The pull policies, by the pattern of their repositories.
     pub(crate) fn pull_rules(&self) -> impl Iterator<Item = (&String, PullRules)> {
         self.repositories.iter().filter_map(|(glob, policies)| Some((glob, policies.pull_rules()?)))
     }

@@ -6,7 +6,7 @@ use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::setting::section::section;
 
-/// The longest page that the processes of a cluster request from each other.
+/// The largest result page that the processes of a cluster request from each other.
 const PAGE_ENTRIES_MAX: usize = 10_000;
 
 section! {

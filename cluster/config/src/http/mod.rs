@@ -1,4 +1,4 @@
-//! `http`: address, timeouts, limits, logins and access rules.
+//! `http`: address, timeouts, limits, authentication and access control.
 
 pub mod access_control;
 pub mod auth;
@@ -30,7 +30,7 @@ use crate::setting::section::section;
 const DOCKER_SCHEMA_2: &str = "docker2s2";
 
 section! {
-    /// `http`: address, timeouts, limits, logins and access rules.
+    /// `http`: address, timeouts, limits, authentication and access control.
     pub struct HttpConfig {
         /// Address to listen on: a name, an IPv4 address or an IPv6 address. Empty and `0.0.0.0`
         /// mean all addresses, also those of IPv6.
@@ -71,21 +71,21 @@ section! {
 /// zot's default limit for a whole request. Here it limits a single wait.
 const PROGRESS: PeerTimeout = PeerTimeout::after(Duration::from_secs(60));
 
-/// nginx buffers 1 GiB of an answer by default, and takes no more until its client has all of that.
-/// At 3.6 MB/s, the client needs this time.
+/// nginx buffers 1 GiB of a response by default, and takes no more until its client has all of
+/// that. At 3.6 MB/s, the client needs this time.
 const TAKEN_WITHIN: PeerTimeout = PeerTimeout::after(Duration::from_secs(5 * 60));
 
 /// The drain timeout for a `shutdownTimeout` without a limit.
 const DRAIN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 impl HttpConfig {
-    /// The ways to log in. Passwords are checked in this order.
+    /// The authentication methods. Passwords are checked in this order.
     #[must_use]
     pub fn login_ways(&self) -> Vec<LoginWay<'_>> {
         self.auth.ways(self.tls.as_ref())
     }
 
-    /// Whether there is any way to log in.
+    /// Whether there is any authentication method.
     #[must_use]
     pub fn has_logins(&self) -> bool {
         !self.login_ways().is_empty()

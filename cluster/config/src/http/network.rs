@@ -1,4 +1,4 @@
-//! Networks of IP addresses in settings.
+//! IP networks (CIDR) in settings.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! The rules of `http.accessControl` that an image has to meet to be pulled.
+//! Pull policies: the conditions in `http.accessControl` that an image must meet to be pulled.
 
 use std::fmt;
 use std::str::FromStr;
@@ -42,7 +42,7 @@ words! {
 }
 
 words! {
-    /// The answer to pulls of images whose vulnerabilities are not known.
+    /// How to respond to pulls of images that have not been scanned.
     pub enum NotScannedPolicy {
         /// They are served.
         "serve" => Serve,
@@ -96,7 +96,7 @@ pub struct CalendarDate(NaiveDate);
 pub struct PullRules {
     /// Whether the signature of a trusted key makes an image good.
     pub require_signature: bool,
-    /// The signers without a key whose signature makes an image good.
+    /// The keyless signers whose signature makes an image good.
     pub signed_by: Vec<KeylessSignerConfig>,
     /// The builders and sources of which an image needs signed provenance.
     pub provenance: Vec<ProvenanceConfig>,

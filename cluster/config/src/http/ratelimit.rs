@@ -1,4 +1,4 @@
-//! `http.ratelimit`: limits on requests per second.
+//! `http.ratelimit`: rate limits.
 
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;

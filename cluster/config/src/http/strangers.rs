@@ -1,6 +1,5 @@
-//! Warns of rights for strangers: those of clients without a login that reach the registry from
-//! elsewhere, and those of people with an account at github.com or gitlab.com, where anyone can
-//! have one, and create organizations and groups.
+//! Warns about permissions that outsiders get: anonymous clients on other hosts, and users of
+//! github.com or gitlab.com, where anyone can create an account, an organization or a group.
 
 use std::net::IpAddr;
 
@@ -22,7 +21,7 @@ struct PublicSite {
 const GITHUB: PublicSite = PublicSite { name: "github.com", marks: "-/" };
 const GITLAB: PublicSite = PublicSite { name: "gitlab.com", marks: "-_./" };
 
-/// Checks the rights of clients without a login, if other machines reach the registry.
+/// Checks the permissions of clients without a login, if other machines reach the registry.
 pub(super) fn check_clients(http: &HttpConfig, path: &KeyPath, report: &ConfigReport) {
     if is_loopback(&http.address) {
         return;
@@ -79,7 +78,7 @@ fn is_loopback(address: &str) -> bool {
     )
 }
 
-/// Checks the rights of users who log in at public sites. `path` is that of the rules.
+/// Checks the permissions of users who log in at public sites. `path` is that of the rules.
 pub(super) fn check_public_sites(
     openid: &OpenId,
     rules: Option<&AccessControl>,

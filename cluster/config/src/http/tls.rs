@@ -1,4 +1,4 @@
-//! `http.tls`: the registry's certificate, and the authority for client certificates.
+//! `http.tls`: the registry's certificate, and the CA for client certificates.
 
 use std::path::PathBuf;
 

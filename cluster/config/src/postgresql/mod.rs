@@ -15,7 +15,8 @@ use options::ConnectionOptions;
 
 /// The longest name in PostgreSQL, in bytes.
 const NAME_BYTES_MAX: usize = 63;
-/// The most connections of one process. A server has 100 unless it is configured otherwise.
+/// The maximum number of connections of one process. A server has 100 unless it is configured
+/// otherwise.
 const CONNECTIONS_MAX: u32 = 1000;
 /// The connections of a process, unless `pool_size` sets them.
 const CONNECTIONS: u32 = 16;
@@ -66,7 +67,7 @@ pub struct PostgresDeployment {
     pub server_options: Option<String>,
     /// The TCP keepalive settings.
     pub keepalive: PostgresKeepalive,
-    /// The most connections at a time.
+    /// The maximum number of connections at a time.
     pub connections_max: usize,
     /// The schema of the tables.
     pub schema: String,
@@ -86,7 +87,7 @@ pub struct PostgresServer {
 pub struct PostgresTls {
     /// Whether TLS is used, and what is verified.
     pub mode: PostgresTlsMode,
-    /// PEM file of the authorities to verify servers with; those of the system if absent.
+    /// PEM file of the CAs to verify servers with; those of the system if absent.
     pub ca_certificates: Option<PathBuf>,
     /// PEM files with the certificate that the registry shows, and its key.
     pub certificate: Option<(PathBuf, PathBuf)>,
@@ -244,7 +245,7 @@ impl PostgresConfig {
 }
 
 impl PostgresTlsMode {
-    /// Whether servers need a certificate of a trusted authority.
+    /// Whether servers need a certificate of a trusted CA.
     #[must_use]
     pub fn verifies(self) -> bool {
         matches!(self, Self::VerifyAuthority | Self::VerifyFull)

@@ -58,7 +58,7 @@ pub enum RedisServer {
 pub struct RedisTls {
     /// Whether the server's certificate is verified.
     pub verify: bool,
-    /// PEM file of the authorities to verify it with; those of the system if absent.
+    /// PEM file of the CAs to verify it with; those of the system if absent.
     pub ca_certificates: Option<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! Sections that describe a Redis server or cluster. They have the same keys wherever they stand.
+//! Sections that describe a Redis server or cluster. They have the same keys wherever they appear.
 
 mod deployment;
 mod ineffective;

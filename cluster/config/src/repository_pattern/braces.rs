@@ -1,8 +1,8 @@
-//! The braces of patterns: a pattern stands for one without braces for each of their alternatives.
+//! Brace expansion: a pattern stands for one brace-free pattern per alternative.
 
 use super::InvalidRepositoryPattern;
 
-/// The most levels of braces in each other.
+/// The maximum number of levels of braces in each other.
 const DEPTH_MAX: usize = 16;
 
 /// Returns the pattern once for each alternative of its braces, at most `alternatives_max` times.

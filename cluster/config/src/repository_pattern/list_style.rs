@@ -1,5 +1,5 @@
-//! Patterns in lists of the configuration. They mean something else than a rule of access control
-//! in a few cases, on which users' files may rely:
+//! Patterns in lists of the configuration. They differ from access control patterns in a few cases,
+//! on which users' files may rely:
 //!
 //! - A class matches a slash, unless it excludes it: `app[^s]*` matches `app/web`.
 //! - `\` in a class is a character of it.

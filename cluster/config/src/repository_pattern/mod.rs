@@ -1,4 +1,4 @@
-//! Patterns of repository names, with the rules of zot (those of the library doublestar).
+//! Repository patterns, with zot's rules (those of the doublestar library).
 //!
 //! | pattern | matches |
 //! |---|---|
@@ -84,7 +84,8 @@ struct PatternAlternative {
 }
 
 impl PatternUse {
-    /// The most characters of a pattern. Names have 255 at most, but braces may list many.
+    /// The maximum number of characters of a pattern. Names have 255 at most, but braces may list
+    /// many.
     const fn characters_max(self) -> usize {
         match self {
             Self::KeyScope => 1024,
@@ -92,7 +93,7 @@ impl PatternUse {
         }
     }
 
-    /// The most alternatives that the braces of one pattern may multiply to.
+    /// The maximum number of alternatives that the braces of one pattern may multiply to.
     const fn alternatives_max(self) -> usize {
         match self {
             Self::KeyScope => 1024,

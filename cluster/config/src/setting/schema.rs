@@ -1,5 +1,5 @@
-//! The JSON Schema of the file, with which editors complete and check it. It has the usual forms of
-//! values, and not all that are read.
+//! The JSON Schema of the file, for completion and validation in editors. It has the usual forms of
+//! values, not all that the parser accepts.
 
 use serde_json::{Map, Value, json};
 

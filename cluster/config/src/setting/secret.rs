@@ -1,4 +1,4 @@
-//! Secrets, which no output shows.
+//! Secrets, which are masked in all output.
 
 use std::fmt;
 use std::path::Path;

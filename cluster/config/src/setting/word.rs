@@ -1,4 +1,4 @@
-//! Settings whose values are fixed words.
+//! Settings whose values are an enumeration of words.
 
 /// Declares an enum as a table of words and variants. Logs show the first word of a variant; files
 /// may use any.

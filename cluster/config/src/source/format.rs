@@ -1,4 +1,4 @@
-//! The formats of a configuration, and the places of syntax errors.
+//! The configuration file formats, and the positions of syntax errors.
 
 use std::path::Path;
 
@@ -136,7 +136,7 @@ fn strange_blank(line: &str, separates: impl Fn(&str) -> bool) -> Option<(usize,
     ))
 }
 
-/// Returns the first finding of `find`, which tells its byte in a line and a message.
+/// Returns the first finding of `find`, which returns its byte offset in a line and a message.
 fn find_in_lines(
     text: &str,
     find: impl Fn(&str) -> Option<(usize, &'static str)>,

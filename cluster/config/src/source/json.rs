@@ -1,4 +1,4 @@
-//! JSON as people write it: with comments, and with a comma after the last entry.
+//! Lenient JSON: with comments and trailing commas.
 
 /// Blanks out what JSON itself does not have: `//`, `#` and `/* */` comments, commas before a
 /// closing bracket, and the special spaces that come along when text is copied from a web page.

@@ -1,4 +1,4 @@
-//! Reads a file into a tree of values, without looking at their meaning.
+//! Reads a file into a tree of values, without interpreting them.
 
 pub(crate) mod format;
 mod json;

@@ -56,7 +56,7 @@ const DEVELOPMENT_STORAGE: &str = "AccountName=devstoreaccount1;\
     AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==;\
     BlobEndpoint=http://127.0.0.1:10000/devstoreaccount1";
 
-/// The ways to log in.
+/// The authentication methods.
 const CREDENTIALS: [&str; 3] = ["shared_key", "client_secret", "default_credentials"];
 
 impl AzureConfig {
@@ -95,7 +95,7 @@ impl AzureConfig {
         let in_host = host.split_once('.').filter(|_| host.contains(".blob."));
         // Emulators have the account in the path.
         let in_path = path.split('/').next().filter(|account| !account.is_empty());
-        // A custom domain does not tell the account. Only a key needs its real name, to sign.
+        // A custom domain does not reveal the account. Only a key needs its real name, to sign.
         let domain = self.account_key.is_none().then_some(host);
         in_host.map(|(account, _)| account).or(in_path).or(domain).map(str::to_owned)
     }

@@ -40,8 +40,8 @@ pub(crate) struct BucketPlace {
     /// The address of the service, if the configuration has one: two services may have buckets with
     /// the same name.
     pub(crate) endpoint: Option<String>,
-    /// The bucket as a URL, such as `s3://images`. It tells the bucket from all others of the
-    /// service, and from those of other drivers.
+    /// The bucket as a URL, such as `s3://images`. It distinguishes the bucket from all others of
+    /// the service, and from those of other drivers.
     pub(crate) bucket: String,
     /// The prefix of every key, without slashes around it.
     pub(crate) prefix: String,

@@ -18,9 +18,9 @@ pub(crate) trait DriverSection {
     /// Reports wrong settings. Only called if the registry would use the driver.
     fn check(&self, path: &KeyPath, report: &ConfigReport);
 
-    /// The keys with their values that tell the data of this store from those of every other one at
-    /// the same service. The bucket and its metadata remember them, and refuse a process with other
-    /// ones. Addresses and credentials are not among them, because they may change.
+    /// The keys with their values that distinguish the data of this store from that of every other
+    /// one at the same service. The bucket and its metadata remember them, and refuse a process
+    /// with other ones. Addresses and credentials are not among them, because they may change.
     fn identity(&self) -> Vec<(&'static str, String)>;
 
     /// The services whose addresses are in the section. None if the addresses follow from other

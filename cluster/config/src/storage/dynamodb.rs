@@ -97,7 +97,7 @@ impl DriverSection for DynamoDb {
     }
 
     fn identity(&self) -> Vec<(&'static str, String)> {
-        // Other services tell their tables apart by the endpoint.
+        // Other services distinguish their tables by the endpoint.
         let is_amazons =
             given(&self.endpoint).is_none_or(|endpoint| endpoint.contains("amazonaws.com"));
         let region = given(&self.region).filter(|_| is_amazons).map(|region| ("region", region));

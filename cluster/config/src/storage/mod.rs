@@ -1,4 +1,4 @@
-//! `storage`: the stores of images, and the rules for removing them.
+//! `storage`: the image stores, and their garbage collection and retention settings.
 
 pub(crate) mod azure;
 pub(crate) mod blob_cache;

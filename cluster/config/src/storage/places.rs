@@ -1,5 +1,5 @@
-//! The places of stores. Refuses different remote stores that share objects in a bucket or rows in
-//! a table.
+//! The locations of stores. Refuses different remote stores that share objects in a bucket or rows
+//! in a table.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `storage.quotas`: how much space groups of repositories may use.
+//! `storage.quotas`: storage quotas for groups of repositories.
 
 use crate::key_path::KeyPath;
 use crate::pattern;

@@ -1,4 +1,4 @@
-//! `storage.retention`: rules for the tags and untagged manifests to keep.
+//! `storage.retention`: retention policies for tags and untagged manifests.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Refuses stores whose root directories are the same or lie inside each other.
+//! Refuses stores whose root directories are the same or nested.
 
 use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};

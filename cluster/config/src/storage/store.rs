@@ -77,7 +77,7 @@ impl StoreConfig {
     }
 
     /// The database with the metadata, which all processes of a cluster reach; none if the metadata
-    /// are on the local disk.
+    /// is on the local disk.
     #[must_use]
     pub fn database(&self) -> Option<&CacheDriver> {
         self.cache_driver

@@ -1,4 +1,4 @@
-//! A daily span of time in UTC.
+//! A daily time window in UTC.
 
 use serde_json::Value;
 

@@ -24,9 +24,9 @@ pub(crate) fn below(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The warnings that these files may cause: about clusters
-/// with local disks or without Redis, about published secrets, which users replace, and about the
-/// cluster of compose.yaml, which lets in its own machine only.
+/// The warnings that these files may cause: about clusters with local disks or without Redis, about
+/// published secrets, which users replace, and about the cluster of compose.yaml, which accepts
+/// local connections only.
 fn is_meant(path: &str, example: &Path) -> bool {
     let is_of = |folder: &str| example.to_string_lossy().contains(folder);
     match path {

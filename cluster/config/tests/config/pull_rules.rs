@@ -1,4 +1,4 @@
-//! Rules for pulls in `http.accessControl`.
+//! Pull policies in `http.accessControl`.
 
 use crate::{good, rules::only_problem};
 
@@ -8,7 +8,7 @@ fn warned(text: &str) -> Vec<String> {
     warnings.iter().map(|warning| format!("{}: {}", warning.path, warning.message)).collect()
 }
 
-/// A configuration with these rules for pulls, and with all that they need.
+/// A configuration with these pull policies, and with all that they need.
 fn with_pull_rules(rules: &str) -> String {
     let access =
         format!(r#"{{"repositories": {{"prod/**": {{"anonymousPolicy": ["read"], {rules}}}}}}}"#);

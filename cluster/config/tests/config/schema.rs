@@ -8,7 +8,7 @@ use zot_config::{Config, plain_json};
 
 use crate::examples::{below, root};
 
-/// Returns a function that tells why a file does not fit the schema.
+/// Returns a function that explains why a file does not fit the schema.
 fn schema() -> impl Fn(&Value) -> Option<String> {
     let (mut schemas, mut compiler) = (Schemas::new(), Compiler::new());
     compiler.add_resource("schema.json", Config::json_schema()).unwrap();

@@ -1,4 +1,4 @@
-//! Settings of sessions and login providers.
+//! Session and identity provider settings.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Rules of logins and rights.
+//! Validation of authentication and access control.
 
 use crate::{
     good, http, problems,

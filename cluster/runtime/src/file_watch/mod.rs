@@ -1,5 +1,5 @@
-//! Watches files that must be read again when they change: written in place, replaced by a rename,
-//! or behind a replaced link.
+//! Watches files that must be reloaded when they change: written in place, replaced by a rename, or
+//! behind a replaced symlink.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl FileWatch {
     /// Calls `changed` whenever the files have changed and then stayed the same for one `poll`,
     /// until cancelled.
     ///
-    /// The pause gives other programs time to replace several files, or to write one in pieces.
+    /// The pause gives other processes time to replace several files, or to write one in pieces.
     /// `changed` may block. It is called once for each state of the files, even if it fails.
     pub async fn watch(
         self: Arc<Self>,

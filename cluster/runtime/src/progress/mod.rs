@@ -1,5 +1,4 @@
-//! Timeouts on progress, not on duration: a transfer may take days, but must neither stop nor
-//! trickle.
+//! Idle timeouts and minimum rates: a transfer may take days, but must neither stall nor trickle.
 
 mod io;
 mod pace;

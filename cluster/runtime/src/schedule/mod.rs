@@ -1,5 +1,5 @@
-//! Background jobs: run by period and by signal, one run of a job at a time, in this process or in
-//! the whole cluster.
+//! Background jobs: run periodically or on a trigger, one run of a job at a time, in this process
+//! or in the whole cluster.
 
 mod journal;
 mod log;

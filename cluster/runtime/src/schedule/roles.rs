@@ -20,7 +20,7 @@ pub trait ProcessRoles: Send + Sync + Debug {
     fn format(&self) -> u32;
 }
 
-/// The lease of a job: the right to run it, as long as it is kept.
+/// The lease of a job: permission to run it, as long as it is kept.
 #[async_trait]
 pub trait RenewableLease: Send + Sync + Debug {
     /// The epoch of the lease, greater than that of all earlier leases of the job.

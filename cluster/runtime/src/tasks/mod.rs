@@ -104,8 +104,8 @@ impl BackgroundTasks {
         self.0.panics.load(Ordering::Relaxed)
     }
 
-    /// Tells every task to stop and waits. At the deadline, it aborts the tasks that still run, and
-    /// returns their names.
+    /// Signals every task to stop and waits. At the deadline, it aborts the tasks that still run,
+    /// and returns their names.
     pub async fn shutdown(&self, deadline: Duration) -> Vec<String> {
         self.0.stop.cancel();
         self.0.tracker.close();

@@ -1,4 +1,4 @@
-//! The log of requests, one line for each. It is formatted by hand, because it has more lines than
+//! The access log, one line per request. It is formatted by hand, because it has more lines than
 //! everything else.
 
 use std::fmt::Display;
@@ -11,7 +11,8 @@ use super::line::{JsonLine, with_buffer};
 use super::secrets::{MASK, is_secret_header, masked_target};
 use super::writer::LogWriter;
 
-/// The most bytes of headers in one line. Later headers are omitted, and `headersTruncated` is set.
+/// The maximum number of bytes of headers in one line. Later headers are omitted, and
+/// `headersTruncated` is set.
 const HEADERS_BYTES_MAX: usize = 16 * 1024;
 
 /// A request and its response.
@@ -42,14 +43,14 @@ pub struct AccessLine<'a> {
 /// Requests that take at least this long are slow.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// The parts of a request's latency. The rest is the time for sending the answer.
+/// The parts of a request's latency. The rest is the time for sending the response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestLatency {
-    /// Checking who the client is, and what it may do.
+    /// Authentication and authorization.
     pub access: Duration,
     /// Waiting for the client's body.
     pub client: Duration,
-    /// Waiting for the registry, until the answer began.
+    /// Waiting for the registry, until the response began.
     pub registry: Duration,
 }
 

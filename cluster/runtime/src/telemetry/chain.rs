@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::fmt;
 
-/// The most causes that are written, because a chain may loop.
+/// The maximum number of causes that are written, because a chain may loop.
 const REASONS_MAX: usize = 16;
 
 /// Displays an error followed by each of its sources: `open blob: permission denied`. Some errors
@@ -64,7 +64,7 @@ mod tests {
             told(&["ask a: connect: refused", "connect: refused", "refused (os error 111)"]),
             "ask a: connect: refused: refused (os error 111)"
         );
-        // As tonic tells that a server cannot be reached.
+        // The way tonic reports an unreachable server.
         assert_eq!(
             told(&["no answer", "refused", "transport error", "refused"]),
             "no answer: refused"

@@ -24,7 +24,7 @@ const LINGER_MILLIS: u64 = 10;
 /// The format of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// One JSON object a line, for programs.
+    /// One JSON object per line, for machines.
     Json,
     /// Text, for people.
     Text,

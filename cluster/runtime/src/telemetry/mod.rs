@@ -1,4 +1,4 @@
-//! Structured logs in zot's format, one JSON object a line. A thread of its own writes them, so
+//! Structured logs in zot's format, one JSON object per line. A dedicated thread writes them, so
 //! that no request waits for the log. On a terminal, that thread converts them to text.
 
 mod access;

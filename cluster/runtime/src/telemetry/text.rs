@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use serde_json::{Map, Value};
 
-/// Fields that only programs need.
+/// Fields that only machines need.
 const FOR_PROGRAMS: [&str; 3] = ["caller", "component", "module"];
 
 /// The field with the whole configuration, which is shown at level debug only.
@@ -47,7 +47,7 @@ fn readable(line: &[u8]) -> String {
     text
 }
 
-/// Writes a request and its answer: `GET /v2/ 200 0.213ms 127.0.0.1:41234 alice`.
+/// Writes a request and its response: `GET /v2/ 200 0.213ms 127.0.0.1:41234 alice`.
 fn push_request(text: &mut String, fields: &Map<String, Value>) {
     let parts = ["method", "path", "statusCode", "latency", "clientIP", "username"];
     let parts: Vec<String> = parts.iter().filter_map(|key| fields.get(*key)).map(shown).collect();

@@ -16,7 +16,7 @@ pub use source::TlsSource;
 pub use trusted::TrustedCertificates;
 pub use verifier::client_of_any_server;
 
-/// The largest PEM file, in bytes. A bundle of all public authorities is a fifth of it.
+/// The largest PEM file, in bytes. A bundle of all public CAs is a fifth of it.
 pub const PEM_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The files for the TLS of a server.

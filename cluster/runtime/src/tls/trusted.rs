@@ -1,9 +1,8 @@
 //! Certificates that the configuration names as trusted.
 //!
-//! Most belong to authorities. But `openssl req -x509` makes a certificate that signs itself and
-//! claims to be an authority, and people use it for a server or a client directly. The usual
-//! verification refuses such a certificate, so it is accepted here if it is exactly one that is
-//! named.
+//! Most are CA certificates. But `openssl req -x509` makes a self-signed certificate that is marked
+//! as a CA, and people use it directly for a server or a client. Standard verification refuses such
+//! a certificate, so it is accepted here if it exactly matches a configured one.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -60,8 +59,8 @@ impl TrustedCertificates {
         Self::new(load::parse_certificates(pem, place)?, place)
     }
 
-    /// Returns the authorities of this system, which may have none. They are read once for the
-    /// whole process.
+    /// Returns the CAs of this system, which may have none. They are read once for the whole
+    /// process.
     pub fn of_system() -> Self {
         static SYSTEM: LazyLock<TrustedCertificates> =
             LazyLock::new(TrustedCertificates::load_system);
@@ -167,8 +166,8 @@ impl TrustedCertificates {
         .or_else(|refusal| self.accept_named(shown.certificate, shown.now, refusal))
     }
 
-    /// Accepts a certificate that authorities do not vouch for, if it is exactly one of these and
-    /// within its dates. Returns `refusal` otherwise.
+    /// Accepts a certificate that does not chain to a CA, if it is exactly one of these and within
+    /// its dates. Returns `refusal` otherwise.
     fn accept_named(
         &self,
         shown: &CertificateDer<'_>,
@@ -235,8 +234,8 @@ impl AcceptServer for AnyName {
 struct ClientVerifier {
     by_authority: Arc<dyn ClientCertVerifier>,
     trusted: TrustedCertificates,
-    /// Whether clients are servers too. They show one certificate in both roles, and most
-    /// authorities make it for servers only.
+    /// Whether clients are servers too. They show one certificate in both roles, and most CAs make
+    /// it for servers only.
     are_servers: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }

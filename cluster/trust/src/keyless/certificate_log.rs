@@ -1,5 +1,6 @@
-//! Whether a log of certificates has the certificate of a signer (RFC 6962). The log signs the
-//! certificate before it is complete: without the place in which its signature is then.
+//! Verifies that a certificate transparency log has a signer's certificate (RFC 6962). The log
+//! signs the precertificate: the certificate without the extension that later holds the log's
+//! signature.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use x509_parser::{

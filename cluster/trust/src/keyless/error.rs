@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use x509_parser::prelude::X509Certificate;
 
-/// The most characters of an unverified name that an error repeats.
+/// The maximum number of characters of an unverified name that an error repeats.
 const NAME_CHARS_MAX: usize = 120;
 
 /// The advice when the trusted root lacks a service. Sigstore instances rotate their keys.

@@ -1,7 +1,7 @@
-//! Whether a transparency log has a signature (sigstore's Rekor, both releases).
+//! Verifies that a signature is in a transparency log (Sigstore's Rekor, v1 and v2).
 //!
-//! The log signs an entry itself, with its time, or it signs the root of a tree of hashes
-//! (RFC 6962) to which the entry leads.
+//! The log signs either the entry itself, with its time, or the root of a Merkle tree (RFC 6962)
+//! that includes the entry.
 
 use aws_lc_rs::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -14,7 +14,7 @@ use super::{
     trusted_root::TrustedLog,
 };
 
-/// The most signatures of a root that are tried. Witnesses of the log sign it too.
+/// The maximum number of signatures of a root that are tried. Witnesses of the log sign it too.
 const ROOT_SIGNATURES_MAX: usize = 16;
 
 /// The line that separates the text of a signed root from its signatures, and their beginning.

@@ -1,5 +1,5 @@
-//! The proofs that come with a signature of a signer without a key: the certificate, the entry of the
-//! log, and time stamps. Bundles of sigstore have all of it, and so do annotations of cosign's older
+//! The verification material of a keyless signature: the certificate, the transparency log entry
+//! and timestamps. Sigstore bundles have all of it, and so do the annotations of older cosign
 //! releases.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -21,7 +21,7 @@ const LATER_BUNDLES: [&str; 3] = [
     "application/vnd.dev.sigstore.bundle.v0.3+json",
 ];
 
-/// The most log entries and time stamps that are read. Signatures have one of each.
+/// The maximum number of log entries and timestamps that are read. Signatures have one of each.
 const PROOFS_MAX: usize = 4;
 
 /// The proofs that come with a signature.
@@ -32,7 +32,7 @@ pub(crate) struct SigningMaterial {
     pub(super) entries: Vec<LogEntry>,
     /// Whether the format demands an inclusion proof for each entry.
     pub(super) needs_inclusion_proof: bool,
-    /// Answers of authorities of time stamps (RFC 3161).
+    /// Responses of timestamp authorities (RFC 3161).
     pub(super) stamps: Vec<Vec<u8>>,
 }
 
@@ -146,7 +146,7 @@ struct AnnotatedPayload {
     log_id: String,
 }
 
-/// The time stamp in an annotation of cosign.
+/// The timestamp in an annotation of cosign.
 #[derive(Deserialize)]
 struct AnnotatedStamp {
     #[serde(rename = "SignedRFC3161Timestamp")]

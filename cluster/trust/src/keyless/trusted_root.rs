@@ -1,5 +1,4 @@
-//! The file with the authorities and logs that vouch for signers without a key: sigstore's
-//! `trusted_root.json`.
+//! Sigstore's `trusted_root.json`: the CAs and transparency logs for keyless signing.
 
 use std::{
     collections::HashSet,
@@ -28,8 +27,8 @@ use crate::{
 /// The bytes of a key ID with which the signature of a checkpoint begins.
 const KEY_HINT_BYTES: usize = 4;
 
-/// The authorities and logs of a file. There may be several roots, such as those of sigstore and of
-/// GitHub, each with its own authorities and logs.
+/// The CAs and logs of a file. There may be several roots, such as those of sigstore and of GitHub,
+/// each with its own CAs and logs.
 #[derive(Debug, Default)]
 pub struct SigstoreRoots {
     /// Differs for each content of the file.
@@ -43,7 +42,7 @@ pub enum InvalidTrustedRoot {
     /// It is not in this format.
     #[error("it is not in the format of sigstore's trusted_root.json")]
     Json(#[from] serde_json::Error),
-    /// It names no authority.
+    /// It names no CA.
     #[error("it names no certificate authority: `cosign trusted-root create` writes such a file")]
     Empty,
     /// It has a key that cannot be used.
@@ -54,8 +53,8 @@ pub enum InvalidTrustedRoot {
     },
 }
 
-/// Authorities and logs that belong together. A signature needs a proof of each kind for which there
-/// is one: of a log, if there are logs, and so on.
+/// CAs and logs that belong together. A signature needs a proof of each kind for which there is
+/// one: of a log, if there are logs, and so on.
 #[derive(Debug)]
 pub(super) struct TrustedRoot {
     logs: Vec<TrustedLog>,
@@ -75,7 +74,7 @@ pub(super) struct TrustedLog {
     valid: ValidityPeriod,
 }
 
-/// An authority with its certificates, the root last.
+/// A CA with its certificates, the root last.
 #[derive(Debug)]
 struct SigstoreAuthority {
     chain: Vec<Vec<u8>>,
@@ -231,9 +230,9 @@ impl TrustedRoot {
         }
     }
 
-    /// Returns when an authority of time stamps has seen a signature.
+    /// Returns when a timestamp authority has seen a signature.
     fn stamped_at(&self, stamp: &[u8], signed: &SignedMessage<'_>) -> Option<i64> {
-        // The answer of the authority is a status and the time stamp.
+        // The response of the timestamp authority is a status and the timestamp.
         let mut answer = DerElements(stamp).sequence()?;
         let _status = answer.sequence()?;
         self.times.iter().find_map(|authority| {

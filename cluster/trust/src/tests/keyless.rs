@@ -1,4 +1,4 @@
-//! Signers without a key, as sigstore's services vouch for them.
+//! Keyless signatures, as Sigstore's services issue them.
 
 use std::{
     collections::BTreeMap,

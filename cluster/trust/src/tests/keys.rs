@@ -1,5 +1,5 @@
-//! Signatures by keys of all types, with the algorithms that releases of cosign and services for
-//! keys choose.
+//! Signatures by keys of all types, with the algorithms that cosign releases and key management
+//! services choose.
 
 use aws_lc_rs::signature::{self as algorithms, RsaEncoding, RsaKeyPair};
 

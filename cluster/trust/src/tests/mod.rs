@@ -116,16 +116,16 @@ fn a_bundle_counts_if_it_says_that_the_image_is_signed() {
     assert_eq!(signer_after(0, "text/plain", signed, &image()), None, "it is no statement");
     assert!(signer(statement::IS_SIGNED, &image()).is_some());
     assert!(signer_after(1, kind, signed, &image()).is_some());
-    // A megabyte of signatures would keep a processor busy for minutes.
+    // A megabyte of signatures would keep a CPU busy for minutes.
     assert_eq!(signer_after(statement::SIGNATURES_MAX, kind, signed, &image()), None);
     assert_eq!(signer("https://spdx.dev/Document", &image()), None);
     assert_eq!(signer(statement::IS_SIGNED, &Digest::sha256(b"other")), None);
 }
 
-/// An authority, with a signer for whom it vouches.
+/// A CA, with a signer that it has certified.
 struct Signers {
     authority: Vec<u8>,
-    /// The certificates of the signer and the authority.
+    /// The certificates of the signer and the CA.
     chain: Vec<Vec<u8>>,
     key: EcdsaKeyPair,
 }
@@ -135,7 +135,7 @@ impl Signers {
         Self::below(&KeyPair::generate().unwrap(), change)
     }
 
-    /// A signer for whom the authority with this key vouches.
+    /// A signer certified by the CA with this key.
     fn below(authority_key: &KeyPair, change: impl FnOnce(&mut CertificateParams)) -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -260,7 +260,7 @@ fn certificates_for_other_purposes_sign_no_images() {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
     });
     assert_eq!(servers.signer(&servers.jws(&image(), json!({})), JWS, NOW), None);
-    // A signer is no authority, and cannot vouch for others.
+    // A signer is not a CA, and cannot certify others.
     let (signers, mut others) = (Signers::new(|_| {}), Signers::new(|_| {}));
     others.chain =
         vec![others.chain[0].clone(), signers.chain[0].clone(), signers.authority.clone()];

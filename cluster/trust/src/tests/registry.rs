@@ -14,14 +14,14 @@ use zot_contract::{
 
 use super::*;
 
-/// A registry that answers reads of blobs with an error, if the test sets one.
+/// A registry that fails reads of blobs, if the test sets one.
 #[derive(Debug, Default)]
 struct Faulty {
     memory: MemoryRegistry,
     fault: Mutex<Option<fn() -> RegistryError>>,
-    /// Whether no tag can be looked up, as in a cache while the other registry does not answer.
+    /// Whether no tag can be looked up, as in a cache while the upstream does not respond.
     has_no_tags: Mutex<bool>,
-    /// Whether only another registry has the content, which this one caches.
+    /// Whether only an upstream has the content, which this one caches.
     is_elsewhere: Mutex<bool>,
     nothing: MemoryRegistry,
 }
@@ -195,7 +195,7 @@ async fn the_newest_of_many_signatures_under_one_tag_counts() {
     layers.push(signing.layer(None));
     let tag = format!("{}.sig", signing.image.digest).replace(':', "-");
     signing.push(&ManifestBuilder::image(&describe(CONFIG, b"{}"), &layers), &[&tag]).await;
-    // It is here, so that no other registry is asked for it.
+    // It is here, so that no upstream is asked for it.
     *signing.registry.has_no_tags.lock() = true;
     assert!(signing.is_signed().await.unwrap());
 }

@@ -1,5 +1,5 @@
-//! How long signatures of notation count: those of signers with a certificate, of signing services,
-//! and with a time stamp.
+//! How long notation signatures stay valid: with a signing certificate, from a signing service, and
+//! with a timestamp.
 
 use super::*;
 use crate::timestamp::confirmed;
@@ -12,8 +12,8 @@ const END: i64 = 1_893_456_000;
 /// The image that the files below sign.
 const STAMPED: &str = "sha256:f20c43161d73848408ef247f0ec7111b19fe58ffebc0cbcaa0d2c8bda4967268";
 
-/// Signatures that notation made with a certificate for one day, and with time stamps of `openssl
-/// ts`, whose authority has a key on P-521.
+/// Signatures that notation made with a certificate for one day, and with timestamps of `openssl
+/// ts`, whose timestamp authority has a key on P-521.
 const BY_NOTATION: [(&str, &[u8]); 2] = [
     (JWS, include_bytes!("stamped/signature.jws")),
     (COSE, include_bytes!("stamped/signature.cose")),
@@ -37,7 +37,7 @@ fn authorities_have_keys_of_each_type() {
             signers.signer(&signers.jws(&image(), json!({})), JWS, NOW).is_some(),
             "{algorithm:?}"
         );
-        // A certificate of another authority with the same name.
+        // A certificate of another timestamp authority with the same name.
         let mut forged = Signers::below(&KeyPair::generate_for(algorithm).unwrap(), |_| {});
         forged.chain[1].clone_from(&signers.authority);
         assert_eq!(

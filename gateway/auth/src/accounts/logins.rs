@@ -1,4 +1,4 @@
-//! Saves the groups of users when they log in, so that their API keys get the same rights.
+//! Saves the groups of users when they log in, so that their API keys get the same permissions.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The records of users, with a cache of some seconds. Concurrent changes by several processes do
-//! not overwrite each other.
+//! User records, cached for a few seconds. Concurrent changes by several processes do not overwrite
+//! each other.
 
 mod htpasswd_accounts;
 mod logins;
@@ -26,10 +26,10 @@ pub type Internal = Arc<dyn Fn() -> CallContext + Send + Sync>;
 /// time at the latest.
 const SEEN_MAX: Duration = Duration::from_secs(2);
 
-/// The most users whose records are cached.
+/// The maximum number of users whose records are cached.
 const USERS_SEEN_MAX: usize = 4096;
 
-/// The most attempts of a change while other processes change the same record.
+/// The maximum number of attempts of a change while other processes change the same record.
 const ATTEMPTS_MAX: u32 = 16;
 
 /// The longest pause before the second attempt. Later pauses are longer.
@@ -42,7 +42,7 @@ const NAMES_PER_PAGE: usize = 1000;
 /// far ahead, so that they are later than all existing sessions.
 const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
-/// The records of users.
+/// The user records.
 pub struct UserRecordStore {
     registry: Arc<dyn Registry>,
     internal: Internal,
@@ -60,7 +60,7 @@ struct CachedUserRecord {
 }
 
 impl UserRecordStore {
-    /// Opens the records of users in `registry`.
+    /// Opens the user records in `registry`.
     pub fn new(registry: Arc<dyn Registry>) -> Self {
         Self { registry, internal: Arc::new(CallContext::internal), seen: Mutex::default() }
     }
@@ -125,7 +125,7 @@ impl UserRecordStore {
     /// change.
     ///
     /// If another process changes the record at the same time, `change` runs again on the new
-    /// record. Then it may find its own change already made, because the answer to an earlier
+    /// record. Then it may find its own change already made, because the response to an earlier
     /// attempt was lost.
     ///
     /// # Errors
@@ -162,8 +162,8 @@ impl UserRecordStore {
     }
 
     /// Saves the groups of a user who logs in, if they changed. API keys of the user have the
-    /// rights of these groups until the next login. If they cannot be saved, the login succeeds all
-    /// the same.
+    /// permissions of these groups until the next login. If they cannot be saved, the login
+    /// succeeds all the same.
     pub async fn remember_groups(&self, user: &str, mut groups: Vec<String>) {
         let Ok(user) = user.parse::<UserName>() else { return };
         groups.sort();

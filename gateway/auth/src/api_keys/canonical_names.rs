@@ -12,13 +12,13 @@ use crate::identity::CanonicalNameLookup;
 /// The name of the directory in messages.
 pub(super) const DIRECTORY: &str = "the LDAP directory";
 
-/// When to try again if the directory does not answer.
+/// When to try again if the directory does not respond.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// How long the directory's spelling of a name is cached.
 const CACHED_MAX: Duration = Duration::from_secs(60);
 
-/// The most cached names.
+/// The maximum number of cached names.
 const NAMES_MAX: usize = 4096;
 
 /// The spellings of a directory, if there is one, with a cache.
@@ -66,7 +66,7 @@ impl CanonicalNameCache {
     }
 }
 
-/// The error of a request that needs the directory while it does not answer.
+/// The error of a request that needs the directory while it does not respond.
 pub(super) fn unavailable(source: BoxError) -> RegistryError {
     RegistryError::Unavailable { what: DIRECTORY, retry_after: RETRY_AFTER, source }
 }

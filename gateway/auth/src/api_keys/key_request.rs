@@ -17,7 +17,7 @@ use super::{
 pub struct ApiKeyRequest {
     /// Its label.
     pub label: String,
-    /// Its scopes; without any, the key has all rights of its owner.
+    /// Its scopes; without any, the key has all permissions of its owner.
     pub scopes: Vec<String>,
     /// The time at which it expires, in milliseconds since the Unix epoch.
     pub expires_unix_ms: Option<u64>,

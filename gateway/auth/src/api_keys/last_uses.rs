@@ -14,7 +14,7 @@ use crate::accounts::UserRecordStore;
 /// The interval at which the times are saved. This is also their precision.
 const SAVED_EVERY: Duration = Duration::from_secs(60);
 
-/// The most users whose times wait to be saved.
+/// The maximum number of users whose times wait to be saved.
 const USERS_MAX: usize = 10_000;
 
 /// The times that are not saved yet.

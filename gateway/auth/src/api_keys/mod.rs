@@ -1,7 +1,7 @@
 //! API keys, which users create for their tools and use in place of their password.
 //!
 //! Keys are stored in the record of their user, so that every gateway knows them. A key allows what
-//! both its scopes and the user's rights allow.
+//! both its scopes and the user's permissions allow.
 
 mod canonical_names;
 mod date;
@@ -40,14 +40,14 @@ use canonical_names::{CanonicalNameCache, DIRECTORY};
 use last_uses::UnsavedApiKeyUses;
 use secret::KeyHash;
 
-/// The most keys whose compiled scopes are cached.
+/// The maximum number of keys whose compiled scopes are cached.
 const SCOPES_MAX: usize = 4096;
 
 /// The longest `User-Agent` that is stored with a key, in bytes.
 const USER_AGENT_BYTES_MAX: usize = 256;
 
-/// The most expired keys that stay when a user makes a new one. Tools that make a key for each run
-/// would fill the record otherwise.
+/// The maximum number of expired keys that stay when a user makes a new one. Tools that make a key
+/// for each run would fill the record otherwise.
 const EXPIRED_MAX: usize = 20;
 
 /// The API keys of all users; clones share them.
@@ -62,7 +62,7 @@ pub struct ApiKeys {
 }
 
 impl ApiKeys {
-    /// Opens the keys in the records of users. A task saves when they were last used.
+    /// Opens the keys in the user records. A task saves when they were last used.
     pub fn new(accounts: Arc<UserRecordStore>, tasks: &BackgroundTasks) -> Self {
         let uses = Arc::<UnsavedApiKeyUses>::default();
         tasks.spawn(
@@ -166,7 +166,7 @@ impl ApiKeys {
         let remove = |record: &mut UserRecord| {
             let before = record.api_keys.len();
             record.api_keys.retain(|key| key.id != id);
-            // An attempt whose answer was lost may have removed it.
+            // An attempt whose response was lost may have removed it.
             found |= record.api_keys.len() < before;
             found.then_some(())
         };

@@ -175,7 +175,7 @@ async fn the_last_use_is_saved_later_and_once() {
     assert_eq!(stored(&registry, "alice").await, saved);
 }
 
-/// A directory that writes all names in lower case, or one that does not answer.
+/// A directory that writes all names in lower case, or one that does not respond.
 struct LowerCase {
     answers: bool,
 }

@@ -1,12 +1,12 @@
-//! Limits how many passwords are hashed at a time, because a hash takes a processor a tenth of a
-//! second or more.
+//! Limits how many passwords are hashed at a time, because a hash takes a tenth of a second of CPU
+//! time or more.
 
 use std::{num::NonZeroUsize, thread::available_parallelism};
 
 use super::check_limit::{PasswordCheckLimit, PasswordQueueFull};
 
-/// The most hashes that wait. The last one waits some seconds; further logins are refused with
-/// "retry later".
+/// The maximum number of hashes that wait. The last one waits some seconds; further logins are
+/// refused with "retry later".
 const WAITING_MAX: usize = 64;
 
 /// Hashes on threads for blocking work, a limited number at a time.
@@ -25,7 +25,7 @@ pub(crate) enum HashingError {
 }
 
 impl PasswordHashPool {
-    /// Uses half of the machine's processors at most, so that other requests are served meanwhile.
+    /// Uses half of the machine's CPUs at most, so that other requests are served meanwhile.
     pub(crate) fn new() -> Self {
         Self(PasswordCheckLimit::new(
             available_parallelism().map_or(1, NonZeroUsize::get).div_ceil(2),

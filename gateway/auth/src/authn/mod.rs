@@ -1,4 +1,4 @@
-//! Authentication: one way to log in a file, and the order in which they are tried.
+//! Authentication: one method per file, and the order in which they are tried.
 
 pub mod bearer;
 mod certificate;
@@ -36,7 +36,7 @@ pub use crate::identity::{
     AuthRequestParts, AuthenticatedUser, CredentialVerdict, PasswordSource, TokenSource,
 };
 
-/// The ways to log in. Without any, all clients are anonymous.
+/// The authentication methods. Without any, all clients are anonymous.
 #[derive(Debug, Default)]
 pub struct Authenticators {
     /// The sources of passwords, in the order in which they are tried.
@@ -60,19 +60,19 @@ pub enum LoginRejection {
     /// No source accepts the credentials.
     #[error("wrong user name, password or token")]
     Wrong,
-    /// A source that may know the credentials does not answer, and no other accepts them.
+    /// A source that may know the credentials does not respond, and no other accepts them.
     #[error("{what} does not respond")]
     Unavailable {
         /// The source.
         what: &'static str,
-        /// Why it does not answer.
+        /// Why it does not respond.
         #[source]
         source: BoxError,
     },
 }
 
 impl Authenticators {
-    /// Whether there is any way to log in.
+    /// Whether there is any authentication method.
     pub fn is_on(&self) -> bool {
         // Tokens for passwords need passwords.
         let Self { passwords, tokens, certificates, sessions, password_tokens: _ } = self;
@@ -195,7 +195,7 @@ impl NegativeVerdicts {
         }
     }
 
-    /// A source that did not answer may be the one that knows the user.
+    /// A source that did not respond may be the one that knows the user.
     fn rejected(self) -> LoginRejection {
         self.unavailable.unwrap_or(LoginRejection::Wrong)
     }

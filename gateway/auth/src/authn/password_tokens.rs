@@ -5,10 +5,10 @@
 //!
 //! A token holds the name and the password, encrypted. The password is checked at each use, so a
 //! token never allows more than its password, and ends with it. It needs no store, and each gateway
-//! of a cluster takes the tokens of the others.
+//! of a cluster accepts the tokens of the others.
 //!
-//! While the cluster changes its secret, a token has a part for each secret that its gateway knows,
-//! because others may know only one of them.
+//! During a rotation of the cluster secret, a token has a part for each secret that its gateway
+//! knows, because others may know only one of them.
 
 use std::{
     fmt,
@@ -35,7 +35,7 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60 * 60);
 const PURPOSE: &[u8] = b"zot tokens for passwords, version 1";
 /// Separates the parts of a token. Bearer tokens may contain it (RFC 6750), and base64 does not.
 const SEPARATOR: char = '~';
-/// The most parts of a token that are looked at.
+/// The maximum number of parts of a token that are examined.
 const PARTS_MAX: usize = 8;
 
 /// A token, with the time for which it is valid.

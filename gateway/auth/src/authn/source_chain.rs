@@ -12,7 +12,7 @@ pub struct PasswordSourceChain(pub Vec<Box<dyn PasswordSource>>);
 #[deny(clippy::missing_trait_methods)]
 impl PasswordSource for PasswordSourceChain {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
-        // A source that did not answer may be the one that knows the user.
+        // A source that did not respond may be the one that knows the user.
         let mut last = CredentialVerdict::Wrong;
         for source in &self.0 {
             match source.check(user, password).await {

@@ -1,5 +1,5 @@
-//! Reads the user's name in the subject of a certificate. Access rules for zot contain these names,
-//! so they are the same byte by byte as those of Go.
+//! Reads the user's name in the subject of a certificate. Access control policies for zot contain
+//! these names, so they are the same byte by byte as those of Go.
 
 use x509_parser::{
     asn1_rs::{PrintableString, Tag, TestValidCharset as _, ToDer as _, Utf8String},
@@ -48,11 +48,11 @@ pub(super) fn whole(subject: &X509Name<'_>) -> Option<String> {
     Some(named.chain(others).collect::<Vec<_>>().join(",")).filter(|text| !text.is_empty())
 }
 
-/// The text of an attribute, also in the encodings of old authorities.
+/// The text of an attribute, also in the encodings of old CAs.
 fn value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let bytes = attribute.as_slice();
     match attribute.attr_value().tag() {
-        // Programs write Latin-1 under the name of T.61.
+        // Some tools write Latin-1 under the name of T.61.
         Tag::TeletexString => Some(bytes.iter().copied().map(char::from).collect()),
         Tag::BmpString => String::from_utf16(
             &bytes.as_chunks().0.iter().copied().map(u16::from_be_bytes).collect::<Vec<_>>(),

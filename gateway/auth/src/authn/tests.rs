@@ -1,4 +1,4 @@
-//! The choice of the way to log in, and the outcome of several sources.
+//! The choice of the authentication method, and the outcome of several sources.
 
 use http::{HeaderMap, HeaderValue, header::AUTHORIZATION};
 use zot_config::{Secret, http::auth::MutualTls};
@@ -9,7 +9,7 @@ use crate::{
     peer::{ClientPeer, PeerTls},
 };
 
-/// A password source with one user, or one that does not answer.
+/// A password source with one user, or one that does not respond.
 #[derive(Debug)]
 struct Knows(Option<(&'static str, &'static str)>);
 

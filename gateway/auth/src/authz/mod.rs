@@ -1,4 +1,4 @@
-//! Decides what an identity may do. Rules are compiled once, and decisions are pure.
+//! Authorization. Policies are compiled once, and decisions are pure.
 
 mod condition;
 mod policy;

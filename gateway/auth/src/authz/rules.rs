@@ -1,5 +1,5 @@
 //! `http.accessControl`, compiled: the rules of repositories, found by name; the groups of users;
-//! the rights of administrators.
+//! the permissions of administrators.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -32,7 +32,7 @@ pub(super) struct AccessRules {
     templates: Vec<RepositoryRules>,
     /// Whether only clients with a user name may list repositories.
     pub(super) is_catalog_private: bool,
-    /// The rights of administrators.
+    /// The permissions of administrators.
     pub(super) admin: AccessGrant,
     /// The readers of the metrics.
     pub(super) metrics: MetricsReaders,

@@ -25,7 +25,7 @@ pub(crate) struct HtpasswdRoster {
 struct RosterState {
     /// The users of the last version of the file that had any.
     users: PasswordFingerprints,
-    /// Whether the file has no users now. Programs that rewrite a file truncate it first, so this
+    /// Whether the file has no users now. Tools that rewrite a file truncate it first, so this
     /// locks everybody out but removes nobody.
     is_empty: bool,
     is_confirmed_empty: bool,

@@ -1,5 +1,5 @@
-//! The verified sender of a request, and the types that logins and rules share. Nothing here knows
-//! a way to log in.
+//! The authenticated sender of a request, and the types that authentication and authorization
+//! share. Nothing here knows an authentication method.
 
 mod htpasswd_roster;
 mod request;
@@ -31,7 +31,7 @@ pub struct Identity {
     pub groups: Vec<Arc<str>>,
     /// The kind of the credentials.
     pub method: CredentialKind,
-    /// The rights that the credentials give.
+    /// The permissions that the credentials give.
     pub rights: CredentialRights,
     /// The claims of an identity token, for conditions of the policy.
     pub claims: Option<Arc<Value>>,
@@ -48,7 +48,7 @@ pub enum CredentialKind {
     Ldap,
     /// An API key.
     ApiKey,
-    /// A session that began with a login in the browser.
+    /// A session that began with a single sign-on login.
     Session,
     /// The certificate of the client.
     Certificate,
@@ -59,8 +59,8 @@ pub enum CredentialKind {
 }
 
 impl CredentialKind {
-    /// Whether users show that they send the request themselves, not a program with one of their
-    /// keys or tokens.
+    /// Whether users show that they send the request themselves, not a tool with one of their keys
+    /// or tokens.
     pub fn is_in_person(self) -> bool {
         match self {
             Self::Htpasswd | Self::Ldap | Self::Session | Self::Certificate => true,
@@ -69,7 +69,7 @@ impl CredentialKind {
     }
 }
 
-/// The rights that credentials give.
+/// The permissions that credentials give.
 #[derive(Debug, Clone)]
 pub enum CredentialRights {
     /// Everything that the policy grants the user.

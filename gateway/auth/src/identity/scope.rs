@@ -39,8 +39,8 @@ impl AccessScope {
 pub struct ActionSet(u8);
 
 impl ActionSet {
-    /// All actions on content. `detectManifestCollision` is none: it only restricts deletions.
-    /// The exemptions from rules for pulls are left to the rules of users.
+    /// All actions on content. `detectManifestCollision` is none: it only restricts deletions. The
+    /// exemptions from pull policies are left to the rules of users.
     pub const CONTENT: [RepositoryAction; 4] = [
         RepositoryAction::Read,
         RepositoryAction::Create,

@@ -34,11 +34,11 @@ pub enum CredentialVerdict {
     Proved(AuthenticatedUser),
     /// This source does not accept them; another one may.
     Wrong,
-    /// The source does not answer. That is neither a login nor a wrong password.
+    /// The source does not respond. That is neither a login nor a wrong password.
     Unavailable {
         /// The source.
         what: &'static str,
-        /// The reason why it does not answer.
+        /// The reason why it does not respond.
         source: BoxError,
     },
 }
@@ -52,14 +52,14 @@ pub struct AuthenticatedUser {
     pub groups: Vec<Arc<str>>,
     /// The kind of the credentials.
     pub method: CredentialKind,
-    /// The rights that the credentials give.
+    /// The permissions that the credentials give.
     pub rights: CredentialRights,
     /// The claims of a token, if conditions may use them.
     pub claims: Option<Arc<Value>>,
 }
 
 impl AuthenticatedUser {
-    /// A login as `user`, with all of the user's rights.
+    /// A login as `user`, with all of the user's permissions.
     pub fn of_user(user: &str, method: CredentialKind) -> Self {
         Self {
             user: Some(user.into()),

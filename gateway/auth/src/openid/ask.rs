@@ -1,4 +1,4 @@
-//! Sends requests to a provider. A 5xx or 429 counts as no answer.
+//! Sends requests to a provider. A 5xx or 429 counts as no response.
 
 use http::{StatusCode, header};
 use openidconnect::{AccessToken, HttpRequest, HttpResponse};
@@ -8,7 +8,7 @@ use url::Url;
 use super::error::LoginProviderFailure;
 use crate::egress::{Egress, EgressError};
 
-/// A provider did not answer.
+/// A provider did not respond.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AskError {
     /// It cannot be reached.

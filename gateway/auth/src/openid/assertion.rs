@@ -1,5 +1,5 @@
-//! Logs the registry in at a provider with a private key (RFC 7523): `private_key_jwt` of OpenID
-//! Connect.
+//! Authenticates the registry to a provider with a private key (RFC 7523): `private_key_jwt` of
+//! OpenID Connect.
 
 use std::{
     fmt, fs, io,

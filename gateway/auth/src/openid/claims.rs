@@ -13,7 +13,7 @@ const EMAIL: &str = "email";
 const GROUPS: &str = "groups";
 /// The longest name, in bytes.
 const NAME_BYTES_MAX: usize = 256;
-/// The most groups of one user.
+/// The maximum number of groups of one user.
 pub(super) const GROUPS_MAX: usize = 10_000;
 
 /// The reason for refusing a user whose address may be that of somebody else. Users see it, and

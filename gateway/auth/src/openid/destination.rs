@@ -1,5 +1,5 @@
-//! Checks where a browser goes after a login: to the registry's own pages or a site that the
-//! configuration trusts, nowhere else.
+//! Validates the redirect after a login: to the registry's own web UI or a configured origin,
+//! nowhere else.
 
 use url::{Origin, Url};
 

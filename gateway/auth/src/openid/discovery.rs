@@ -1,5 +1,5 @@
-//! The metadata of a provider at which users log in. They are fetched by the first login and again every hour, so that the registry starts even if the provider does not
-//! answer.
+//! The discovery metadata of a provider. It is fetched on the first login and again every hour, so
+//! that the registry starts even if the provider does not respond.
 
 use std::time::Duration;
 

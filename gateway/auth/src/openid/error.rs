@@ -1,4 +1,4 @@
-//! The errors of logins in the browser.
+//! Single sign-on errors.
 
 use zot_contract::BoxError;
 
@@ -21,7 +21,7 @@ pub enum LoginError {
         /// The provider's reason.
         reason: String,
     },
-    /// The provider's answer is wrong or malformed.
+    /// The provider's response is wrong or malformed.
     #[error("validate the response of {provider}")]
     Untrusted {
         /// The provider.
@@ -30,7 +30,7 @@ pub enum LoginError {
         #[source]
         source: BoxError,
     },
-    /// The provider's answer has no usable user name.
+    /// The provider's response has no usable user name.
     #[error("find a user name in the response of {provider}: {reason}")]
     Nameless {
         /// The provider.
@@ -38,7 +38,7 @@ pub enum LoginError {
         /// The missing part.
         reason: &'static str,
     },
-    /// The provider does not answer.
+    /// The provider does not respond.
     #[error("contact {provider}")]
     ProviderUnavailable {
         /// The provider.
@@ -47,7 +47,7 @@ pub enum LoginError {
         #[source]
         source: BoxError,
     },
-    /// The store of logins and sessions does not answer.
+    /// The store of logins and sessions does not respond.
     #[error("store a login")]
     StoreUnavailable(#[from] StoreError),
 }
@@ -55,11 +55,11 @@ pub enum LoginError {
 /// A failure at a provider, before the provider's name is added.
 #[derive(Debug)]
 pub(super) enum LoginProviderFailure {
-    /// It does not answer.
+    /// It does not respond.
     Unavailable(BoxError),
-    /// Its answer is wrong or malformed.
+    /// Its response is wrong or malformed.
     Untrusted(BoxError),
-    /// Its answer has no usable user name.
+    /// Its response has no usable user name.
     Nameless(&'static str),
 }
 

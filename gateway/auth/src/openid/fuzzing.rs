@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` ask for destinations after a login.
+//! Lets `tests/fuzz` try redirect destinations after a login.
 
 use url::Url;
 

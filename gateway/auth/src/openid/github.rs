@@ -1,4 +1,4 @@
-//! GitHub, which has OAuth 2.0 and an API of its own for the description of users.
+//! GitHub, which uses OAuth 2.0 and its own API for user information.
 
 use http::{StatusCode, header};
 use oauth2::{RequestTokenError, TokenResponse as _, basic::BasicClient};
@@ -21,9 +21,9 @@ const AUTHORIZE: &str = "https://github.com/login/oauth/authorize";
 const TOKEN: &str = "https://github.com/login/oauth/access_token";
 /// The path of the API on a GitHub Enterprise Server.
 const OWN_API: &str = "/api/v3";
-/// The number of entries on a page.
+/// The number of entries on a result page.
 const PAGE_ENTRIES: usize = 100;
-/// The most pages of a list that are fetched.
+/// The maximum number of result pages of a list that are fetched.
 const PAGES_MAX: usize = 20;
 
 /// github.com, or a GitHub Enterprise Server.
@@ -114,7 +114,7 @@ impl GitHub {
             .await;
         let said = said.map_err(|error| match error {
             RequestTokenError::Request(error) => LoginProviderFailure::unavailable(error),
-            // GitHub answers a refusal with 200 and no token. Its text may have the code, so it
+            // GitHub reports a refusal with 200 and no token. Its text may have the code, so it
             // does not go to the log.
             RequestTokenError::Parse(..) => {
                 LoginProviderFailure::untrusted("it returned no token for the authorization code")
@@ -124,7 +124,7 @@ impl GitHub {
         Ok(said.access_token().clone())
     }
 
-    /// All pages of a list; empty if the token may not read it.
+    /// All result pages of a list; empty if the token may not read it.
     async fn list<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -145,7 +145,7 @@ impl GitHub {
                 .map_err(LoginProviderFailure::unavailable)?;
             match said.status() {
                 StatusCode::OK => {}
-                // GitHub answers 404 if the token lacks the scope.
+                // GitHub returns 404 if the token lacks the scope.
                 StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => break,
                 status => {
                     return Err(LoginProviderFailure::untrusted(format!(

@@ -13,7 +13,7 @@ use crate::egress::Egress;
 
 /// The list of the user's groups, at the same origin as the description of the user.
 const LIST: &str = "/v1.0/me/transitiveMemberOf?$select=id&$top=999";
-/// The most pages that are fetched.
+/// The maximum number of result pages that are fetched.
 const PAGES_MAX: usize = 20;
 /// The type of groups. The list has directory roles too.
 const GROUP: &str = "#microsoft.graph.group";

@@ -1,6 +1,5 @@
-//! Logins in the browser at a provider: OpenID Connect, and GitHub's OAuth 2.0. The registry
-//! redirects the browser to the provider, and starts a session when the browser comes back with a
-//! code.
+//! Single sign-on: OpenID Connect, and GitHub's OAuth 2.0. The registry redirects the browser to
+//! the provider, and starts a session when the browser comes back with a code.
 //!
 //! Each login has a proof key (PKCE), a nonce, and a state that is valid once, for ten minutes, in
 //! the browser that started it.
@@ -54,11 +53,11 @@ pub struct ProviderLogins {
     destinations: LoginDestinations,
     /// The registry's own URL, without a slash at its end.
     own: String,
-    /// The records of users, where the groups are saved for API keys.
+    /// The user records, where the groups are saved for API keys.
     accounts: Option<Arc<UserRecordStore>>,
 }
 
-/// The answer to a browser.
+/// The response to a browser.
 #[derive(Debug)]
 pub struct BrowserResponse {
     /// The URL to go to, if there is one.
@@ -78,7 +77,7 @@ impl ProviderLogins {
     /// to which the browser returns at the end.
     ///
     /// # Errors
-    /// The provider is unknown or does not answer, or the login cannot be stored.
+    /// The provider is unknown or does not respond, or the login cannot be stored.
     pub async fn begin(&self, query: Option<&str>) -> Result<BrowserResponse, LoginError> {
         let asked = LoginQuery::parse(query);
         let name = asked.one("provider").ok_or(LoginError::ProviderUnknown)?.to_lowercase();
@@ -102,10 +101,10 @@ impl ProviderLogins {
     }
 
     /// Completes a login at the provider `name` with the query and the cookies of the browser's
-    /// request, and starts a session. Returns the session and the answer to the browser.
+    /// request, and starts a session. Returns the session and the response to the browser.
     ///
     /// # Errors
-    /// The login is unknown, the provider refused it, sent a wrong answer or does not answer, or
+    /// The login is unknown, the provider refused it, sent a wrong response or does not respond, or
     /// the session cannot be stored.
     pub async fn end(
         &self,

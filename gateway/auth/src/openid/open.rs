@@ -29,7 +29,7 @@ use crate::{
     sessions::{BrowserSessions, SessionStore},
 };
 
-/// The settings for logins in the browser cannot be used.
+/// The settings for single sign-on logins cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginsError {
     /// The registry's own URL is malformed.

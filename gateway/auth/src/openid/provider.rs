@@ -1,4 +1,4 @@
-//! The trait of login providers.
+//! The trait of identity providers.
 
 use std::fmt::Debug;
 
@@ -15,7 +15,7 @@ pub(super) trait LoginProvider: Debug + Send + Sync {
     async fn authorize(&self, asking: AuthorizationParameters)
     -> Result<Url, LoginProviderFailure>;
 
-    /// The user who logged in, by the code that the browser brought back.
+    /// The user who logged in, by the code that the browser returned.
     async fn user(
         &self,
         answer: CodeExchangeParameters,
@@ -25,7 +25,7 @@ pub(super) trait LoginProvider: Debug + Send + Sync {
     /// returns to `back`. `id_token` is that of the login.
     async fn log_out(&self, back: &Url, id_token: Option<&IdToken>) -> Option<Url>;
 
-    /// The issuer, if the provider has one: an answer that names another one is rejected (RFC
+    /// The issuer, if the provider has one: a response that names another one is rejected (RFC
     /// 9207).
     fn issuer(&self) -> Option<&str>;
 }

@@ -1,4 +1,4 @@
-//! The tokens in the answer of a provider's token endpoint. Other members can have any form, and
+//! The tokens in the response of a provider's token endpoint. Other members can have any form, and
 //! are ignored.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::sessions::IdToken;
 
-/// An OAuth 2.0 client whose token endpoint answers with [`ProviderTokens`].
+/// An OAuth 2.0 client whose token endpoint responds with [`ProviderTokens`].
 pub(super) type Client<AuthUrl, TokenUrl> = oauth2::Client<
     BasicErrorResponse,
     ProviderTokens,

@@ -1,5 +1,4 @@
-//! Limits the rate of requests of each client. Each process counts alone, or all gateways count
-//! together in Redis.
+//! Per-client rate limiting. Each process counts alone, or all gateways count together in Redis.
 
 use std::{
     net::{IpAddr, Ipv6Addr},

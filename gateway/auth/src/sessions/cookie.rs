@@ -17,7 +17,7 @@ const VALUE: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b':')
     .remove(b'+')
     .remove(b'!');
-/// The most cookies of a request that are parsed.
+/// The maximum number of cookies of a request that are parsed.
 const COOKIES_MAX: usize = 200;
 
 const NOTHING: HeaderValue = HeaderValue::from_static("");

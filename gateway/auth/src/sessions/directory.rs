@@ -23,7 +23,7 @@ use super::{SessionStore, StoreError, StoreKey};
 
 /// The interval at which expired files are removed.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10 * 60);
-/// The most files: one for each login of the last two hours.
+/// The maximum number of files: one for each login of the last two hours.
 const FILES_MAX: usize = 100_000;
 /// The largest value, in bytes.
 const VALUE_BYTES_MAX: u64 = 1024 * 1024;

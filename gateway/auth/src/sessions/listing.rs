@@ -1,8 +1,8 @@
 //! Lists the sessions of a user, and ends single ones.
 //!
-//! Stores of sessions cannot list. So each login adds the key of its session to the user's record,
-//! from which the next logins remove old ones. A session that has ended may still be there: the
-//! store decides.
+//! Session stores cannot list. So each login adds the key of its session to the user's record, from
+//! which the next logins remove old ones. A session that has ended may still be there: the store
+//! decides.
 
 use http::HeaderMap;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use zot_runtime::telemetry::chain;
 use super::{BrowserSessions, PURPOSE, SESSION_LIFE, Session, StoreError, StoreKey};
 use crate::{accounts::UserRecordStore, now::now_unix_ms};
 
-/// The most sessions of a user that are listed: the newest.
+/// The maximum number of sessions of a user that are listed: the newest.
 const LISTED_MAX: usize = 50;
 
 /// A session of a user.
@@ -30,7 +30,7 @@ impl BrowserSessions {
     /// Returns the sessions of a user, the newest first.
     ///
     /// # Errors
-    /// The store or the records of users do not answer.
+    /// The store or the user records do not respond.
     pub async fn list(
         &self,
         headers: &HeaderMap,
@@ -64,7 +64,7 @@ impl BrowserSessions {
     /// Ends a session of a user, at all gateways. Returns whether the user had it.
     ///
     /// # Errors
-    /// The store does not answer, so the session may go on.
+    /// The store does not respond, so the session may go on.
     pub async fn end_one(&self, user: &UserName, id: &str) -> Result<bool, StoreError> {
         let Some(key) = StoreKey::parse(id) else { return Ok(false) };
         let session = self.store.find(&key).await?.and_then(|value| Session::live(&value));

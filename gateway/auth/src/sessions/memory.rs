@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{SessionStore, StoreError, StoreKey};
 
-/// The most unfinished logins in one process.
+/// The maximum number of unfinished logins in one process.
 const LOGINS_MAX: usize = 10_000;
 
 /// Stores values in memory. When it is full, it drops the oldest.

@@ -1,5 +1,5 @@
-//! Sessions of browsers: a cookie identifies the user at every gateway, for two hours or until the
-//! user logs out.
+//! Browser sessions: a cookie identifies the user at every gateway, for two hours or until the user
+//! logs out.
 //!
 //! The cookie holds a random number; everything else is in a store ([`SessionStore`]), under a key
 //! made from it. A session counts only together with a header that pages of other origins cannot
@@ -60,7 +60,7 @@ pub const SESSION_LIFE: Duration = Duration::from_secs(2 * 60 * 60);
 const KEPT_UP_TO: Duration = Duration::from_secs(60 * 60);
 /// The cookie with the session.
 const SESSION: &str = "session";
-/// The cookie that tells the web UI the user's name.
+/// The cookie that gives the web UI the user's name.
 const USER: &str = "user";
 /// The characters of a `User-Agent` that are kept.
 const USER_AGENT_CHARS_MAX: usize = 300;
@@ -132,7 +132,7 @@ impl BrowserSessions {
     /// Starts a session under a new number, and ends the one of the request. Returns the cookies.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The store does not respond.
     pub async fn begin(
         &self,
         headers: &HeaderMap,
@@ -188,7 +188,7 @@ impl BrowserSessions {
     /// The session of a request.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The store does not respond.
     pub async fn find(&self, headers: &HeaderMap) -> Result<SessionLookup, StoreError> {
         if !cookie::has(headers, SESSION) {
             return Ok(SessionLookup::Nothing);
@@ -214,7 +214,7 @@ impl BrowserSessions {
     /// Ends the session of a request, at all gateways, and returns it.
     ///
     /// # Errors
-    /// The store does not answer, so the session may go on.
+    /// The store does not respond, so the session may go on.
     pub async fn end(&self, headers: &HeaderMap) -> Result<Option<Session>, StoreError> {
         let Some(token) = self.shown(headers) else { return Ok(None) };
         Ok(self.store.remove(&token.key(PURPOSE)).await?.and_then(|value| Session::live(&value)))
@@ -224,7 +224,7 @@ impl BrowserSessions {
     /// others within seconds. Returns the session of the request; without one, nothing ends.
     ///
     /// # Errors
-    /// The store or the records of users do not answer, so the sessions may go on.
+    /// The store or the user records do not respond, so the sessions may go on.
     pub async fn end_all(&self, headers: &HeaderMap) -> Result<Option<Session>, StoreError> {
         let SessionLookup::Session(session) = self.find(headers).await? else { return Ok(None) };
         let revocations = self.revocations.as_ref().ok_or_else(|| {
@@ -254,7 +254,7 @@ impl BrowserSessions {
     /// The user of the session of a request.
     ///
     /// # Errors
-    /// The store does not answer.
+    /// The store does not respond.
     pub(crate) async fn identify(
         &self,
         headers: &HeaderMap,

@@ -32,7 +32,7 @@ impl RecordGroup {
         }
     }
 
-    /// The most bytes of values in one of 4096 records.
+    /// The maximum number of bytes of values in one of 4096 records.
     fn bytes_max(self) -> usize {
         match self {
             Self::Sessions => 128 << 10,
@@ -42,7 +42,7 @@ impl RecordGroup {
 }
 
 impl RecordStore {
-    /// A store over the records of users.
+    /// A store over the user records.
     pub fn new(records: Arc<UserRecordStore>, group: RecordGroup) -> Self {
         Self { records, group }
     }

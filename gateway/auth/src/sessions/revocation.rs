@@ -9,7 +9,7 @@ use zot_contract::{UserName, UserRecord};
 use super::{Session, StoreError};
 use crate::accounts::{UserRecordStore, revoke_sessions};
 
-/// The revocations in the records of users.
+/// The revocations in the user records.
 #[derive(Debug, Clone)]
 pub(super) struct SessionRevocations(Arc<UserRecordStore>);
 
@@ -18,7 +18,7 @@ impl SessionRevocations {
         Self(accounts)
     }
 
-    /// The records of users.
+    /// The user records.
     pub(super) fn accounts(&self) -> &UserRecordStore {
         &self.0
     }

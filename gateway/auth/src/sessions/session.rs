@@ -22,7 +22,7 @@ pub struct Session {
     /// The beginning, in milliseconds since the Unix epoch. It is a little in the future if the
     /// user ended all sessions just before.
     pub begun_unix_ms: u64,
-    /// The program in which the user logged in, by its `User-Agent`.
+    /// The browser in which the user logged in, by its `User-Agent`.
     #[serde(default)]
     pub user_agent: String,
     /// The provider's ID token of the login, by which the provider knows the user who logs out.
@@ -41,7 +41,7 @@ impl std::fmt::Debug for IdToken {
     }
 }
 
-/// A way to log in.
+/// An authentication method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LoginMethod {

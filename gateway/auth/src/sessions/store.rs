@@ -1,4 +1,4 @@
-//! The trait of stores for sessions and unfinished logins.
+//! The trait of stores for sessions and pending logins.
 
 use std::{fmt, fmt::Debug, time::Duration};
 
@@ -8,7 +8,7 @@ use zot_contract::BoxError;
 ///
 /// # Contract
 /// - A value is found from its creation until it expires or is removed.
-/// - "Found", "absent" and "failed" are three answers. A store that cannot tell returns an error.
+/// - "Found", "absent" and "failed" are three results. A store that cannot tell returns an error.
 /// - If several calls remove a value at the same time, exactly one gets it.
 /// - A store may lose values early. It never invents or mixes them up.
 #[async_trait::async_trait]

@@ -1,5 +1,5 @@
 //! Sessions from a browser's point of view: fixation, forgery, expiry, and a store that does not
-//! answer.
+//! respond.
 
 use std::sync::LazyLock;
 
@@ -184,7 +184,7 @@ async fn a_store_that_is_away_is_neither_a_session_nor_none() {
     );
 }
 
-/// Two gateways that share the store of sessions and the records of users.
+/// Two gateways that share the session store and the user records.
 fn gateways() -> [BrowserSessions; 2] {
     let (store, registry) = (Arc::new(MemoryStore::new(1000)), Arc::new(MemoryRegistry::default()));
     [(); 2].map(|()| {

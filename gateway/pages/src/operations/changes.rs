@@ -1,4 +1,4 @@
-//! The last changes that users made, and those that they were denied.
+//! Recent audit log entries: changes and denials.
 
 use maud::{Markup, html};
 use zot_cluster::AuditedChange;
@@ -6,7 +6,7 @@ use zot_oci::Digest;
 
 use crate::{format, link};
 
-/// The last changes in the audit logs of all gateways.
+/// Recent entries in the audit logs of all gateways.
 pub(super) fn last_changes(changes: &[AuditedChange], now_unix_ms: i64) -> Markup {
     html! {
         h2 id="changes" { "Audit log" }

@@ -1,4 +1,4 @@
-//! New images of other registries that wait.
+//! New upstream images in cooldown.
 
 use maud::{Markup, html};
 use zot_cluster::HeldBackTag;
@@ -6,10 +6,10 @@ use zot_cluster::HeldBackTag;
 use super::time_left;
 use crate::storage_overview::StorageOverview;
 
-/// The characters of a digest that tell images apart: its algorithm, and twelve digits.
+/// The characters of a digest that distinguish images: its algorithm, and twelve digits.
 const DIGEST_SHOWN: usize = 19;
 
-/// The images that wait, each with a button that lets it in.
+/// The images in cooldown, each with a button that accepts it.
 pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64, may_accept: bool) -> Markup {
     let (held, is_cut) = overview.held_back();
     html! {

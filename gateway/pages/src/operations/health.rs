@@ -1,4 +1,4 @@
-//! Whether all is well, and how full the registry is.
+//! Current problems, and storage usage.
 
 use maud::{Markup, html};
 use zot_cluster::{LimitedSpace, MemberState};

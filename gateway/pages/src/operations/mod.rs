@@ -1,5 +1,4 @@
-//! The page for administrators: whether all is well, how full the registry is, what runs and what
-//! comes next.
+//! The Operations page for administrators: problems, storage usage, and running and scheduled jobs.
 
 mod changes;
 mod cooldown;
@@ -24,14 +23,14 @@ pub struct OperationsPage {
     /// The keys and certificates whose signatures are trusted; nothing if signatures are not
     /// verified.
     pub keys: Option<Vec<TrustedKeyView>>,
-    /// The last changes in the audit logs of all gateways, the last one first; nothing if there is
-    /// no such log.
+    /// Recent entries in the audit logs of all gateways, newest first; nothing if there is no such
+    /// log.
     pub changes: Option<Vec<AuditedChange>>,
     /// Whether the administrator may make changes. Otherwise the page has no buttons or forms.
     pub may_change: bool,
 }
 
-/// The page for administrators.
+/// The Operations page.
 pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
     let OperationsPage { overview, keys, changes, may_change } = page;
     let content = html! {

@@ -1,4 +1,4 @@
-//! Planned removals with the policies behind them, and planned copies.
+//! The garbage collection forecast with its retention policies, and the sync status.
 
 use maud::{Markup, html};
 use zot_cluster::{AppliedPolicy, RemovalForecast, RepositoryRemovals, UpstreamActivity};
@@ -100,7 +100,7 @@ fn policies(policies: &[AppliedPolicy]) -> Markup {
     }
 }
 
-/// The copies of other registries.
+/// The sync status of upstreams.
 pub(super) fn copies(upstreams: &[UpstreamActivity], now_unix_ms: i64) -> Markup {
     html! {
         @if !upstreams.is_empty() {

@@ -1,4 +1,4 @@
-//! The replication with other sites and targets.
+//! The status of replication to other sites and targets.
 
 use maud::{Markup, html};
 use zot_cluster::ReplicationActivity;

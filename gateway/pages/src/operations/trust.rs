@@ -11,7 +11,7 @@ pub struct TrustedKeyView {
     pub path: String,
     /// The name that an administrator gave it, or the beginning of its identifier.
     pub name: String,
-    /// The program that makes such signatures.
+    /// The tool that makes such signatures.
     pub tool: String,
     /// When it was added, in milliseconds since the Unix epoch.
     pub added_unix_ms: i64,

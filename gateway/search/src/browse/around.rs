@@ -1,4 +1,4 @@
-//! An image with everything around it.
+//! An image with its attachments, base images and derived images.
 
 use std::{cmp::Reverse, collections::HashMap};
 
@@ -11,10 +11,10 @@ use crate::{
     manifest_facts::{ContentReference, ManifestFacts},
 };
 
-/// The most tags that a user chooses from. Others can be typed.
+/// The maximum number of tags that a user chooses from. Others can be typed.
 const OFFERED_MAX: usize = 100;
 
-/// An image with everything around it.
+/// An image with its attachments, base images and derived images.
 #[derive(Debug, Clone)]
 pub struct ImageAround {
     /// The image.
@@ -25,9 +25,9 @@ pub struct ImageAround {
     pub platforms: HashMap<Digest, String>,
     /// The manifests that refer to it.
     pub referrers: Vec<Descriptor>,
-    /// Images that the shown platform is built on, the nearest first.
+    /// The base images of the shown platform, the nearest first.
     pub bases: Vec<ImageView>,
-    /// Images that are built on the shown platform, the newest first.
+    /// The images derived from the shown platform, the newest first.
     pub derived: PagedList<ImageView>,
     /// The last layer of the shown platform, which all of these have.
     pub last_layer: Option<Digest>,
@@ -45,8 +45,7 @@ impl ImageAround {
 }
 
 impl ReaderIndex<'_> {
-    /// An image with everything around it. `shown` is the number of the platform that a user looks
-    /// at.
+    /// An image with its related images. `shown` is the index of the selected platform.
     pub fn image(&self, name: &str, tag: &str, shown: usize) -> Option<ImageAround> {
         let image = self.index.visible_image(self.reader, name, tag)?;
         let repository = image.repository;
@@ -97,7 +96,7 @@ impl ReaderIndex<'_> {
         shown.filter_map(|found| self.found_view(found, |_| true)).collect()
     }
 
-    /// Images that are built on a manifest, the newest first.
+    /// The images derived from a manifest, the newest first.
     fn derived(&self, own: &ManifestFacts) -> PagedList<ImageView> {
         let is_derived = |other: &ManifestFacts| {
             other.layers.len() > own.layers.len() && is_built_on(other, own)
@@ -110,7 +109,7 @@ impl ReaderIndex<'_> {
     }
 
     /// The images with a manifest that has a layer and `is_related`. One with the same layers
-    /// differs in its settings only, so neither is built on the other.
+    /// differs in its settings only, so neither is the other's base image.
     fn relatives(
         &self,
         layer: Option<&ContentReference>,

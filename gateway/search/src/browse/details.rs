@@ -1,4 +1,4 @@
-//! The details of a manifest that only its config tells: too long to keep them in memory for all
+//! The details of a manifest that only its config has. They are too large to keep in memory for all
 //! images.
 
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Images that were found, in the order in which people look for them.
+//! Images in search results, in display order.
 
 use std::{cmp::Reverse, collections::HashSet, ptr};
 
@@ -103,7 +103,7 @@ impl ReaderIndex<'_> {
             }
             let before = found.len();
             found.extend(FoundImage::among(name, repository, |image| find(name, image)));
-            // Most repositories have no such image, and rights take longer to decide.
+            // Most repositories have no such image, and permissions take longer to decide.
             if found.len() > before && !sees_everything && !self.reader.sees(name) {
                 found.truncate(before);
             }

@@ -1,4 +1,4 @@
-//! The first page: what the reader marked, what is new, and what is pulled.
+//! The home page: the user's stars and bookmarks, and recently pushed and most pulled repositories.
 
 use std::cmp::Reverse;
 
@@ -8,7 +8,7 @@ use super::{HomeView, ReaderIndex, RepositoryView, SHORT};
 use crate::{find::RepositoryMatch, index::IndexedRepository};
 
 impl ReaderIndex<'_> {
-    /// The first page. It looks at all repositories only for readers who may not see all of them.
+    /// The home page. It scans all repositories only for readers who may not see all of them.
     pub fn home(&self) -> HomeView {
         let ranking = &self.index.ranking;
         HomeView {

@@ -1,4 +1,4 @@
-//! Views of the index for pages: everything that a page shows, in types of their own.
+//! Views of the index for the web UI: everything that a page shows, in dedicated types.
 
 mod around;
 mod artifact_facts;

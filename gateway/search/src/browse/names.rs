@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use super::ReaderIndex;
 use crate::index::RepositorySum;
 
-/// The most groups that are shown.
+/// The maximum number of groups that are shown.
 const SHOWN_MAX: usize = 100;
 
 /// A repository, or all repositories whose names begin with the same parts.

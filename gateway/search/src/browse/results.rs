@@ -18,7 +18,7 @@ use crate::{
     untagged_images::UntaggedImages,
 };
 
-/// The most words of a sentence that are searched for as content.
+/// The maximum number of words of a sentence that are searched for as content.
 const CONTENT_WORDS_MAX: usize = 2;
 
 /// The rank of a repository whose description matches, and not its name.
@@ -66,7 +66,7 @@ impl ReaderIndex<'_> {
         let digests = self.index.digests_with(&wanted.digest);
         let naming: usize = digests.iter().map(|digest| self.index.naming(digest).len()).sum();
         if naming > LOOKED_UP_MAX {
-            // Many images have this layer. Looking at each image is quicker than looking them up.
+            // Many images have this layer. Scanning all images is quicker than looking them up.
             let found = self.images(within, |name, image| {
                 let names = |found: &Arc<ManifestFacts>| found.names_any(&digests);
                 let is_found = wanted.admits(name) && image.manifests.iter().any(names);

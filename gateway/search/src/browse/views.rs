@@ -1,4 +1,4 @@
-//! The data that pages show, without references into the index.
+//! The data that the web UI shows, without references into the index.
 
 use std::sync::Arc;
 
@@ -94,7 +94,7 @@ pub struct ImageView {
     pub was: Option<PastTag>,
 }
 
-/// The first page.
+/// The home page.
 #[derive(Debug, Clone, Default)]
 pub struct HomeView {
     /// The repositories that changed last.
@@ -169,7 +169,7 @@ pub struct BrowseQuery {
     pub sorting: BrowseOrder,
     /// The number of entries before the wanted ones.
     pub offset: usize,
-    /// The most entries.
+    /// The maximum number of entries.
     pub limit: usize,
 }
 

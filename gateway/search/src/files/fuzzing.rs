@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` compare images whose layers it makes up.
+//! Lets `tests/fuzz` compare images with generated layers.
 
 use tokio_util::sync::CancellationToken;
 

@@ -1,4 +1,4 @@
-//! Reads the files of a layer: an archive in the format of tar, plain or compressed.
+//! Reads the files of a layer: a tar archive, plain or compressed.
 
 use std::{
     cell::Cell,
@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 
-/// The most bytes between the contents of two files. The `tar` crate holds long names in memory,
-/// whatever their size.
+/// The maximum number of bytes between the contents of two files. The `tar` crate holds long names
+/// in memory, whatever their size.
 const HEADERS_BYTES_MAX: u64 = 1 << 20;
 
-/// The most bytes of all files of a layer. A file may have holes, which take no room in the archive
-/// and as long to read as any other bytes.
+/// The maximum number of bytes of all files of a layer. A file may have holes, which take no room
+/// in the archive and as long to read as any other bytes.
 const CONTENT_BYTES_MAX: u64 = 64 << 30;
 
 /// The longest path, in bytes, as on Linux.
@@ -152,7 +152,7 @@ impl<R: Read> Read for LimitedReader<R> {
 }
 
 /// Hashes a file, and the place that it points to if it is a link. A hole is read without the
-/// archive, whose end would otherwise tell that `stop` is cancelled.
+/// archive, whose end would otherwise signal that `stop` is cancelled.
 fn content(
     file: &mut impl Read,
     link: &[u8],

@@ -24,10 +24,10 @@ use self::{
 };
 use crate::{ImageSearch, Layer, ManifestDetails};
 
-/// The most bytes of layers that are read for one comparison, as they are stored.
+/// The maximum number of bytes of layers that are read for one comparison, as they are stored.
 const LAYERS_BYTES_MAX: u64 = 1 << 30;
 
-/// The most files of one comparison. Each takes about 200 bytes of memory meanwhile.
+/// The maximum number of files of one comparison. Each takes about 200 bytes of memory meanwhile.
 const FILES_MAX: usize = 200_000;
 
 /// The longest time for one comparison.
@@ -79,7 +79,7 @@ pub enum FileComparisonError {
 }
 
 impl FileChanges {
-    /// The most files in a list.
+    /// The maximum number of files in a list.
     pub const LISTED_MAX: usize = 50;
 }
 

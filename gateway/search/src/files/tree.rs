@@ -107,7 +107,7 @@ mod tests {
         compressed.write_all(&archive(files)).unwrap();
         let entries = read_layer(&compressed.finish().unwrap(), 100).unwrap();
         let plain = archive(files);
-        // Some programs compress each file by itself.
+        // Some tools compress each file by itself.
         let (start, end) = plain.split_at(plain.len() / 2);
         let frames = [start, end].map(|part| zstd::encode_all(part, 1).unwrap()).concat();
         for other in [plain, frames] {

@@ -1,4 +1,4 @@
-//! Images that are built on others: the layers of the one begin with those of the other.
+//! Base and derived images: the layers of a derived image begin with those of its base.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,16 +7,16 @@ use zot_oci::Digest;
 use super::{IndexedImage, ReaderRights};
 use crate::{index::SearchIndex, manifest_facts::ManifestFacts};
 
-/// If more manifests than this are related, looking at every tag is quicker than looking up the
-/// tags of each.
+/// If more manifests than this are related, scanning every tag is quicker than looking up the tags
+/// of each.
 pub(crate) const LOOKED_UP_MAX: usize = 1000;
 
 /// The relation of the wanted images to the given one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ImageLineage {
-    /// They are built on it.
+    /// They are derived from it.
     Derived,
-    /// It is built on them.
+    /// They are its base images.
     Base,
 }
 

@@ -151,7 +151,7 @@ fn has_signer(tagged: &IndexedTag) -> bool {
     tagged.signatures.iter().any(|signature| signature.signed_by().is_some())
 }
 
-/// Whether a reader may see a repository of this name, if there is one. Only such a reader is told
+/// Whether a reader may see a repository of this name, if there is one. Only such a reader learns
 /// that there is none.
 pub(crate) fn may_see(reader: &dyn ReaderRights, name: &str) -> bool {
     reader.sees_everything() || name.parse::<RepositoryName>().is_ok_and(|name| reader.sees(&name))

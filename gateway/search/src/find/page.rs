@@ -1,8 +1,8 @@
-//! The part of a list that a client asks for.
+//! Pagination: the part of a list that a client requests.
 
 use std::cmp::Ordering;
 
-/// The most entries of one answer, so that an answer has a limited size.
+/// The maximum number of entries of one response, so that a response has a limited size.
 pub(crate) const ENTRIES_MAX: usize = 50_000;
 
 /// A part of a list: everything, or `limit` entries after the first `offset`.
@@ -12,7 +12,7 @@ pub(crate) struct PageWindow {
     pub(crate) offset: usize,
 }
 
-/// Why a page cannot be shown. The first two are zot's words.
+/// Why a result page cannot be shown. The first two are zot's words.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidPage {
     #[error("pagination limit has negative value")]
@@ -26,7 +26,7 @@ pub(crate) enum InvalidPage {
 }
 
 impl PageWindow {
-    /// The beginning of a list, as far as one answer may have it.
+    /// The beginning of a list, as far as one response may have it.
     pub(crate) const LARGEST: Self = Self { limit: ENTRIES_MAX, offset: 0 };
 
     pub(crate) fn new(limit: i32, offset: i32) -> Result<Self, InvalidPage> {

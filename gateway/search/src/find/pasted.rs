@@ -1,7 +1,6 @@
-//! Reads what people have in the clipboard: the name of an image with the registry's address, or a
-//! command that pulls it.
+//! Parses pasted text: an image reference with the registry's address, or a command that pulls it.
 
-/// The programs whose commands name an image.
+/// The clients whose commands name an image.
 const PROGRAMS: [&str; 19] = [
     "docker", "podman", "nerdctl", "ctr", "crictl", "buildah", "skopeo", "crane", "regctl", "oras",
     "helm", "cosign", "notation", "trivy", "grype", "syft", "wkg", "modctl", "image:",

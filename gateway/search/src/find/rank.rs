@@ -1,5 +1,4 @@
-//! How well a repository's name matches a search: zot's order, by which its web interface shows
-//! results.
+//! How well a repository's name matches a search: zot's order, by which its web UI shows results.
 
 /// Returns the rank of a repository; smaller is better. It is `None` if the name does not match.
 pub(crate) fn rank(query: &str, name: &str) -> Option<usize> {

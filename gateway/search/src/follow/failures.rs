@@ -1,5 +1,4 @@
-//! Repositories that could not be read, or not whole: when they are read again, and with how much
-//! patience.
+//! Repositories that could not be read completely: when they are retried, and with which timeout.
 
 use std::collections::HashMap;
 
@@ -16,7 +15,7 @@ const PAUSE_MAX: u32 = 12;
 /// and a failing disk needs long for each attempt.
 const PAUSE_FOR_PARTS_MAX: u32 = 120;
 
-/// The most repositories that the log names.
+/// The maximum number of repositories that the log names.
 const NAMED_MAX: usize = 10;
 
 /// The repositories that could not be read, or not whole, when they were read last.

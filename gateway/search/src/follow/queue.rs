@@ -1,4 +1,4 @@
-//! The things to read, in the order in which they are read.
+//! The indexing queue, in priority order.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -7,8 +7,8 @@ use zot_oci::{Digest, RepositoryName};
 
 use super::failures::IndexingFailures;
 
-/// The most repositories without which searches are answered, because nothing of them can be read.
-/// More than these are an outage, and searches wait for its end.
+/// The maximum number of repositories without which searches are served, because nothing of them
+/// can be read. More than these are an outage, and searches wait for its end.
 const HOPELESS_MAX: usize = 10;
 
 /// Something to read.

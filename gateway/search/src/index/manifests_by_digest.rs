@@ -14,7 +14,7 @@ use crate::manifest_facts::ManifestFacts;
 #[derive(Debug, Default)]
 pub(super) struct ManifestsByDigest {
     lists: BTreeMap<Digest, Vec<Arc<ManifestFacts>>>,
-    /// The entries of lists that removals looked at.
+    /// The entries of lists that removals visited.
     #[cfg(test)]
     pub(super) looked_at: usize,
 }
@@ -31,7 +31,7 @@ impl ManifestsByDigest {
         }
     }
 
-    /// Removes manifests. Each list is looked through once for all of them.
+    /// Removes manifests. Each list is scanned once for all of them.
     pub(super) fn remove(&mut self, manifests: &[Arc<ManifestFacts>]) {
         let named: BTreeSet<Digest> =
             manifests.iter().flat_map(|manifest| manifest.names()).collect();

@@ -30,7 +30,7 @@ pub(crate) struct SearchIndex {
     pub(crate) stars: Arc<Stars>,
     pub(crate) ranking: RepositoryRanking,
     manifests: HashMap<Digest, IndexedManifest>,
-    /// The most different manifests.
+    /// The maximum number of different manifests.
     manifests_max: usize,
     /// The repositories that lack manifests here, because there was no room for them. Each has the
     /// number of these manifests.
@@ -200,7 +200,7 @@ impl SearchIndex {
         present: &IndexedRepository,
     ) {
         // Many tags may point to one manifest, and many manifests name one layer. Each list is
-        // looked through once.
+        // scanned once.
         let mut tags: BTreeMap<Digest, BTreeSet<&Tag>> = BTreeMap::new();
         for (tag, tagged) in former.tags_beside(present) {
             tags.entry(tagged.digest).or_default().insert(tag);

@@ -1,6 +1,6 @@
-//! The images of a repository in the order in which people look for them.
+//! The images of a repository in display order.
 //!
-//! A repository can have thousands of images. They are put in order when it changes, because pages
+//! A repository can have thousands of images. They are sorted when it changes, because the web UI
 //! and searches read them far more often.
 
 use std::{

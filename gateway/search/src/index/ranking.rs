@@ -1,5 +1,5 @@
-//! Repositories by what the first page shows of them. Each change of a repository keeps this up to
-//! date, so that the page does not have to look at all of them.
+//! Repository rankings for the home page. Each change of a repository updates them, so that the
+//! page does not have to scan all repositories.
 
 use std::{
     cmp::Reverse,

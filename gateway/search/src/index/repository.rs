@@ -35,7 +35,7 @@ pub(crate) struct IndexedRepository {
     pub(crate) updated_unix_ms: i64,
     /// The tag of the image that was built last.
     pub(crate) newest: Option<Tag>,
-    /// Its images in the order in which people look for them.
+    /// Its images in display order.
     pub(crate) images: Vec<OrderedImage>,
     /// The description of its main image, in lower case for searches.
     pub(crate) description: Box<str>,

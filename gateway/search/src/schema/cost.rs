@@ -27,10 +27,12 @@ const NESTING_MAX: usize = 32;
 const COST_MAX: usize = 1000;
 const SEARCH_COST: usize = 100;
 
-/// The most arguments of a field. Validation reports each one for each repetition of the field.
+/// The maximum number of arguments of a field. Validation reports each one for each repetition of
+/// the field.
 const ARGUMENTS_MAX: usize = 8;
 
-/// The most bytes of all arguments and directives. A variable counts each time that it is used.
+/// The maximum number of bytes of all arguments and directives. A variable counts each time that it
+/// is used.
 const ARGUMENT_BYTES_MAX: usize = 16 << 10;
 
 /// A query that is within the limits, but not validated yet.

@@ -84,7 +84,7 @@ impl ComparedImage {
         Ok(Some(Self { repository: image.name.clone(), tag: tag.clone(), manifest, platform }))
     }
 
-    /// The image of the same repository on which this one is built, as far as its layers tell.
+    /// The base image of this one in the same repository, as far as its layers show.
     fn base(&self, index: &SearchIndex) -> Option<Self> {
         let repository = index.repositories.get(&self.repository)?;
         let layers = |digest: &Digest| -> BTreeSet<Digest> {

@@ -27,7 +27,7 @@ use crate::{ImageSearch, SearchUnavailable, find::ReaderRights, workers::SearchW
 /// The longest time for a query. One for vulnerabilities may wait 32 seconds for two scans.
 const TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The most errors that a response lists.
+/// The maximum number of errors that a response lists.
 const ERRORS_MAX: usize = 100;
 
 /// The size that is counted for any value, without the content of a string.

@@ -1,4 +1,4 @@
-//! The steps that built an image, read from its config when someone asks for them.
+//! The steps that built an image, read from its config on demand.
 
 use std::sync::Arc;
 

@@ -10,7 +10,8 @@ use crate::{
 /// The longest text of a query and of its conditions, in characters.
 const TEXT_MAX: usize = 256;
 
-/// The most vulnerabilities that a client can ask for by a number. All of them are not a number.
+/// The maximum number of vulnerabilities that a client can ask for by a number. All of them are not
+/// a number.
 const FOUND_MAX: usize = 4096;
 
 /// The order of a list.

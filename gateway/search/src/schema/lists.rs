@@ -1,4 +1,4 @@
-//! The lists of repositories and images with which queries are answered.
+//! The lists of repositories and images in query results.
 
 use async_graphql::Context;
 use zot_oci::Digest;
@@ -96,7 +96,7 @@ pub(super) fn images_with_digest(
     images(found, |(image, manifests)| (*image, Some(manifests)), page, budget)
 }
 
-/// Lists the images that are built on an image, or those on which it is built.
+/// Lists the derived images of an image, or its base images.
 pub(super) async fn related(
     context: &Context<'_>,
     image: String,

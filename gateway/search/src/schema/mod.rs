@@ -65,7 +65,7 @@ pub struct GraphqlQuery {
     pub variables: serde_json::Value,
 }
 
-/// The answer to a query.
+/// The response to a query.
 #[derive(Debug)]
 pub struct GraphqlResponse {
     /// Whether the query was executed.
@@ -85,7 +85,7 @@ pub enum GraphqlOutcome {
     Unavailable,
 }
 
-/// The data of a request that is being answered.
+/// The data of a request that is being executed.
 struct GraphqlContext {
     search: Arc<ImageSearch>,
     reader: Arc<dyn ReaderRights>,

@@ -29,8 +29,8 @@ use crate::{
     },
 };
 
-/// The most pages of an image's referrers that one search looks through: 160,000 referrers, or 64
-/// MiB of them.
+/// The maximum number of result pages of an image's referrers that one search scans: 160,000
+/// referrers, or 64 MiB of them.
 const REFERRERS_PAGES_MAX: usize = 16;
 
 /// The queries.
@@ -157,8 +157,8 @@ impl Root {
             }
             let (name, repository) =
                 index.visible_one(reader, &repo).ok_or(SearchQueryError::Repository)?;
-            // This query has no pages, and zot's interface cannot show a repository without its
-            // answer.
+            // This query has no pagination, and zot's web UI cannot show a repository without its
+            // result.
             let images = ordered(
                 index.images(reader, Some(&repo), |_| true),
                 |image| *image,
@@ -205,7 +205,7 @@ impl Root {
         .await
     }
 
-    /// The images that are built on an image.
+    /// The images derived from an image.
     async fn derived_image_list(
         &self,
         context: &Context<'_>,
@@ -315,7 +315,7 @@ async fn read_referrers(
     }
     if referrers.len() > 1 {
         let cx = search.source.context(RegistryCallScope::Repository(name));
-        // Without an answer, the referrers are still all there.
+        // Without a response, the referrers are still all there.
         let described = search.source.registry.describe_images(&cx, name, &[subject]).await;
         if let Some(image) = described.ok().and_then(|mut images| images.pop()?) {
             sort_like(&mut referrers, &image.referrers);

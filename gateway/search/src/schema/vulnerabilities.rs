@@ -23,10 +23,11 @@ use crate::{
     scans::SeverityCounts,
 };
 
-/// The answer if images are not scanned, in the words that zot's clients know.
+/// The response if images are not scanned, in the words that zot's clients know.
 pub(super) const DISABLED: &str = "cve search is disabled";
 
-/// The first pause before another look for the result of a scan. Each further one is twice as long.
+/// The first pause before polling again for the result of a scan. Each further one is twice as
+/// long.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// The number of these pauses. They take 16 seconds together.
@@ -229,7 +230,7 @@ pub(super) async fn of_image(
         if !may_see(reader, name) {
             return Ok(None);
         }
-        // An empty answer would look like one about an image without vulnerabilities.
+        // An empty result would look like one about an image without vulnerabilities.
         let (name, repository) =
             index.visible_one(reader, name).ok_or(SearchQueryError::Repository)?;
         let manifests: Vec<Digest> =

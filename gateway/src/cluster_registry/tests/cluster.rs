@@ -52,7 +52,7 @@ pub(super) struct Node {
     runtime: Option<Runtime>,
 }
 
-/// The part of a node that sends its view. It answers nothing else about the cluster.
+/// The part of a node that sends its view. It serves nothing else about the cluster.
 struct Told(watch::Sender<ClusterView>);
 
 #[async_trait::async_trait]
@@ -134,7 +134,7 @@ impl Node {
         Self { member, registry, served, view, placement, stop, runtime: Some(runtime) }
     }
 
-    /// Kills the node with all of its tasks. Later calls get no answer.
+    /// Kills the node with all of its tasks. Later calls get no response.
     pub(super) fn kill(&mut self) {
         let Some(runtime) = self.runtime.take() else { return };
         // A runtime can only be awaited outside of the test's own.

@@ -349,7 +349,7 @@ async fn recorded(
     answering(answers, SimulatedAnswer::Given).await
 }
 
-/// The same nodes, but those that do not own the repository answer as `others`.
+/// The same nodes, but those that do not own the repository respond as `others`.
 async fn answering(
     answers: SimulatedAnswer,
     others: SimulatedAnswer,
@@ -376,7 +376,7 @@ fn routes(recordings: &[Arc<RecordingRegistry>]) -> Vec<Option<CallRouting>> {
         .collect()
 }
 
-/// Checks that there were calls, and that all of them let the node answer without owning the
+/// Checks that there were calls, and that all of them let the node respond without owning the
 /// repository.
 fn assert_all_failover(routes: &[Option<CallRouting>]) {
     let failover = Some(CallRouting { view: 1, failover: true });
@@ -408,7 +408,7 @@ async fn an_owner_that_froze_is_asked_last_and_first_again_once_it_thaws() {
                 .expect("another member answers")
         );
         assert_all_failover(&routes(&recordings));
-        // Changes do not wait for it either, because it is known not to answer.
+        // Changes do not wait for it either, because it is known not to respond.
         client.push_blob("abc").await;
         assert_all_failover(&routes(&recordings));
         drop(thaw);

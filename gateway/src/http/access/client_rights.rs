@@ -1,4 +1,4 @@
-//! Checks the rights of a client, and makes the refusals.
+//! Checks a client's permissions, and builds the denial responses.
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use zot_auth::{
@@ -24,7 +24,7 @@ const NO_METRICS: &str = "reading metrics requires a user listed in `http.access
 const READ_ONLY_ADMIN: &str =
     "administrative changes need the action `update` in `http.accessControl.adminPolicy`";
 
-/// The rights of the client of one request.
+/// The permissions of the client of one request.
 pub(crate) struct ClientRights<'a> {
     pub(crate) access: &'a AuthService,
     pub(crate) who: &'a Identity,
@@ -224,7 +224,7 @@ impl ClientRights<'_> {
         self.access.policy().lists(self.who, repository.as_str())
     }
 
-    /// The client's rights for each tag of a manifest that is pushed as `reference`. Only the
+    /// The client's permissions for each tag of a manifest that is pushed as `reference`. Only the
     /// registry knows which of the tags exist.
     pub(crate) fn pushes(
         &self,
@@ -271,7 +271,7 @@ impl ClientRights<'_> {
         }
     }
 
-    /// Refuses Helm, which looks for blobs only before it pushes, until it logs in.
+    /// Refuses Helm, which checks for blobs only before it pushes, until it logs in.
     ///
     /// Helm before 3.18 cannot send a manifest again after a 401. Where everybody may pull, and the
     /// blobs of a chart are there, the manifest would be the first thing that needs a login.
@@ -311,7 +311,7 @@ impl ClientRights<'_> {
 
     /// The challenges that go with a 200 to an anonymous client, if logging in could allow it more.
     ///
-    /// skopeo, podman, buildah and CRI-O learn from the answer to `GET /v2/` how to log in, also
+    /// skopeo, podman, buildah and CRI-O learn from the response to `GET /v2/` how to log in, also
     /// when it is 200. Without a challenge there they never send the password they have.
     pub(crate) fn invitation(&self) -> Vec<HeaderValue> {
         if self.who.is_anonymous() && self.could_log_in() {
@@ -344,7 +344,7 @@ impl ClientRights<'_> {
     }
 }
 
-/// Whether the client is docker or Harbor. Other clients log in as soon as they are told how.
+/// Whether the client is docker or Harbor. Other clients log in as soon as they get a challenge.
 fn logs_in_after_401(headers: &HeaderMap) -> bool {
     let agent = agent(headers);
     agent.starts_with("docker/")

@@ -6,8 +6,8 @@ use tokio::sync::Semaphore;
 
 use crate::http::health::Health;
 
-/// The most delayed refusals at a time. Each keeps a connection open, so further ones are sent at
-/// once: otherwise an attacker could use up all connections.
+/// The maximum number of delayed refusals at a time. Each keeps a connection open, so further ones
+/// are sent at once: otherwise an attacker could use up all connections.
 const HELD_MAX: usize = 1000;
 
 /// The delayed refusals.

@@ -1,4 +1,4 @@
-//! Checks the rights of a client, refuses what it may not do, and passes its rights on to nodes.
+//! Checks a client's permissions, denies what they do not allow, and passes them on to nodes.
 
 pub(super) mod client_rights;
 pub(super) mod fail_delay;

@@ -1,5 +1,5 @@
-//! Makes the claims that tell nodes what the gateway has allowed: one for each request, and one for
-//! the gateway's own requests.
+//! Creates the signed claims that state to nodes what the gateway has authorized: one for each
+//! request, and one for the gateway's own requests.
 
 use axum::http::request::Parts;
 use zot_auth::authz::RepositoryAction;
@@ -13,7 +13,7 @@ use crate::http::{
     uri::query::QueryParameters,
 };
 
-/// The claim for a permitted request; nothing for requests that need no node.
+/// The signed claim for a permitted request; nothing for requests that need no node.
 pub(crate) fn claim(
     sealer: &ClaimSealer,
     permit: &ClientRights<'_>,
@@ -68,7 +68,7 @@ pub(crate) fn internal(sealer: Option<&ClaimSealer>) -> CallContext {
     internal_for(sealer, || GrantedRights::Users)
 }
 
-/// The context for the gateway's own requests that need some rights.
+/// The context for the gateway's own requests that need some permissions.
 pub(crate) fn internal_for(
     sealer: Option<&ClaimSealer>,
     grants: impl FnOnce() -> GrantedRights,

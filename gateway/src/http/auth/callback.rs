@@ -1,4 +1,4 @@
-//! `GET /zot/auth/callback/<provider>`: the browser returns here from the login provider.
+//! `GET /zot/auth/callback/<provider>`: the browser returns here from the identity provider.
 
 use axum::{http::StatusCode, response::Response};
 

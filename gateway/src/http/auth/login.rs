@@ -1,4 +1,4 @@
-//! `GET /zot/auth/login`: sends the browser to a login provider.
+//! `GET /zot/auth/login`: redirects the browser to an identity provider.
 
 use axum::{
     http::{StatusCode, header},
@@ -20,7 +20,7 @@ pub(crate) async fn begin(call: &HandlerContext<'_>) -> Response {
     }
 }
 
-/// Redirects the browser to `location`, or answers with the status `otherwise` if there is none.
+/// Redirects the browser to `location`, or responds with the status `otherwise` if there is none.
 pub(super) fn redirect(
     location: Option<String>,
     cookies: Vec<axum::http::HeaderValue>,

@@ -23,7 +23,7 @@ const EVERYWHERE: &str = "everywhere";
 
 #[derive(Serialize)]
 struct LoggedOut {
-    /// The URL at which the browser logs out at the login provider.
+    /// The URL at which the browser logs out at the identity provider.
     #[serde(rename = "endSessionUrl", skip_serializing_if = "Option::is_none")]
     end_session_url: Option<String>,
 }

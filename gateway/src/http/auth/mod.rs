@@ -1,4 +1,4 @@
-//! The endpoints below `/zot/auth/`, a file each.
+//! The endpoints below `/zot/auth/`, one per file.
 
 pub(super) mod api_keys;
 pub(super) mod callback;

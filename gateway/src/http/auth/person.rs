@@ -1,4 +1,4 @@
-//! Tells users who log in themselves from programs with one of their keys or tokens.
+//! Distinguishes users who log in themselves from tools that use one of their keys or tokens.
 
 use axum::http::StatusCode;
 use zot_auth::CredentialRights;

@@ -3,7 +3,7 @@
 //!
 //! A client sends an identity token, or a name and a password. An identity token is returned as it
 //! is. Users of this registry get a token that contains their password, encrypted. The token
-//! service behind this registry, if there is one, answers everything else.
+//! service behind this registry, if there is one, handles everything else.
 
 use axum::{
     body::Body,
@@ -49,7 +49,7 @@ struct TokenRequestCredentials {
     candidates: Vec<Secret>,
 }
 
-/// Answers a request for a token.
+/// Handles a token request.
 pub(crate) async fn exchange(
     call: &HandlerContext<'_>,
     body: RequestBody,

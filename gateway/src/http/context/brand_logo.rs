@@ -1,4 +1,4 @@
-//! The picture in the head of each page (`extensions.ui.logo`).
+//! The logo in the header of the web UI (`extensions.ui.logo`).
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 /// The largest picture, in bytes. Each browser loads it once an hour.
 const BYTES_MAX: usize = 256 << 10;
 
-/// The picture in the head of each page.
+/// The logo in the header of the web UI.
 #[derive(Debug, Clone)]
 pub struct BrandLogo {
     pub(crate) content: Bytes,
@@ -15,7 +15,7 @@ pub struct BrandLogo {
 }
 
 impl BrandLogo {
-    /// Reads a file. Without it, the pages have the name alone.
+    /// Reads a file. Without it, the web UI shows only the name.
     pub(super) fn read(file: &Path) -> Option<Self> {
         let media_type = media_type(file);
         let read = std::fs::read(file).map_err(|error| error.to_string());

@@ -1,5 +1,5 @@
-//! The arguments of every handler: the request, and the parts of the gateway that answer it.
-//! Nothing here knows a handler.
+//! The arguments of every handler: the request, and the parts of the gateway that serve it. Nothing
+//! here knows a handler.
 
 mod brand_logo;
 mod options;
@@ -39,7 +39,7 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) overlook: &'a Overlook,
     /// The gateway's options.
     pub(crate) options: &'a GatewayOptions,
-    /// The rights of the client.
+    /// The permissions of the client.
     pub(crate) permit: &'a ClientRights<'a>,
     /// The context for calls of the registry.
     pub(crate) cx: &'a CallContext,

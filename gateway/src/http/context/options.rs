@@ -16,11 +16,11 @@ use crate::http::response::cors::AllowedOrigins;
 pub struct GatewayOptions {
     /// Whether manifests of docker's schema 2 types may be pushed (`http.compat: ["docker2s2"]`).
     pub docker_schema_2: bool,
-    /// The origins whose pages may read lists and manifests.
+    /// The origins that may read lists and manifests (CORS).
     pub allow_origin: AllowedOrigins,
     /// The largest manifest, in bytes.
     pub manifest_bytes_max: u64,
-    /// The most entries of one page of tags or repositories.
+    /// The maximum number of entries of one result page of tags or repositories.
     pub page_entries_max: usize,
     /// The longest wait for the next bytes of a request's body.
     pub body_progress: Duration,
@@ -28,13 +28,13 @@ pub struct GatewayOptions {
     pub early_requests_wait: Duration,
     /// The proxies whose `X-Forwarded-For` counts (`http.trustedProxies`).
     pub trusted_proxies: Vec<IpNetwork>,
-    /// The other registries whose content is here.
+    /// The upstreams whose content is here.
     pub namespaces: UpstreamNamespaces,
     /// The metrics, if requests are measured.
     pub metrics: Option<MetricsConfig>,
-    /// The version and the ways to log in, as JSON, for the login page.
+    /// The version and the authentication methods, as JSON, for the login page.
     pub management: String,
-    /// The pages for browsers, if there are any.
+    /// The web UI, if there are any.
     pub pages: Option<PageSettings>,
     /// Whether events are sent, which name the client of a change.
     pub has_events: bool,

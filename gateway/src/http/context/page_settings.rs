@@ -1,4 +1,4 @@
-//! The settings of the pages for browsers.
+//! The settings of the web UI.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,16 +9,16 @@ use zot_config::{Config, http::auth::LoginWay};
 
 use super::BrandLogo;
 
-/// The settings of the pages.
+/// The settings of the web UI.
 #[derive(Debug, Clone, Default)]
 pub struct PageSettings {
     /// Whether users have passwords.
     pub has_passwords: bool,
-    /// The login providers, by their key, with the name for people.
+    /// The identity providers, by their key, with the name for people.
     pub providers: Vec<(String, String)>,
     /// The directory with zot's own interface, which is served instead.
     pub directory: Option<Arc<Path>>,
-    /// The name in the head of each page; empty for the usual one.
+    /// The name in the header of the web UI; empty for the usual one.
     pub brand: String,
     /// The picture beside it.
     pub logo: Option<BrandLogo>,
@@ -27,7 +27,7 @@ pub struct PageSettings {
 }
 
 impl PageSettings {
-    /// The pages of a configuration, if it has any.
+    /// The web UI settings of a configuration, if it enables the web UI.
     pub(crate) fn configured(config: &Config) -> Option<Self> {
         let ui = config.extensions.ui.as_ref().filter(|ui| ui.enable)?;
         let directory = ui.directory.clone().map(Arc::from);

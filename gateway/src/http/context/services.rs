@@ -1,4 +1,4 @@
-//! The parts of a gateway that exist only after the start.
+//! The parts of a gateway that exist only after startup.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use zot_contract::Registry;
 use super::{search_extension::SearchExtension, signature_verifier::ImageSignatureVerifier};
 use crate::{Overlook, pull_rules::PullRuleJudge};
 
-/// The parts of a gateway that it needs to answer requests, and that exist only after the start.
+/// The parts of a gateway that it needs to serve requests, and that exist only after startup.
 pub struct GatewayServices {
     /// The registry.
     pub registry: Arc<dyn Registry>,
@@ -24,7 +24,7 @@ pub struct GatewayServices {
     pub access: ArcSwap<AuthService>,
     /// The rate limits, if there are any.
     pub rate: Option<Arc<RateLimits>>,
-    /// Seals the claims for nodes, if there are other processes.
+    /// Signs the claims for nodes, if there are other processes.
     pub claims: Option<Arc<ClaimSealer>>,
     /// Describes the processes that store images.
     pub overlook: Overlook,

@@ -13,12 +13,12 @@ use crate::http::route::trusted_keys_path;
 pub struct ImageSignatureVerifier {
     /// Verifies them.
     pub trust: Arc<SignatureVerifier>,
-    /// The records of users, one of which has the keys.
+    /// The user records, one of which has the keys.
     pub accounts: UserRecordStore,
 }
 
 impl ImageSignatureVerifier {
-    /// The endpoint's program at a path, if its signatures are verified.
+    /// The endpoint's signing tool at a path, if its signatures are verified.
     pub(crate) fn at(&self, path: &str) -> Option<SigningTool> {
         let path_of_tool = path.strip_suffix('/').unwrap_or(path);
         [SigningTool::Cosign, SigningTool::Notation]

@@ -1,4 +1,4 @@
-//! The answers to failed logins in the browser: a status and a sentence for the user.
+//! The responses to failed single sign-on logins: a status and a sentence for the user.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use zot_auth::{openid::LoginError, sessions::StoreError};
 use zot_contract::{RegistryError, RequestId};
 use zot_runtime::telemetry::chain;
 
-/// The wait before a retry while a login provider or the store of sessions does not answer.
+/// The wait before a retry while an identity provider or the session store does not respond.
 const STORE_RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The answer to a failed login.
+/// The response to a failed login.
 #[derive(Debug)]
 pub(crate) struct LoginTrouble {
     /// The status.
@@ -22,7 +22,7 @@ pub(crate) struct LoginTrouble {
 }
 
 impl LoginTrouble {
-    /// The answer to a login that failed with `error`. The log gets the error with its causes.
+    /// The response to a login that failed with `error`. The log gets the error with its causes.
     pub(crate) fn logged(error: &LoginError, request: &RequestId) -> Self {
         let trouble = Self::from(error);
         if trouble.retry_after.is_some() || matches!(error, LoginError::Untrusted { .. }) {

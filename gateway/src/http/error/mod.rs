@@ -1,7 +1,7 @@
 //! The only place that chooses statuses and error codes.
 //!
-//! A client gets the texts that it can act on. The text of a fault goes to the log, once; the
-//! client gets the request ID to ask about it.
+//! A client gets the messages that it can act on. The details of an internal error go to the log,
+//! once; the client gets the request ID to ask about it.
 
 mod login;
 mod quota;
@@ -114,8 +114,8 @@ impl HttpRefusal {
         self
     }
 
-    /// Marks a 401 as the answer to a client that asks how to log in. The audit log has no line for
-    /// it.
+    /// Marks a 401 as the response to a client that asks how to log in. The audit log has no line
+    /// for it.
     pub(crate) fn expected(mut self) -> Self {
         self.0.denial = false;
         self
@@ -165,7 +165,7 @@ impl From<RegistryError> for HttpRefusal {
             RegistryError::ImageTooNew { reference, until_unix_ms, .. } => too_new(&reference, until_unix_ms),
             RegistryError::ManifestInvalid { reason } => Self::new(S::BAD_REQUEST, C::ManifestInvalid).detail("reason", reason),
             // The specification names the code and leaves the status open; docker's registry and
-            // zot answer 400.
+            // zot return 400.
             RegistryError::ManifestBlobUnknown { digest, .. } => Self::new(S::BAD_REQUEST, C::ManifestBlobUnknown).detail("digest", digest),
             // zot's text in `missingAnnotations`; the handler adds its `reference`.
             RegistryError::AnnotationsMissing { manifest, config, annotations } => Self::new(S::BAD_REQUEST, C::ManifestInvalid)
@@ -240,8 +240,8 @@ impl From<RegistryError> for HttpRefusal {
     }
 }
 
-/// An image of another registry that waits until its cooldown is over. Docker and containerd show
-/// the reason of a 403, and not that of a 503.
+/// An upstream image in cooldown. Docker and containerd show the reason of a 403, and not that of a
+/// 503.
 fn too_new(reference: &ManifestReference, until_unix_ms: Option<u64>) -> HttpRefusal {
     let refusal = HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied);
     let refusal = refusal.detail("reference", reference);
@@ -263,7 +263,7 @@ fn too_new(reference: &ManifestReference, until_unix_ms: Option<u64>) -> HttpRef
     }
 }
 
-/// zot answers 405, the status that the specification has for deletion that is not possible.
+/// zot returns 405, the status that the specification has for deletion that is not possible.
 fn still_needed(digest: Digest) -> HttpRefusal {
     HttpRefusal::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Denied)
         .detail("digest", digest)

@@ -53,7 +53,7 @@ impl HttpRefusal {
         Self::new(StatusCode::BAD_REQUEST, code).detail("reason", reason)
     }
 
-    /// A `Range` that cannot be answered for content of `size` bytes.
+    /// A `Range` that cannot be satisfied for content of `size` bytes.
     pub(crate) fn range(reason: RangeError, size: u64) -> Self {
         let status = match reason {
             // podman asks for fewer after this status only.

@@ -1,4 +1,4 @@
-//! Every error of the contract and what the client is told of it.
+//! Every error of the contract, and the response that the client gets for it.
 
 use http_body_util::BodyExt as _;
 use zot_contract::{RequestId, UploadId};

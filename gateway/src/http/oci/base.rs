@@ -1,4 +1,4 @@
-//! The endpoint that clients ask first: whether this is a registry (end-1).
+//! The endpoint that clients request first, to check that this is a registry (end-1).
 
 use axum::{http::header::WWW_AUTHENTICATE, response::Response};
 
@@ -8,7 +8,8 @@ use crate::http::{
     response::render::json,
 };
 
-/// `GET /v2/`, with the way to log in for clients that could do more with a password or a token.
+/// `GET /v2/`, with the authentication method for clients that could do more with a password or a
+/// token.
 pub(crate) fn supported(call: &HandlerContext<'_>) -> Response {
     let mut response = json(JSON, "{}");
     response.headers_mut().insert(DOCKER_API_VERSION, API_VERSION);

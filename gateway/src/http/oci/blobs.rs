@@ -114,8 +114,8 @@ async fn ranges(
     Ok(response)
 }
 
-/// The size of a blob. If there seems to be none, a read decides: only a read fails when another
-/// registry that may have the blob does not answer.
+/// The size of a blob. If there seems to be none, a read decides: only a read fails when an
+/// upstream that may have the blob does not respond.
 async fn size(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,
@@ -129,8 +129,8 @@ async fn size(
     }
 }
 
-/// zot answers 416 to a range that makes no sense, where RFC 9110 would also allow to ignore it; so
-/// do we.
+/// zot returns 416 for a range that makes no sense, where RFC 9110 would also allow to ignore it;
+/// so do we.
 fn wanted(headers: &HeaderMap, size: u64) -> Result<Vec<ByteRange>, RangeError> {
     let mut values = headers.get_all(header::RANGE).iter();
     let text =

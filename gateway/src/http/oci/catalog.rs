@@ -13,8 +13,8 @@ use crate::http::{
     context::HandlerContext, error::HttpRefusal, header::JSON, response::render::json, route::Route,
 };
 
-/// The most pages of the registry that are read for one page of a client that may see few
-/// repositories: at least half a million names.
+/// The maximum number of result pages of the registry that are read for one page of a client that
+/// may see few repositories: at least half a million names.
 const PAGES_LOOKED_THROUGH_MAX: usize = 64;
 
 /// `GET /v2/_catalog`.
@@ -36,8 +36,8 @@ fn shown(names: &[RepositoryName], link: Option<HeaderValue>) -> Response {
     response
 }
 
-/// A page of the repositories that the client may see. If it sees next to nothing of very many, the
-/// page ends early, and the next request continues where this one stopped.
+/// A result page of the repositories that the client may see. If it sees next to nothing of very
+/// many, the page ends early, and the next request continues where this one stopped.
 async fn visible(call: &HandlerContext<'_>, paging: &ListPaging) -> Result<Response, HttpRefusal> {
     let mut request = paging.request();
     let mut seen = ListPage { entries: Vec::new(), more: false };

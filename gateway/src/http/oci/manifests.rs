@@ -26,7 +26,7 @@ const TAGS_MAX: usize = 46;
 const HASHED_INLINE_BYTES_MAX: usize = 512 * 1024;
 
 /// `GET /v2/<name>/manifests/<reference>`. `Accept` is ignored: there is one representation, and
-/// clients see its type in the answer.
+/// clients see its type in the response.
 pub(crate) async fn get(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,
@@ -137,8 +137,7 @@ pub(crate) async fn delete(
     Ok(empty(StatusCode::ACCEPTED))
 }
 
-/// `PUT /v2/<name>/_zot/accepted/<digest>`: lets clients have a new image of another registry that
-/// waits.
+/// `PUT /v2/<name>/_zot/accepted/<digest>`: accepts an upstream image that is in cooldown.
 pub(crate) async fn accept(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,

@@ -1,4 +1,4 @@
-//! The distribution specification, one resource a file.
+//! The distribution specification, one resource per file.
 
 pub(super) mod base;
 pub(super) mod blobs;

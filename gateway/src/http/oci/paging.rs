@@ -1,5 +1,5 @@
-//! Lists in pages: the parameters `n` and `last`, and the `Link` to the next page
-//! (distribution-spec, "Listing Tags", "Listing Referrers").
+//! Pagination: the parameters `n` and `last`, and the `Link` to the next page (distribution-spec,
+//! "Listing Tags", "Listing Referrers").
 
 use std::fmt::Display;
 
@@ -11,7 +11,7 @@ use crate::http::{
     context::HandlerContext, error::HttpRefusal, header::value, uri::percent::encode_query,
 };
 
-/// The requested page.
+/// The requested result page.
 pub(super) struct ListPaging {
     entries: usize,
     last: Option<String>,

@@ -1,4 +1,4 @@
-//! Pulls from repositories whose images have to meet rules.
+//! Pulls from repositories that have pull policies.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{
     pull_rules::{LastPass, RuleVerdict, RuledRepository, WantedImage},
 };
 
-/// The most images of an index that are judged before the index passes.
+/// The maximum number of images of an index that are judged before the index passes.
 const LISTED_MAX: usize = 20;
 
 /// Reads a manifest for a client, if the rules of its repository allow that.
@@ -40,7 +40,7 @@ pub(super) async fn get_manifest(
     let last_pass = call.pull_rules.last_pass(&repository, reference);
     if !refuses || last_pass != LastPass::Unknown {
         let manifest = call.registry.get_manifest(call.cx, repository.name, reference).await?;
-        // The rules are about images. An index is looked at now and then, to tell the client early.
+        // The rules are about images. An index is checked now and then, to refuse the client early.
         if last_pass != LastPass::JustNow(manifest.info.digest) && !is_index(&manifest) {
             pull.check(&manifest).await?;
         }
@@ -100,7 +100,7 @@ struct RuledPull<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PassedFor {
     Everyone,
-    /// For clients with the right to pull what others may not.
+    /// For clients with permission to pull what others may not.
     ThisClient,
 }
 
@@ -145,7 +145,7 @@ impl RuledPull<'_> {
         let mut refused = None;
         for entry in listed.iter().take(LISTED_MAX) {
             let Some(image) = self.repository.stored(entry.digest).await? else {
-                // The image comes from another registry when the client wants it.
+                // The image comes from an upstream when the client wants it.
                 return Ok(PullDecision::Allowed(PassedFor::Everyone));
             };
             if image.is_attached() {

@@ -1,4 +1,4 @@
-//! The referrers of a manifest: signatures, attestations, bills of materials (end-12).
+//! The referrers of a manifest: signatures, attestations, SBOMs (end-12).
 
 use axum::{
     http::{HeaderValue, header},
@@ -19,8 +19,8 @@ use crate::http::{
 
 /// The parameter that filters, as `OCI-Filters-Applied` names it too.
 const FILTER: &str = "artifactType";
-/// The most pages of the registry that are read for one page of a filtered list: 160,000 referrers,
-/// or 64 MiB of them.
+/// The maximum number of result pages of the registry that are read for one page of a filtered
+/// list: 160,000 referrers, or 64 MiB of them.
 const PAGES_LOOKED_THROUGH_MAX: usize = 16;
 
 /// An image index, as the specification asks for.
@@ -64,7 +64,7 @@ pub(crate) async fn list(
     Ok(response)
 }
 
-/// A page, and the last referrer before the next one, if there is one.
+/// A result page, and the last referrer before the next one, if there is one.
 struct ReferrersCursorPage {
     page: ListPage<Descriptor>,
     next_after: Option<Digest>,
@@ -81,8 +81,8 @@ async fn all(
     Ok(ReferrersCursorPage { page, next_after })
 }
 
-/// A page of the referrers of the types `wanted`. If these are few of very many, the page ends
-/// early, and the next request continues there.
+/// A result page of the referrers of the types `wanted`. If these are few of very many, the page
+/// ends early, and the next request continues there.
 async fn of_types(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,

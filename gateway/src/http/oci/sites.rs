@@ -1,4 +1,4 @@
-//! Messages of other sites (`extensions.replication`).
+//! Messages from other sites (`extensions.replication`).
 
 use axum::{
     http::{HeaderValue, StatusCode},
@@ -11,7 +11,7 @@ use crate::http::{
     context::HandlerContext, error::HttpRefusal, request::body::RequestBody, response::render::json,
 };
 
-/// `POST /v2/<name>/_zot/replication`. The right to read is enough: a message only asks for changes,
+/// `POST /v2/<name>/_zot/replication`. Read permission is enough: a message only asks for changes,
 /// or makes this site look for changes at a site that its configuration names.
 pub(crate) async fn answer(
     call: &HandlerContext<'_>,

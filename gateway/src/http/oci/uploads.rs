@@ -58,10 +58,10 @@ pub(crate) async fn open(
 
 /// Mounts a blob that is in `from`, or without `from` in any repository. Returns whether it did.
 ///
-/// The answer must not tell a client which blobs are in repositories that it may not read. So a
-/// source without the right to read counts as empty, and without `from`, the client must have the
-/// right to read all repositories. If it may not read the target, the blob must be in the source,
-/// not only in the target already. An invalid name of a source counts as empty too.
+/// The response must not reveal to a client which blobs are in repositories that it may not read.
+/// So a source without read permission counts as empty, and without `from`, the client must have
+/// permission to read all repositories. If it may not read the target, the blob must be in the
+/// source, not only in the target already. An invalid name of a source counts as empty too.
 async fn mount(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,
@@ -173,8 +173,8 @@ pub(crate) async fn finish(
         call.registry.finish_upload(call.cx, repository, upload, chunk, &digest).await
     };
     match finished.await {
-        // The answer to the request that ended the upload was lost, and the client sends it again.
-        // containerd fails if the answer comes before it has sent the whole blob.
+        // The response to the request that ended the upload was lost, and the client sends it
+        // again. containerd fails if the response comes before it has sent the whole blob.
         Err(RegistryError::UploadUnknown { .. }) if is_there(call, repository, &digest).await => {
             lent.skip_rest().await?
         }

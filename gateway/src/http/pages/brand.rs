@@ -1,4 +1,4 @@
-//! Sends the picture in the head of each page.
+//! Serves the logo of the web UI.
 
 use axum::{
     http::{HeaderValue, StatusCode, header},
@@ -11,7 +11,7 @@ use crate::http::{context::BrandLogo, response::render::response};
 const ALONE: HeaderValue =
     HeaderValue::from_static("default-src 'none'; style-src 'unsafe-inline'; sandbox");
 
-/// The answer with the picture.
+/// The response with the logo.
 pub(super) fn show_logo(logo: &BrandLogo) -> Response {
     let mut response = response(StatusCode::OK, logo.content.clone());
     let headers = response.headers_mut();

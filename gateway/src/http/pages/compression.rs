@@ -1,4 +1,4 @@
-//! Compresses pages and their files for browsers, which shrinks them to about a fifth.
+//! Compresses the web UI's pages and assets, which shrinks them to about a fifth.
 
 use std::io::Write as _;
 
@@ -41,7 +41,7 @@ pub(super) async fn compressed(
     Ok(answer)
 }
 
-/// Whether an answer is a page or one of its files, and no download.
+/// Whether a response is a page or one of its files, and no download.
 fn is_text(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let is_text = kind.is_some_and(|kind| kind.starts_with("text/") || kind.contains("svg"));

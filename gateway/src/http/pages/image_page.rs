@@ -25,10 +25,10 @@ use crate::{
     pull_rules::{CheckedRule, RuledRepository},
 };
 
-/// How long a page waits for the rules for pulls. They may look for signatures elsewhere.
+/// How long a page waits for the pull policies. They may look for signatures elsewhere.
 const RULES_WITHIN: Duration = Duration::from_secs(1);
 
-/// The most earlier values of a tag on its page.
+/// The maximum number of earlier values of a tag on its page.
 const PAST_VALUES: usize = 10;
 
 impl BrowserRequest<'_> {
@@ -192,7 +192,7 @@ impl BrowserRequest<'_> {
             .map_or(ImageScanState::Waiting, ImageScanState::Done))
     }
 
-    /// The rules for pulls, with what they say about a manifest. A page that shows none of them is
+    /// The pull policies, with what they say about a manifest. A page that shows none of them is
     /// better than none.
     async fn pull_rules(
         &self,

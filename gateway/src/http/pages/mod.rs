@@ -1,5 +1,4 @@
-//! Pages for browsers: reads requests for them, and shows them with the headers that keep them
-//! safe.
+//! Serves the web UI: parses its requests, and responds with pages and their security headers.
 
 mod brand;
 mod compression;
@@ -46,8 +45,8 @@ pub(crate) fn as_from_pages(headers: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// The answer to a browser whose request for a page failed: the login if the user has none, or a
-/// page that tells why.
+/// The response to a browser whose request for a page failed: the login if the user has none, or an
+/// error page.
 pub(crate) fn refused(
     pages: &PageSettings,
     head: &Parts,

@@ -1,4 +1,4 @@
-//! The page for administrators.
+//! The Operations page for administrators.
 
 use axum::{http::StatusCode, response::Response};
 use tokio::time::Instant;

@@ -1,4 +1,4 @@
-//! The parameters of pages.
+//! The query parameters of the web UI.
 
 use url::form_urlencoded;
 use zot_pages::PAGE_ENTRIES;

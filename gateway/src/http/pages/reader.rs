@@ -8,8 +8,8 @@ use zot_search::ReaderRights;
 
 use crate::http::{context::HandlerContext, route::PageRoute, search::SearcherRights};
 
-/// The rights of the client of a page. Pages of images link to related images, so a client that
-/// may not enumerate repositories sees only the one in the page's address.
+/// The permissions of the client of a page. Pages of images link to related images, so a client
+/// that may not enumerate repositories sees only the one in the page's address.
 pub(super) fn page_reader(call: &HandlerContext<'_>, route: &PageRoute) -> Arc<dyn ReaderRights> {
     let rights = SearcherRights::of(call);
     if call.permit.may_enumerate() {

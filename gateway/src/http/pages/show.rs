@@ -1,4 +1,4 @@
-//! Shows each page.
+//! Renders each page of the web UI.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ use crate::http::{
 /// Assets have the version of their content in their address.
 const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
 
-/// The most images without a tag whose last tag is looked up.
+/// The maximum number of images without a tag whose last tag is looked up.
 const FORMER_TAGS: usize = 5;
 
 /// Shows a page.
@@ -91,7 +91,7 @@ impl BrowserRequest<'_> {
         }
     }
 
-    /// Looks into the index. Without an answer there is a page that tells why.
+    /// Queries the index. If that fails, the result is an error page.
     pub(super) async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
@@ -212,7 +212,7 @@ impl BrowserRequest<'_> {
     }
 }
 
-/// Leads the browser to another page of this registry.
+/// Redirects the browser to another page of this registry.
 pub(super) fn redirected(path: &str) -> Response {
     let mut response = empty(StatusCode::SEE_OTHER);
     response.headers_mut().insert(header::LOCATION, value(path.to_owned()));

@@ -1,4 +1,4 @@
-//! zot's own web interface, from a directory that holds its build (`extensions.ui.directory`).
+//! zui, zot's own web UI, served from a directory that holds its build (`extensions.ui.directory`).
 
 use std::{
     io,
@@ -31,7 +31,7 @@ impl WebUiDirectory {
         Self(path)
     }
 
-    /// Answers with the file at a path. An address without a file is one that the interface shows
+    /// Responds with the file at a path. An address without a file is one that the interface shows
     /// itself.
     pub(super) async fn show(&self, path: &str) -> io::Result<Response> {
         let (name, content) = match self.file(path) {

@@ -1,5 +1,5 @@
-//! The body of a request: bounded, with a timeout on its progress, and never left half-read on a
-//! connection that stays open.
+//! The body of a request: bounded, with an idle timeout, and never left half-read on a connection
+//! that stays open.
 
 use std::{
     pin::Pin,
@@ -25,9 +25,9 @@ use zot_runtime::progress::{MinimumPace, ProgressTimeout};
 
 use crate::http::{error::HttpRefusal, metrics};
 
-/// The most bytes of an unwanted body that are read and dropped, so that the client reads the
-/// answer. This is twice the usual limit of a manifest, so that a client whose manifest is a little
-/// too large gets its 413.
+/// The maximum number of bytes of an unwanted body that are read and dropped, so that the client
+/// reads the response. This is twice the usual limit of a manifest, so that a client whose manifest
+/// is a little too large gets its 413.
 const UNWANTED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// The timeout of that.
 const UNWANTED_TIME_MAX: Duration = Duration::from_secs(5);
@@ -113,7 +113,7 @@ impl RequestBody {
         }
     }
 
-    /// A handle that later tells whether the body was read.
+    /// A handle that later reports whether the body was read.
     pub(crate) fn continued(&self) -> ContinueState {
         self.continued.clone()
     }
@@ -227,9 +227,9 @@ impl Stream for BodyChunks {
     }
 }
 
-/// A client that writes a body reads the answer only when it is done. Closing at once would reset
-/// the connection (or the stream, to which not every client reacts well) and destroy an answer that
-/// is already on its way, so the rest of the body is read first, within bounds.
+/// A client that writes a body reads the response only when it is done. Closing at once would reset
+/// the connection (or the stream, to which not every client reacts well) and destroy a response
+/// that is already on its way, so the rest of the body is read first, within bounds.
 impl Drop for RequestBody {
     fn drop(&mut self) {
         if self.ended || self.expected == Some(0) || self.continued.is_awaited() {

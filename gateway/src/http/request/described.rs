@@ -4,10 +4,10 @@ use axum::http::{header::USER_AGENT, request::Parts};
 use zot_auth::ClientPeer;
 use zot_contract::ClientRequest;
 
-/// The most bytes of the name of a client's program. Longer ones are cut.
+/// The maximum number of bytes of the client's user agent. Longer ones are cut.
 const USER_AGENT_BYTES_MAX: usize = 256;
 
-/// Describes a client's request. A port that a proxy does not tell is left out.
+/// Describes a client's request. A port that a proxy does not report is left out.
 pub(crate) fn described(peer: &ClientPeer, head: &Parts) -> ClientRequest {
     let address = if peer.address.port() == 0 {
         peer.address.ip().to_string()

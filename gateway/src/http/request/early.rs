@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::http::health::{Health, HealthStage};
 
-/// The most waiting requests at a time. Each keeps a connection open.
+/// The maximum number of waiting requests at a time. Each keeps a connection open.
 const WAITING_MAX: usize = 1000;
 /// The interval at which a waiting request checks whether the process is ready.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

@@ -18,7 +18,7 @@ type LentBytes = Arc<Mutex<Option<BoxStream<'static, Result<Bytes, BoxError>>>>>
 pub(crate) struct LentBody(LentBytes);
 
 /// The body as the registry reads it. A connection to a node may keep it after the node has
-/// answered.
+/// responded.
 struct LentBodyStream(LentBytes);
 
 impl LentBody {

@@ -1,4 +1,4 @@
-//! The parts of a request, and the requests that have to wait for the start of the process.
+//! The parts of a request, and the requests that have to wait for startup.
 
 pub(super) mod body;
 pub(super) mod condition;

@@ -1,5 +1,5 @@
 //! Requests to this registry as a mirror of others (distribution-spec, "Registry Proxying").
-//! Clients ask for the repository by its name at the other registry, and name that one in `?ns=` or
+//! Clients request the repository by its upstream name, and name the upstream in `?ns=` or
 //! `OCI-Namespace`.
 
 use axum::http::{Method, request::Parts};
@@ -8,8 +8,8 @@ use zot_oci::RepositoryName;
 
 use crate::http::{header::OCI_NAMESPACE, route::Route, uri::query::QueryParameters};
 
-/// Replaces the repository of a read by the one that has the other registry's content here. Returns
-/// that registry, if the configuration has it: others may have a repository of the same name.
+/// Replaces the repository of a read by the one that has the upstream's content here. Returns that
+/// registry, if the configuration has it: others may have a repository of the same name.
 pub(crate) fn resolve(
     route: &mut Route,
     head: &Parts,

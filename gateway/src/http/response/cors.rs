@@ -1,5 +1,4 @@
-//! Cross-origin requests: which pages may read lists and manifests. Pages of other origins get no
-//! blobs and cannot upload.
+//! CORS: which origins may read lists and manifests. Other origins get no blobs and cannot upload.
 
 use axum::{
     http::{
@@ -56,7 +55,7 @@ fn methods(route: &Route) -> Option<HeaderValue> {
     }
 }
 
-/// The answer to a preflight request.
+/// The response to a preflight request.
 pub(crate) fn preflight(route: &Route) -> Option<Response> {
     let methods = methods(route)?;
     let mut response = empty(StatusCode::NO_CONTENT);
@@ -65,7 +64,7 @@ pub(crate) fn preflight(route: &Route) -> Option<Response> {
     Some(response)
 }
 
-/// The origins whose pages may read lists and manifests (`http.allowOrigin`).
+/// The origins that may read lists and manifests (`http.allowOrigin`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AllowedOrigins {
     /// Any origin.
@@ -97,7 +96,7 @@ pub(crate) fn exposed(
     }
     let mut headers = vec![(header::VARY, HeaderValue::from_name(header::ORIGIN))];
     // Only browsers send an origin. Scripts look for a header such as `Docker-Content-Digest` by
-    // its name in the whole answer, and must find one line.
+    // its name in the whole response, and must find one line.
     if asked.headers.contains_key(header::ORIGIN) {
         headers.push((header::ACCESS_CONTROL_EXPOSE_HEADERS, READABLE_HEADERS));
     }

@@ -1,4 +1,4 @@
-//! Pages for browsers: plain HTML without scripts, images or styles.
+//! Plain HTML responses without scripts, images or styles.
 
 use axum::{
     http::{HeaderValue, StatusCode, header},

@@ -42,7 +42,7 @@ pub(crate) fn not_modified(content: &Digest) -> Response {
     response
 }
 
-/// The answer to a push: the content is stored, and found at `place`.
+/// The response to a push: the content is stored, and found at `place`.
 pub(crate) fn created(place: &Route, content: &Digest) -> Response {
     let mut response = empty(StatusCode::CREATED);
     response.headers_mut().insert(header::LOCATION, value(place.to_string()));

@@ -2,12 +2,12 @@
 
 use zot_trust::SigningTool;
 
-/// An endpoint of zot's extensions for people who look for images.
+/// One of zot's extension endpoints for search and the web UI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExtensionEndpoint {
-    /// `/v2/_zot/ext/search`: answers queries in GraphQL.
+    /// `/v2/_zot/ext/search`: executes GraphQL queries.
     Search,
-    /// `/v2/_zot/ext/mgmt`: the version and the ways to log in.
+    /// `/v2/_zot/ext/mgmt`: the version and the authentication methods.
     Management,
     /// `/v2/_zot/ext/userprefs`: stars and bookmarks.
     Preferences,
@@ -32,7 +32,7 @@ impl ExtensionEndpoint {
     }
 }
 
-/// The path of the trusted keys or certificates for a program; zot's.
+/// The path of the trusted keys or certificates for a signing tool; zot's.
 pub(crate) fn trusted_keys_path(tool: SigningTool) -> &'static str {
     match tool {
         SigningTool::Cosign => "/v2/_zot/ext/cosign",

@@ -78,14 +78,14 @@ pub(crate) enum Route {
         /// The repository.
         repository: RepositoryName,
     },
-    /// `/v2/<name>/_zot/accepted/<digest>`: a new image of another registry that need not wait.
+    /// `/v2/<name>/_zot/accepted/<digest>`: an upstream image to accept despite its cooldown.
     AcceptedImage {
         /// The repository.
         repository: RepositoryName,
         /// The image.
         digest: Digest,
     },
-    /// `/zot/auth/login`: sends the browser to a login provider.
+    /// `/zot/auth/login`: sends the browser to an identity provider.
     Login,
     /// `/zot/auth/callback/<provider>`: the browser returns here.
     Callback {
@@ -102,13 +102,13 @@ pub(crate) enum Route {
     Token,
     /// The metrics, at the path of the configuration. So [`Route::parse`] does not know it.
     Metrics,
-    /// The keys and certificates whose signatures of a program are trusted, if they are verified.
-    /// So [`Route::parse`] does not know it.
+    /// The keys and certificates whose signatures of a signing tool are trusted, if they are
+    /// verified. So [`Route::parse`] does not know it.
     TrustedKeys(SigningTool),
     /// An endpoint of zot's extensions, if they are configured. So [`Route::parse`] does not know
     /// it.
     Extension(ExtensionEndpoint),
-    /// A page for browsers, if there are any. So [`Route::parse`] does not know it either.
+    /// A page of the web UI, if it is enabled. So [`Route::parse`] does not know it either.
     Page(PageRoute),
     /// `/livez`.
     Live,

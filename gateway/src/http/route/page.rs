@@ -1,4 +1,4 @@
-//! The addresses of pages, which are those of zot's interface.
+//! The URLs of the web UI, which are the same as in zot's.
 
 use percent_encoding::percent_decode_str;
 use zot_pages::{LOGO_PATH, PageAsset};
@@ -22,7 +22,7 @@ pub(crate) enum PageRoute {
     Operations,
     /// A file with an address of its own.
     Asset(PageAsset),
-    /// The picture in the head of each page.
+    /// The logo in the header of the web UI.
     Logo,
     /// A file of zot's own interface.
     File(String),

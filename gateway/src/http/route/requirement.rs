@@ -1,7 +1,7 @@
-//! The rights that each method of each endpoint requires. The match has no arm for the rest, so a
+//! The permissions that each method of each endpoint requires. The match has no wildcard arm, so a
 //! new endpoint does not compile until its requirement is decided here.
 //!
-//! Handlers check what a query needs beyond this: the right to read the source of a mount, and to
+//! Handlers check what a query needs beyond this: permission to read the source of a mount, and to
 //! create or move each tag of a push.
 
 use std::fmt;
@@ -25,15 +25,15 @@ pub(crate) enum AccessRequirement<'r> {
     /// A login, if the registry has any users.
     Known,
     /// The same as a guest, unless `disableAnonymousCatalog` is set. The results depend on the
-    /// client's rights.
+    /// client's permissions.
     Search,
     /// The same as a search, and a token needs the catalog's scope.
     Listing,
-    /// The right to read the metrics.
+    /// Permission to read the metrics.
     Metrics,
-    /// The rights of an administrator.
+    /// The permissions of an administrator.
     Administrator,
-    /// The rights of an administrator, with the action `update` in `adminPolicy`.
+    /// The permissions of an administrator, with the action `update` in `adminPolicy`.
     AdministrativeChange,
     /// Any of these actions on a repository.
     Repository {
@@ -83,8 +83,8 @@ impl<'r> AccessRequirement<'r> {
     /// The requirement of a method of an endpoint.
     pub(crate) fn of(route: &'r Route, method: &Method) -> Self {
         let verb = HttpVerb::of(method);
-        // A preflight has no credentials (Fetch standard section 3.3.5), and its answer is the same
-        // for every registry.
+        // A preflight has no credentials (Fetch standard section 3.3.5), and its response is the
+        // same for every registry.
         if verb == HttpVerb::Options {
             return Self::Nothing;
         }

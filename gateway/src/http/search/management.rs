@@ -1,4 +1,4 @@
-//! `/v2/_zot/ext/mgmt`: the version, and the ways to log in, which the login page shows.
+//! `/v2/_zot/ext/mgmt`: the version, and the authentication methods, which the login page shows.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ struct ManagementHttp<'a> {
     auth: ManagementAuth<'a>,
 }
 
-/// The ways to log in. Those that are not configured are left out, and their settings are secret.
+/// The authentication methods. Those that are not configured are left out, and their settings are
+/// secret.
 #[derive(Default, Serialize)]
 struct ManagementAuth<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,12 +63,12 @@ struct ManagementProvider<'a> {
     name: Option<&'a str>,
 }
 
-/// The answer for a configuration, as JSON.
+/// The response for a configuration, as JSON.
 pub(crate) fn management(http: &HttpConfig) -> String {
     let mut ways = ManagementAuth::default();
     for way in http.login_ways() {
         match way {
-            // zot's pages show one form for both.
+            // zot's web UI shows one form for both.
             LoginWay::Ldap(_) | LoginWay::Htpasswd(_) => {
                 ways.htpasswd = Some(ManagementHtpasswd {});
             }
@@ -97,7 +98,7 @@ pub(crate) fn management(http: &HttpConfig) -> String {
     serde_json::to_string(&management).unwrap_or_default()
 }
 
-/// Shows the version and the ways to log in, to anyone.
+/// Shows the version and the authentication methods, to anyone.
 pub(super) fn show(call: &HandlerContext<'_>) -> Response {
     json(JSON, call.options.management.clone())
 }

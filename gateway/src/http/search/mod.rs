@@ -1,5 +1,4 @@
-//! zot's extensions for people who look for images: the search API, the ways to log in, and stars
-//! and bookmarks.
+//! zot's extension endpoints: the search API, the authentication methods, and stars and bookmarks.
 
 mod management;
 mod preferences;
@@ -24,7 +23,7 @@ use super::{
 pub(crate) use management::management;
 pub(crate) use reader::SearcherRights;
 
-/// Answers a request to one of the endpoints.
+/// Handles a request to one of the endpoints.
 pub(crate) async fn answer(
     call: &HandlerContext<'_>,
     extension: ExtensionEndpoint,

@@ -23,7 +23,7 @@ use crate::http::{
 /// The largest request body, in bytes.
 const QUERY_BYTES_MAX: u64 = 1 << 20;
 
-/// Answers a query. Clients send it in the URL, or as JSON.
+/// Executes a query. Clients send it in the URL, or as JSON.
 pub(super) async fn answer(
     call: &HandlerContext<'_>,
     finder: &SearchExtension,

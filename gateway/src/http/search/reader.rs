@@ -1,4 +1,4 @@
-//! The rights of the client who searches, in a form that outlives the request's head.
+//! The permissions of the client that searches, in a form that outlives the request's head.
 
 use std::sync::Arc;
 

@@ -34,7 +34,7 @@ struct TrustedKeyList {
 struct TrustedKeyEntry {
     /// The digest of the upload, by which the key is removed.
     id: String,
-    /// The kind of signers for whom a certificate of notation vouches.
+    /// The type of the notation trust store that a certificate belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     truststore_type: Option<String>,
     /// The key or certificate in PEM.
@@ -44,7 +44,7 @@ struct TrustedKeyEntry {
     added_by: String,
 }
 
-/// `GET`: the keys or certificates for a program.
+/// `GET`: the keys or certificates for a signing tool.
 pub(crate) async fn list(
     call: &HandlerContext<'_>,
     tool: SigningTool,

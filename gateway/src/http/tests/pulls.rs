@@ -1,4 +1,4 @@
-//! Pulls from repositories whose images have to meet rules.
+//! Pulls from repositories that have pull policies.
 
 use std::{path::Path, sync::Arc};
 
@@ -32,7 +32,7 @@ impl RuledGateway {
             "repositories": { "**": { "defaultPolicy": ["read"], "vulnerabilities": rule } },
             "adminPolicy": { "users": ["alice"], "actions": ["readVulnerable"] },
         });
-        // Rules about users need a way to log in.
+        // Rules about users need an authentication method.
         let tls = json!({ "cert": "/c", "key": "/k", "cacert": "/a" });
         let config = json!({
             "storage": { "rootDirectory": "/r" },

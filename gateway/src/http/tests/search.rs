@@ -1,4 +1,4 @@
-//! zot's extensions for people who look for images.
+//! zot's search, management and user preference extensions.
 
 use std::{sync::Arc, time::Duration};
 

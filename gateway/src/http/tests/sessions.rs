@@ -1,5 +1,5 @@
 //! Sessions and logins over HTTP: the requests that create, use and end a session, and the cookies
-//! and answers for the browser.
+//! and responses for the browser.
 
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ impl Edge {
         Self::over(Arc::new(MemoryStore::new(100)), SimulatedAnswer::Given).await
     }
 
-    /// A gateway with this store of sessions, and with records of users that may be unavailable.
+    /// A gateway with this session store, and with user records that may be unavailable.
     async fn over(store: Arc<dyn SessionStore>, users: SimulatedAnswer) -> Self {
         let recording = Arc::new(RecordingRegistry::new(
             Arc::new(MemoryRegistry::default()),

@@ -69,7 +69,7 @@ async fn a_blob_can_come_whole() {
 }
 
 /// regctl and containerd do this when their connection breaks, and nginx when a gateway does not
-/// answer.
+/// respond.
 #[tokio::test]
 async fn the_end_of_an_upload_can_be_sent_again() {
     let sandbox = GatewaySandbox::start().await;

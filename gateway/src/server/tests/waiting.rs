@@ -26,7 +26,7 @@ use crate::{
     server::{ServerOptions, connection::ConnectionHandler},
 };
 
-/// Long enough for a busy machine to answer in time, and short enough to wait for.
+/// Long enough for a busy machine to respond in time, and short enough to wait for.
 const SHORT: Duration = Duration::from_millis(500);
 
 fn impatient() -> SandboxSettings {

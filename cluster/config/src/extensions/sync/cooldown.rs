@@ -1,4 +1,4 @@
-//! `content[].cooldown`: how long new images of another registry wait before clients get them.
+//! `content[].cooldown`: the delay before new upstream images are served.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::setting::section::section;
 use crate::setting::word::words;
 
 words! {
-    /// The answer to clients for a tag that was never here, so that there is no former image.
+    /// How to respond for a tag that was never cached, and so has no previous image.
     pub enum CooldownNewTags {
         /// The image, at once.
         "serve" => Serve,
@@ -40,7 +40,7 @@ section! {
 }
 
 impl CooldownTrusted {
-    /// The same signers and provenance, as rules for pulls have them.
+    /// The same signers and provenance, as pull policies have them.
     #[must_use]
     pub fn rules(&self) -> PullRules {
         PullRules {
@@ -99,7 +99,7 @@ impl CooldownException {
     }
 
     /// Whether it is about an image with this digest, or under this tag of a repository, whose name
-    /// is that at the other registry.
+    /// is that at the upstream.
     #[must_use]
     pub fn covers(&self, repository: &str, tag: Option<&str>, digest: &str) -> bool {
         self.text == digest

@@ -1,4 +1,4 @@
-//! `extensions.sync`: fetching from other registries.
+//! `extensions.sync`: the pull-through cache and mirroring.
 
 mod cooldown;
 mod names;

@@ -1,4 +1,4 @@
-//! The names that repositories of an upstream registry have here.
+//! Maps upstream repository names to local ones.
 
 use super::SyncContent;
 use crate::repository_pattern::{InvalidRepositoryPattern, PatternUse, RepositoryPattern};
@@ -61,8 +61,8 @@ impl RepositoryNames {
         self.0.iter().any(|rule| rule.exact.is_none())
     }
 
-    /// Returns pairs of beginnings of names, there and here. Programs that replace one by the other
-    /// find each repository here. A rule whose names differ in a part of a component has none.
+    /// Returns pairs of upstream and local name prefixes. Clients that replace one with the other
+    /// find each repository here. A rule whose names differ in part of a component has none.
     pub fn beginnings(&self) -> Vec<Option<(String, String)>> {
         if self.0.is_empty() {
             vec![Some(Default::default())]
@@ -71,8 +71,8 @@ impl RepositoryNames {
         }
     }
 
-    /// Whether a repository here may come from either of two registries with these rules. One with
-    /// a `destination` of its own is told apart from one whose names may be any.
+    /// Whether a repository here may come from either of two upstreams with these rules. One with a
+    /// `destination` of its own is distinct from one whose names may be any.
     pub fn share(&self, other: &Self, here: &str) -> bool {
         self.destination_of(here)
             .is_some_and(|destination| other.destination_of(here) == Some(destination))

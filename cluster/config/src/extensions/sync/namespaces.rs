@@ -1,12 +1,12 @@
-//! The registries that clients name in `?ns=` when they ask a mirror (distribution-spec, "Registry
-//! Proxying").
+//! The upstreams that clients name in `?ns=` when they pull from a mirror (distribution-spec,
+//! "Registry Proxying").
 
 use super::{InvalidPrefix, RepositoryNames, SyncConfig, SyncRegistry};
 
 /// The names of Docker Hub. The first is the one in names of images.
 pub const DOCKER_HUB: [&str; 3] = ["docker.io", "index.docker.io", "registry-1.docker.io"];
 
-/// The other registries by their hosts, with the names that their repositories have here.
+/// The upstreams by host, with the local names of their repositories.
 #[derive(Debug, Clone, Default)]
 pub struct UpstreamNamespaces(Vec<(String, RepositoryNames)>);
 

@@ -1,4 +1,4 @@
-//! `oauth2CredentialHelper`: passwords for other registries, from a token service.
+//! `oauth2CredentialHelper`: passwords for upstreams, from a token service.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `extensions.sync.registries[]`: another registry, and the images to copy from it.
+//! `extensions.sync.registries[]`: an upstream, and the images to sync from it.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -132,7 +132,7 @@ words! {
 }
 
 impl SyncRegistry {
-    /// Whether images are fetched from the registry, on demand or by schedule.
+    /// Whether images are fetched from the upstream, on demand or by scheduled sync.
     pub fn is_used(&self) -> bool {
         self.on_demand || self.poll_interval.is_some()
     }

@@ -1,4 +1,4 @@
-//! `http.auth.bearer`: tokens of a token server or identity provider.
+//! `http.auth.bearer`: bearer tokens from a token server or identity provider.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `http.auth.ldap`: an LDAP directory with users.
+//! `http.auth.ldap`: LDAP authentication.
 
 use std::path::{Path, PathBuf};
 

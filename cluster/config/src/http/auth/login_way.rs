@@ -1,12 +1,12 @@
-//! The ways to log in that a configuration has.
+//! The configured authentication methods.
 //!
 //! Code that treats them differently matches on [`LoginWay`] without `_`, so that the compiler
-//! names each place that a further way needs.
+//! names each place that a new method needs.
 
 use super::{AuthConfig, BearerConfig, HtpasswdConfig, LdapConfig, MutualTls, OpenId};
 use crate::http::HttpTls;
 
-/// A way to log in, with its settings.
+/// An authentication method, with its settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum LoginWay<'a> {
     /// With a password of an LDAP directory.
@@ -24,7 +24,7 @@ pub enum LoginWay<'a> {
 }
 
 impl AuthConfig {
-    /// The ways to log in. Passwords are checked in this order.
+    /// The authentication methods. Passwords are checked in this order.
     pub(in crate::http) fn ways<'a>(&'a self, tls: Option<&HttpTls>) -> Vec<LoginWay<'a>> {
         let Self {
             htpasswd,
@@ -65,7 +65,7 @@ impl LoginWay<'_> {
         }
     }
 
-    /// Whether a login in the browser starts a session.
+    /// Whether a single sign-on login starts a session.
     #[must_use]
     pub fn starts_sessions(self) -> bool {
         match self {
@@ -82,7 +82,7 @@ impl LoginWay<'_> {
         }
     }
 
-    /// Whether the login tells the groups of a user.
+    /// Whether this method provides a user's groups.
     pub(crate) fn tells_groups(self) -> bool {
         match self {
             Self::Ldap(ldap) => ldap.user_group_attribute.is_some(),

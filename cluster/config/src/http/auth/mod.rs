@@ -1,4 +1,4 @@
-//! `http.auth`: the ways to log in.
+//! `http.auth`: the authentication methods.
 
 pub(crate) mod bearer;
 pub(crate) mod ldap;
@@ -28,7 +28,8 @@ use crate::source::{ConfigError, read_section};
 
 /// The longest time for which a password may be cached: an old one works that long after a change.
 const CREDENTIAL_CACHE_MAX: Duration = Duration::from_secs(60 * 60);
-/// Longest delay of a refusal, in seconds: clients and load balancers wait no longer for an answer.
+/// Longest delay of a refusal, in seconds: clients and load balancers wait no longer for a
+/// response.
 const FAIL_DELAY_SECONDS_MAX: i64 = 60;
 
 section! {
@@ -118,7 +119,8 @@ impl AuthConfig {
                 LoginWay::ApiKey | LoginWay::Certificate(_) => {}
             }
         }
-        // Without an authority for certificates, it is no way to log in, but still an error.
+        // Without a CA for client certificates, it is not an authentication method, but still an
+        // error.
         if let Some(mtls) = &self.mtls {
             mtls.check(tls, &path.key("mtls"), report);
         }

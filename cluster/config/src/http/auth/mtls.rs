@@ -1,4 +1,4 @@
-//! `http.auth.mtls`: the names of users in client certificates.
+//! `http.auth.mtls`: user names from client certificates.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! `http.auth.openid`: logins in the browser, at OpenID or OAuth 2.0 providers.
+//! `http.auth.openid`: single sign-on with OpenID Connect or OAuth 2.0 providers.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,5 +1,4 @@
-//! `http.auth.sessionDriver` and `sessionKeysFile`: the store of sessions, and the keys for their
-//! cookies.
+//! `http.auth.sessionDriver` and `sessionKeysFile`: the session store and the cookie keys.
 
 use serde_json::{Map, Value};
 
@@ -56,7 +55,7 @@ pub enum SessionPlace {
     Records,
 }
 
-/// The store of sessions.
+/// The session store.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionDriver {
     /// Files next to the content, on local storage.

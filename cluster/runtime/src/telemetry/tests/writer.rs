@@ -11,7 +11,7 @@ use crate::telemetry::writer::{LogWriter, WriterGuard, WriterOptions};
 
 const LINE: &[u8] = b"{\"message\":\"one\"}\n";
 
-/// A sink in which every write waits for an answer: the number of bytes to accept, or a failure.
+/// A sink in which every write waits for a response: the number of bytes to accept, or a failure.
 struct Gated {
     reached: Sender<()>,
     answers: Receiver<Option<usize>>,

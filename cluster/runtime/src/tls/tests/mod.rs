@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{TlsError, TlsFiles, TlsSource};
 
-/// An authority that issues certificates for `localhost`.
+/// A CA that issues certificates for `localhost`.
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 struct Identity {

@@ -1,4 +1,4 @@
-//! Certificates that sign themselves, made as `openssl req -x509` makes them.
+//! Self-signed certificates, made as `openssl req -x509` makes them.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,7 +13,7 @@ use crate::tls::TrustedCertificates;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A certificate for `name` that is its own authority, and is valid until `until`.
+/// A certificate for `name` that is its own CA, and is valid until `until`.
 fn signs_itself(name: &str, until: SystemTime) -> Identity {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();

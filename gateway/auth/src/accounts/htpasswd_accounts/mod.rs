@@ -114,7 +114,7 @@ impl HtpasswdAccounts {
         }
     }
 
-    /// Brings a record up to date with the file.
+    /// Synchronises a record with the file.
     fn reconcile(&self, entry: RosterEntry, record: &mut UserRecord) {
         if is_reused(entry, record) {
             record.api_keys.clear();

@@ -1,4 +1,4 @@
-//! Opens the sources of tokens of a configuration.
+//! Builds the configured token verifiers.
 
 use zot_config::http::{HttpConfig, auth::BearerConfig};
 use zot_runtime::tasks::BackgroundTasks;

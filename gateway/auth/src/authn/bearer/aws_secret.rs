@@ -1,5 +1,5 @@
 //! Reads the keys that verify tokens from a secret of AWS Secrets Manager
-//! (`http.auth.bearer.awsSecretsManager`), at the start and at intervals.
+//! (`http.auth.bearer.awsSecretsManager`), at startup and at intervals.
 //!
 //! It needs `secretsmanager:GetSecretValue` on the secret. Credentials, and another endpoint if
 //! there is one, come from where AWS's own tools find them: the environment, profiles, and the role
@@ -113,7 +113,7 @@ struct SecretsManagerClient {
     egress: Egress,
 }
 
-/// The service gave an error for an answer.
+/// The service returned an error.
 #[derive(Debug, thiserror::Error)]
 #[error("the service returned {status}: {reason}")]
 struct SecretsManagerError {

@@ -54,7 +54,7 @@ const SERVICE: &str = "service";
 #[derive(Debug)]
 pub struct TokenEndpoint {
     identities: IdentityTokens,
-    /// The issuers and client IDs of logins in the browser. Their tokens do not count here.
+    /// The issuers and client IDs of single sign-on logins. Their tokens do not count here.
     browser: Vec<(String, String)>,
     realm: String,
     upstream: Option<UpstreamTokenService>,
@@ -69,7 +69,7 @@ pub enum IdentityTokenLookup {
     Refused,
     /// None is from a provider of this registry.
     Foreign,
-    /// The provider does not answer.
+    /// The provider does not respond.
     Unavailable(BoxError),
 }
 
@@ -81,10 +81,10 @@ pub struct UpstreamTokenService {
     egress: Egress,
 }
 
-/// A token service sent no answer that can be forwarded.
+/// A token service sent no response that can be forwarded.
 #[derive(Debug, thiserror::Error)]
 pub enum UpstreamError {
-    /// It did not answer.
+    /// It did not respond.
     #[error("call the token service")]
     Egress(#[source] EgressError),
     /// It redirects clients, with their credentials, to another URL.
@@ -205,7 +205,7 @@ impl UpstreamTokenService {
     /// the service is replaced by the one it has there.
     ///
     /// # Errors
-    /// There is no answer that can be forwarded.
+    /// There is no response that can be forwarded.
     pub async fn forward(
         &self,
         method: &Method,
@@ -228,8 +228,8 @@ impl UpstreamTokenService {
         }
         let mut headers = passed_on(response.headers());
         headers.remove(SET_COOKIE);
-        // The registry itself says whose pages may read the answer. Browsers refuse an answer that
-        // says it twice.
+        // The registry itself says which origins may read the response. Browsers refuse a response
+        // that says it twice.
         headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
         headers.remove(ACCESS_CONTROL_ALLOW_CREDENTIALS);
         *response.headers_mut() = headers;

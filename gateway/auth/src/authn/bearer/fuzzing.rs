@@ -1,4 +1,4 @@
-//! Lets `tests/fuzz` make up tokens.
+//! Lets `tests/fuzz` generate tokens.
 
 use super::{granted, jwt::Jwt};
 

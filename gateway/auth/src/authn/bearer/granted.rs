@@ -1,5 +1,4 @@
-//! The `access` claim of a token of the registry token protocol, which has the rights of the
-//! bearer.
+//! The `access` claim of a registry token, which lists the bearer's permissions.
 
 use serde_json::Value;
 use zot_config::http::access_control::RepositoryAction;

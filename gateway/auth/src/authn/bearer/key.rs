@@ -97,7 +97,7 @@ impl KeySet {
     }
 
     /// Takes the first key of a file, as zot does. Further certificates may be the first one's
-    /// chain, and their authorities issue no tokens.
+    /// chain, and their CAs issue no tokens.
     fn parse_pem(text: &[u8]) -> Result<Self, InvalidJwtKeys> {
         for block in Pem::iter_from_buffer(text) {
             let block = block.map_err(|_| InvalidJwtKeys::Unknown)?;

@@ -1,4 +1,4 @@
-//! A file with the keys that verify tokens. It is read again when it changes.
+//! A file with the keys that verify tokens. It is reloaded when it changes.
 
 use std::{
     io,

@@ -56,7 +56,7 @@ pub(crate) use self::{
 const TOKEN_BYTES_MAX: usize = 32 * 1024;
 /// The largest difference between the clocks of an issuer and of this machine, in seconds.
 const CLOCK_SKEW_SECONDS_MAX: f64 = 5.0;
-/// The most keys of one set; real sets have a few.
+/// The maximum number of keys of one set; real sets have a few.
 const KEYS_MAX: usize = 100;
 /// The largest file or document with keys, in bytes.
 const KEYS_BYTES_MAX: usize = 1024 * 1024;

@@ -28,9 +28,9 @@ impl TokenRealm {
     /// The realm of a configuration, if it has any. `others` says whether clients get in without
     /// tokens too: with passwords, or anonymously.
     ///
-    /// docker and skopeo can use one way to log in, and use the token service if one is named.
-    /// If clients get in without tokens too, this is therefore the registry's own endpoint, which
-    /// takes passwords and asks the token service about the rest.
+    /// docker and skopeo can use one authentication method, and use the token service if one is
+    /// named. If clients get in without tokens too, this is therefore the registry's own endpoint,
+    /// which takes passwords and asks the token service about the rest.
     pub(crate) fn of(http: &HttpConfig, others: bool) -> Option<Self> {
         let bearer = http.auth.bearer.as_ref()?;
         let realm = bearer.realm.clone().filter(|realm| !realm.is_empty())?;

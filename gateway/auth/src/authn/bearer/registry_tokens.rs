@@ -1,4 +1,4 @@
-//! Tokens of a token service. They contain the rights of their bearer (distribution, "Token
+//! Tokens of a token service. They contain the permissions of their bearer (distribution, "Token
 //! Authentication").
 
 use std::sync::Arc;

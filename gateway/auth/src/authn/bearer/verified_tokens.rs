@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{claims::TokenClaims, invalid_token::InvalidToken, jwt::Jwt, key::KeySet};
 use crate::authn::expiring_cache::{ExpiringCache, Key};
 
-/// The most cached tokens. The claims of each take a few times their length in memory.
+/// The maximum number of cached tokens. The claims of each take a few times their length in memory.
 const ENTRIES_MAX: usize = 4096;
 /// The longest token that is cached, in bytes. Tokens of token services are shorter; longer ones
 /// are checked each time.
@@ -21,8 +21,8 @@ const KEPT_BYTES_MAX: usize = 2048;
 /// The time for which a token is cached. Token services issue tokens for about as long.
 const LIFE: Duration = Duration::from_secs(5 * 60);
 
-/// The claims of tokens that the current keys have signed. Expiry and rights are still checked for
-/// each request.
+/// The claims of tokens that the current keys have signed. Expiry and permissions are still checked
+/// for each request.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedTokenCache(Mutex<VerifiedTokenEntries>);
 
@@ -93,7 +93,7 @@ mod tests {
         let (before, after) = (keys(&old), keys(&new));
         vouched.claims(&token, &before).unwrap();
         assert_eq!(vouched.claims(&token, &after), Err(InvalidToken::Signature));
-        // A request with the old keys must not bring their tokens back.
+        // A request with the old keys must not put their tokens back into the cache.
         vouched.claims(&token, &before).unwrap();
         assert_eq!(vouched.claims(&token, &after), Err(InvalidToken::Signature));
     }

@@ -1,4 +1,4 @@
-//! Users of an htpasswd file, which is read again when it changes.
+//! Users of an htpasswd file, which is reloaded when it changes.
 
 mod hash;
 mod users;
@@ -26,7 +26,7 @@ use crate::identity::{
 
 /// The largest file, in bytes: tens of thousands of users.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// The most unusable lines that the log names.
+/// The maximum number of unusable lines that the log names.
 const COMPLAINTS_LOGGED_MAX: usize = 20;
 
 /// The users of a file.

@@ -80,7 +80,7 @@ impl HtpasswdUsers {
     /// The hash to check a password of `name` against, and whether it is the user's own.
     ///
     /// An unknown user's password is checked against another user's hash, always the same one. So
-    /// the time of a login does not tell whether the user exists.
+    /// the time of a login does not reveal whether the user exists.
     pub(super) fn hash_for(&self, name: &str) -> Option<(&HtpasswdHash, bool)> {
         if let Some(Some(place)) = self.places.get(name) {
             return self.hashes.get(*place).map(|hash| (hash, true));

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 /// The time until a name is logged again.
 const PERIOD: Duration = Duration::from_secs(60 * 60);
-/// The most names that are logged in this time. Clients can try any number of names without a
-/// password.
+/// The maximum number of names that are logged in this time. Clients can try any number of names
+/// without a password.
 const NAMES_MAX: usize = 100;
 
 /// The names that were logged in the last hour, with the time.

@@ -1,5 +1,5 @@
-//! A directory with one state of its files: connections that look users up, and connections on
-//! which users prove themselves.
+//! The connections to a directory, for one version of its files: some search for users, and others
+//! bind as them.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use super::{
     values::LdapAttributeValues,
 };
 
-/// The most idle connections for searches.
+/// The maximum number of idle connections for searches.
 const IDLE_MAX: usize = 4;
 /// The longest time that a connection stays idle. Directories and firewalls end idle connections
 /// after minutes.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
-/// The longest wait for the answer to an operation. The LDAP library applies a timeout to the next
-/// operation only, so each one sets it.
+/// The longest wait for the response to an operation. The LDAP library applies a timeout to the
+/// next operation only, so each one sets it.
 pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit of a search at the directory, in seconds.
 const SEARCH_SECONDS_MAX: i32 = 5;
@@ -96,7 +96,7 @@ impl LdapDirectory {
         Ok(Some(found))
     }
 
-    /// The user of this name, with the groups that fit into one answer.
+    /// The user of this name, with the groups that fit into one response.
     pub(super) async fn find(&self, name: &str) -> Result<Option<LdapUser>, DirectoryError> {
         let Some(filter) = self.query.filter(name) else { return Ok(None) };
         let search = LdapSearch {
@@ -112,8 +112,8 @@ impl LdapDirectory {
         Ok(self.query.found(name, entries))
     }
 
-    /// Asks for the groups that did not fit into the first answer. Active Directory sends 1,500 at
-    /// a time.
+    /// Asks for the groups that did not fit into the first response. Active Directory sends 1,500
+    /// at a time.
     async fn find_further_groups(&self, found: &mut LdapUser) -> Result<(), DirectoryError> {
         while let (Some(first), Some(attribute)) =
             (found.further_groups, &self.query.group_attribute)
@@ -148,7 +148,7 @@ impl LdapDirectory {
     async fn search(&self, search: &LdapSearch<'_>) -> Result<Vec<SearchEntry>, DirectoryError> {
         if let Some(mut connection) = self.take_idle() {
             // Since its last use, the directory may have closed the connection, or left it without
-            // an answer in a failover. A new connection shows whether the directory answers.
+            // a response in a failover. A new connection shows whether the directory responds.
             if let Ok(entries) = search.on(&mut connection).await {
                 self.keep(connection);
                 return Ok(entries);
@@ -174,7 +174,7 @@ impl LdapDirectory {
     }
 
     /// Whether a user can bind. This needs a connection of its own, because a bind changes the
-    /// rights of a connection.
+    /// permissions of a connection.
     async fn proves(&self, dn: &str, password: &Secret) -> Result<bool, DirectoryError> {
         let mut connection = self.reach.connect().await.map_err(DirectoryError::Connect)?;
         let bound =

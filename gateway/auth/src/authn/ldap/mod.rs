@@ -28,7 +28,7 @@ use crate::identity::{
 
 pub use self::query::InvalidQuery;
 
-/// The most logins at the directory at a time, and the most that wait.
+/// The maximum number of logins at the directory at a time, and the most that wait.
 const LOGINS_MAX: usize = 16;
 const WAITING_MAX: usize = 256;
 /// The timeout of a login, waiting included.

@@ -5,9 +5,9 @@ use zot_config::http::auth::LdapConfig as Settings;
 
 use super::values::LdapAttributeValues;
 
-/// The largest name that is looked for, in bytes.
+/// The maximum length of a name to search for, in bytes.
 const NAME_BYTES_MAX: usize = 1024;
-/// The most groups of one user.
+/// The maximum number of groups of one user.
 pub(super) const GROUPS_MAX: usize = 10_000;
 
 /// The settings of the search.

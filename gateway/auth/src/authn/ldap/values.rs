@@ -3,11 +3,11 @@
 
 use ldap3::SearchEntry;
 
-/// The values in one answer.
+/// The values in one response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct LdapAttributeValues {
     pub(super) texts: Vec<String>,
-    /// The index of the first value that the answer lacks.
+    /// The index of the first value that the response lacks.
     pub(super) next: Option<usize>,
 }
 
@@ -24,7 +24,7 @@ impl LdapAttributeValues {
     }
 }
 
-/// The options after the attribute's name in an answer, if it is this attribute. Directories write
+/// The options after the attribute's name in a response, if it is this attribute. Directories write
 /// names as in their schema, in any case.
 fn options<'a>(name: &'a str, attribute: &str) -> Option<&'a str> {
     let (found, options) = name.split_at_checked(attribute.len())?;

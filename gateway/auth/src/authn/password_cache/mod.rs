@@ -1,4 +1,4 @@
-//! Caches right credentials for a short time, so that hashing and directories do not limit the
+//! Caches valid credentials for a short time, so that hashing and directories do not limit the
 //! speed of the registry.
 
 use std::{error::Error, sync::Arc, time::Duration};
@@ -13,7 +13,8 @@ use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
 use super::expiring_cache::{ExpiringCache, Key};
 use crate::identity::{AuthenticatedUser, CredentialVerdict, PasswordSource};
 
-/// The most cached credentials. Each takes some hundred bytes, and more with many groups.
+/// The maximum number of cached credentials. Each takes some hundred bytes, and more with many
+/// groups.
 const ENTRIES_MAX: usize = 10_000;
 
 /// Caches the positive verdicts of a source.

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::identity::CredentialKind;
 
-/// A source with one user. It answers when the test lets it, and counts its calls.
+/// A source with one user. It responds when the test lets it, and counts its calls.
 #[derive(Debug)]
 struct Source {
     password: Mutex<&'static str>,
@@ -65,7 +65,7 @@ impl Source {
         self.asked.load(Ordering::Relaxed)
     }
 
-    /// Waits until the source is asked, and lets it answer once.
+    /// Waits until the source is asked, and lets it respond once.
     async fn answer(&self) {
         while self.asked() == 0 {
             tokio::task::yield_now().await;

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::identity::{AccessScope, AuthRequestParts, CredentialRights, Identity, ScopeTarget};
 
-/// The rights of all users.
+/// The permissions of all users.
 #[derive(Debug, Default)]
 pub struct AccessPolicy {
     basis: AccessPolicyMode,
@@ -28,7 +28,7 @@ pub struct AccessPolicy {
 
 #[derive(Debug, Default)]
 enum AccessPolicyMode {
-    /// Everything is allowed to all clients. This holds without any way to log in.
+    /// Everything is allowed to all clients. This holds without any authentication method.
     #[default]
     Open,
     /// Everything is allowed to users who are logged in. This holds if users can log in and there
@@ -105,8 +105,8 @@ impl AccessPolicy {
         let granted = |scopes: &[AccessScope], action: RepositoryAction| {
             scopes.iter().any(|scope| scope.grants(action, wish.repository))
         };
-        // No scope names the exemptions from rules for pulls. Where a key may read, the rules of
-        // its owner decide about them.
+        // No scope names the exemptions from pull policies. Where a key may read, the rules of its
+        // owner decide about them.
         let scoped = match wish.action {
             RepositoryAction::ReadUnsigned | RepositoryAction::ReadVulnerable => {
                 RepositoryAction::Read
@@ -249,7 +249,7 @@ impl AccessPolicy {
             AccessPolicyMode::Open => true,
             AccessPolicyMode::LoggedIn => !who.is_anonymous(),
             AccessPolicyMode::Rules(rules) => {
-                // What only administrators may do is about no repository.
+                // Administrative actions are not about a repository.
                 let wish = RequestedAction {
                     action: RepositoryAction::Update,
                     repository: "",
@@ -291,7 +291,7 @@ impl AccessPolicy {
         }
     }
 
-    /// Whether anonymous clients may do anything at all.
+    /// Whether anonymous clients have any permission at all.
     pub fn admits_anonymous(&self) -> bool {
         match &self.basis {
             AccessPolicyMode::Open => true,

@@ -1,4 +1,4 @@
-//! A provider that answers over HTTP.
+//! A mock provider, served over HTTP.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,7 +8,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-/// A server with a fixed answer for each path. It records the requests.
+/// A server with a fixed response for each path. It records the requests.
 pub(super) struct Fake {
     pub(super) url: String,
     pub(super) asked: Arc<Mutex<Vec<String>>>,

@@ -1,4 +1,4 @@
-//! Logins at a stand-in for GitHub: the requests to it, and the user in its answers.
+//! Logins at a stand-in for GitHub: the requests to it, and the user in its responses.
 
 use openidconnect::ClientId;
 use zot_config::Secret;

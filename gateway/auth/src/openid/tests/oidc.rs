@@ -17,7 +17,8 @@ use crate::{
     sessions::IdToken,
 };
 
-/// A provider that sends these claims in its ID token, beside the usual ones, and answers `more`.
+/// A provider that sends these claims in its ID token, beside the usual ones, and responds with
+/// `more`.
 async fn provider(
     claims: Value,
     more: impl FnOnce(&str) -> Vec<(&'static str, u16, String)>,

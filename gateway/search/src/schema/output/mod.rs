@@ -1,5 +1,5 @@
-//! The types of answers. Their names and fields are zot's; most fields may be null there, and so
-//! they may here.
+//! The types of query results. Their names and fields are zot's; most fields may be null there, and
+//! so they may here.
 
 mod images;
 

@@ -1,4 +1,4 @@
-//! The queries that zot's command line and its web interface send, with all fields that they read.
+//! The queries that zot's command line and its web UI send, with all fields that they read.
 
 use super::*;
 

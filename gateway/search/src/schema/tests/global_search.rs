@@ -1,4 +1,4 @@
-//! Searches for a text, with filters, an order and pages.
+//! Searches for a text, with filters, an order and pagination.
 
 use super::*;
 
@@ -119,7 +119,7 @@ async fn an_architecture_is_found_with_and_without_its_variant() {
     }
 }
 
-/// zui asks for a further page after each full one, and shows the last number that it got.
+/// zui asks for a further result page after each full one, and shows the last number that it got.
 #[tokio::test]
 async fn a_page_after_the_last_one_still_has_the_number_of_all_entries() {
     let library = Library::of(some_images).await;

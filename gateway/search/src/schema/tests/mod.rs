@@ -83,14 +83,14 @@ impl Library {
         (outcome == GraphqlOutcome::Executed, serde_json::from_slice(&json).unwrap())
     }
 
-    /// The data that answer a query of someone who sees everything.
+    /// The result data of a query by someone who sees everything.
     async fn ask(&self, query: &str) -> Value {
         let (_, answer) = self.ask_as(Person { name: None, sees: None }, query).await;
         assert_eq!(answer.get("errors"), None, "{query}");
         answer["data"].clone()
     }
 
-    /// The text of the error that answers a query.
+    /// The text of the error that a query returns.
     async fn refusal(&self, query: &str) -> String {
         let (_, answer) = self.ask_as(Person { name: None, sees: None }, query).await;
         assert_eq!(answer["data"], Value::Null, "{query}");

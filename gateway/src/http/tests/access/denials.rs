@@ -1,4 +1,4 @@
-//! The answers to denied requests, and their lines in the audit log.
+//! The responses to denied requests, and their lines in the audit log.
 
 use axum::body::Body;
 use serde_json::{Value, json};
@@ -106,7 +106,7 @@ async fn a_client_that_may_pull_without_a_password_learns_how_to_send_one() {
     );
 }
 
-/// The answer to `GET /v2/`, with which clients find out whether this is a registry.
+/// The response to `GET /v2/`, with which clients find out whether this is a registry.
 async fn ping(sandbox: &GatewaySandbox, who: Who, agent: &str) -> u16 {
     let request = asked_by(sandbox.request("GET", "/v2/"), who).header("user-agent", agent);
     sandbox.send(request.body(Body::empty()).unwrap()).await.status

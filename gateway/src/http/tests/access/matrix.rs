@@ -1,6 +1,6 @@
-//! Sends every method to every endpoint, as every kind of client, with every set of rights, on the
-//! client's own repository and on another's. Compares the answers with a model that shares no code
-//! with the program: a table of words, and rules that are interpreted anew each time. A new
+//! Sends every method to every endpoint, as every kind of client, with every set of permissions, on
+//! the client's own repository and on another's. Compares the responses with a model that shares no
+//! code with the product: a table of words, and rules that are interpreted anew each time. A new
 //! endpoint does not compile without a word, and fails the test until it is in the table.
 
 use std::collections::BTreeSet;
@@ -234,7 +234,7 @@ async fn everybody_may_do_what_the_table_and_the_rules_say() {
         sandbox.gateway.replace_access(access(&rules.written));
         for (_, path, methods) in TABLE {
             let repositories = if path.contains('$') { &["own/a", "foreign/a"][..] } else { &[""] };
-            // Sends each set of actions to all methods. Missing methods answer the same for all
+            // Sends each set of actions to all methods. Missing methods respond the same for all
             // sets, so one set is enough.
             let methods = methods
                 .iter()
@@ -256,7 +256,7 @@ async fn everybody_may_do_what_the_table_and_the_rules_say() {
                             "{method} {path} by {who:?} where {} may {:?}",
                             rules.holder, rules.granted
                         );
-                        // The answer to `GET /v2/` may have a challenge even if it is 200.
+                        // The response to `GET /v2/` may have a challenge even if it is 200.
                         if expected.is_some() || !path.ends_with("/v2/") {
                             assert_eq!(
                                 reply.header("www-authenticate").is_empty(),

@@ -1,4 +1,4 @@
-//! Access rules over HTTP, for clients with and without credentials.
+//! Access control over HTTP, for clients with and without credentials.
 
 mod catalog;
 mod denials;
@@ -118,7 +118,7 @@ impl TokenSource for Known {
 
 /// Access with these rules.
 pub(super) fn access(access_control: &Value) -> AuthService {
-    // Rules about users need a way to log in.
+    // Rules about users need an authentication method.
     let tls = json!({ "cert": "/c", "key": "/k", "cacert": "/a" });
     let http = json!({ "accessControl": access_control, "tls": tls, "realm": "the registry" });
     let text =

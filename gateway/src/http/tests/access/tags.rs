@@ -1,4 +1,4 @@
-//! Creating a tag and moving it are separate rights, for every way to push a tag.
+//! Creating a tag and moving it are separate permissions, for every way to push a tag.
 
 use serde_json::json;
 use zot_oci::Digest;

@@ -11,7 +11,7 @@ use zot_config::{KeyPath, http::auth::ClaimMapping};
 
 use crate::expressions::{environment, of_json, one_line};
 
-/// The most groups from one token.
+/// The maximum number of groups from one token.
 const GROUPS_MAX: usize = 1000;
 
 /// The compiled expressions of a provider.

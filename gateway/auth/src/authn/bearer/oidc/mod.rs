@@ -1,5 +1,5 @@
-//! Identity tokens of workloads. The OpenID provider identifies the bearer, and the policy decides
-//! what the bearer may do.
+//! Workload identity tokens. The OpenID provider identifies the bearer, and the policy decides the
+//! bearer's permissions.
 
 mod mapping;
 mod provider;
@@ -97,7 +97,7 @@ impl IdentityTokens {
     /// Checks a token with each provider that may have issued it, until one accepts it.
     ///
     /// # Errors
-    /// No provider accepts it, or one does not answer.
+    /// No provider accepts it, or one does not respond.
     pub async fn identify(&self, token: &str) -> Result<VerifiedIdentityToken, IdentityTokenError> {
         let Ok((token, claimed)) =
             Jwt::parse(token).and_then(|token| token.unverified().map(|claims| (token, claims)))

@@ -45,7 +45,7 @@ struct Served {
     asked: AtomicUsize,
     broken: Mutex<bool>,
     hangs: Mutex<bool>,
-    /// The connections that get no answer.
+    /// The connections that get no response.
     held: Mutex<Vec<TcpStream>>,
 }
 

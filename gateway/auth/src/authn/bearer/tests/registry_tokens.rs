@@ -1,4 +1,4 @@
-//! Tokens of a token service: their bearer, their rights and their expiry.
+//! Tokens of a token service: their bearer, their permissions and their expiry.
 
 use std::path::Path;
 

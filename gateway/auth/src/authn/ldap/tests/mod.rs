@@ -1,4 +1,4 @@
-//! Logins at a real LDAP server over every kind of connection, and while it does not answer.
+//! Logins at a real LDAP server over every kind of connection, and while it does not respond.
 
 mod stand_in;
 
@@ -55,7 +55,7 @@ fn open(settings: &Settings) -> Arc<LdapUsers> {
 }
 
 /// The name and groups of a user who logs in, or `None` if the login is rejected. Fails if the
-/// directory does not answer.
+/// directory does not respond.
 async fn login(ldap: &Arc<LdapUsers>, user: &str, password: &str) -> Option<(String, Vec<String>)> {
     match ldap.check(user, &Secret::new(password)).await {
         CredentialVerdict::Proved(proof) => {
@@ -70,7 +70,7 @@ async fn login(ldap: &Arc<LdapUsers>, user: &str, password: &str) -> Option<(Str
     }
 }
 
-/// The reason why the directory does not answer.
+/// The reason why the directory does not respond.
 async fn unavailable(ldap: &Arc<LdapUsers>, user: &str, password: &str) -> String {
     match ldap.check(user, &Secret::new(password)).await {
         CredentialVerdict::Unavailable { what, source } => format!("{what}: {}", chain(&*source)),

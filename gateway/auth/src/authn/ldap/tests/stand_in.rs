@@ -15,7 +15,7 @@ use crate::authn::ldap::directory::OPERATION_TIMEOUT;
 const GROUPS: usize = 3200;
 const PART: usize = 1500;
 
-/// Connections that stay open without an answer, as after a failover.
+/// Connections that stay open without a response, as after a failover.
 #[derive(Default)]
 struct Silence {
     /// Their number. They are the first ones that were made.
@@ -38,7 +38,7 @@ fn directory(silence: Arc<Silence>) -> u16 {
 }
 
 /// Reads one request at a time: each is shorter than the buffer, and the client waits for each
-/// answer.
+/// response.
 fn serve(mut stream: TcpStream, number: usize, silence: &Silence) {
     let mut request = [0; 4096];
     while let Ok(length @ 1..) = stream.read(&mut request) {
@@ -127,7 +127,7 @@ async fn a_connection_that_fell_silent_while_idle_costs_one_timeout_and_no_login
         tokio::time::advance(OPERATION_TIMEOUT).await;
         tokio::time::resume();
     };
-    // In this order, the login waits for the answer before the time advances.
+    // In this order, the login waits for the response before the time advances.
     let (found, ()) = tokio::join!(biased; login(&ldap, "alice", "secret"), timeout);
     assert!(found.is_some());
 }

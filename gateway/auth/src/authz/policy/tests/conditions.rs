@@ -1,4 +1,4 @@
-//! Conditions: the values that they see, and what a client is told if one does not hold.
+//! Conditions: the values that they see, and what a client gets if one does not hold.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Decisions by patterns, groups and the policy of administrators.
+//! Decisions by patterns, groups and the admin policy.
 
 mod conditions;
 mod naive_model;

@@ -1,4 +1,4 @@
-//! Keys and tokens that are good for some repositories or actions only.
+//! Keys and tokens that are valid for some repositories or actions only.
 
 use super::*;
 
