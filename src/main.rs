@@ -87,7 +87,7 @@ fn print_schema() -> ExitCode {
     match writeln!(io::stdout(), "{:#}", Config::json_schema()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            output::tell(format_args!("write the schema: {error}"));
+            output::print_stderr(format_args!("write the schema: {error}"));
             ExitCode::FAILURE
         }
     }

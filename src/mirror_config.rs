@@ -111,7 +111,7 @@ fn print(arguments: &MirrorArguments, config: &Config) -> anyhow::Result<()> {
         }
     }
     for remark in remarks {
-        output::tell(remark);
+        output::print_stderr(remark);
     }
     output::print(&text).context("write the result")
 }
@@ -126,7 +126,7 @@ fn write(directory: &Path, path: &str, text: &str) -> anyhow::Result<()> {
             io::Write::write_all(&mut file, text.as_bytes())
         })
         .with_context(|| format!("write `{}`", file.display()))?;
-    output::tell(format_args!("wrote {}", file.display()));
+    output::print_stderr(format_args!("wrote {}", file.display()));
     Ok(())
 }
 

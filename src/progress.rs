@@ -3,27 +3,27 @@
 use std::time::{Duration, Instant};
 
 /// How often to print a progress line.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time of a step, and of the last line about it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StepTime {
     begun: Instant,
-    told: Instant,
+    reported: Instant,
 }
 
 impl StepTime {
     /// A step that begins now.
     pub(crate) fn begin() -> Self {
         let now = Instant::now();
-        Self { begun: now, told: now }
+        Self { begun: now, reported: now }
     }
 
     /// Whether it is time for a line. Assumes that the caller writes one then.
     pub(crate) fn is_due(&mut self) -> bool {
-        let is_due = self.told.elapsed() >= TOLD_EVERY;
+        let is_due = self.reported.elapsed() >= REPORT_INTERVAL;
         if is_due {
-            self.told = Instant::now();
+            self.reported = Instant::now();
         }
         is_due
     }

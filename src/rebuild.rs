@@ -107,8 +107,8 @@ impl RebuildProgressBar {
 }
 
 /// The style of the bar. Without a known total, it is a spinner.
-fn style(step: RebuildStep, is_whole_known: bool) -> ProgressStyle {
-    let template = match (is_whole_known, step.things()) {
+fn style(step: RebuildStep, is_total_known: bool) -> ProgressStyle {
+    let template = match (is_total_known, step.things()) {
         (true, things) => format!("{{bar:40}} {{msg}}: {{pos}} of {{len}} {things}, {{eta}} left"),
         (false, "") => "{spinner} {msg}".to_owned(),
         (false, things) => format!("{{spinner}} {{msg}}: {{pos}} {things}"),

@@ -21,7 +21,7 @@ const READ_BYTES: u64 = 256 << 10;
 const OBJECT_BYTES_MAX: usize = 300;
 
 /// How often to check the log for new lines.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the same changes are reported again, to nodes that started meanwhile.
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
@@ -51,7 +51,7 @@ pub(crate) async fn report_changes(cluster: ClusterRegistry, log: PathBuf) {
                 cluster.report_audit(&changes).await;
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -53,8 +53,8 @@ const OPEN_AGAIN: Duration = Duration::from_secs(10);
 
 /// How long nodes may take to respond before the log says that the gateway waits for them, and how
 /// often it checks.
-const NODES_ANSWER_WITHIN: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const NODES_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The cluster of a configuration, as a registry. `own` is the node of this process, if it has one.
 pub fn cluster(
@@ -386,11 +386,11 @@ fn tls(process: &ServerProcess) -> anyhow::Result<Option<Arc<TlsSource>>> {
 async fn wait_for_nodes(health: &Health, nodes: &[String]) {
     let ready = async {
         while !health.is_ready() {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     tokio::pin!(ready);
-    if timeout(NODES_ANSWER_WITHIN, &mut ready).await.is_err() {
+    if timeout(NODES_RESPONSE_TIMEOUT, &mut ready).await.is_err() {
         tracing::warn!("waiting for the storage nodes of the cluster: {}", nodes.join(", "));
         ready.await;
     }

@@ -18,8 +18,8 @@ use crate::{
 };
 
 /// How long a command waits for a node, and how often it checks whether one has responded.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Warns if few of the configured nodes belong to the cluster. Asks the nodes, and Redis if none of
 /// them responds, unless `offline` forbids it.
@@ -81,11 +81,11 @@ pub async fn reach_cluster(
     let begun = Instant::now();
     while let Some(lacks) = registry.lacks() {
         anyhow::ensure!(
-            begun.elapsed() < ANSWERS_WITHIN,
+            begun.elapsed() < RESPONSE_TIMEOUT,
             "{lacks}: {}",
             cluster.node_addresses().join(", ")
         );
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     let registry: Arc<dyn Registry> = Arc::new(registry);
     Ok(registry)

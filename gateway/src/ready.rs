@@ -14,7 +14,7 @@ use zot_process::http_tls_files;
 use zot_runtime::tls::connect_to_itself;
 
 /// The longest accepted response to `/readyz`. Real ones are far shorter.
-const ANSWER_BYTES_MAX: u64 = 16 * 1024;
+const RESPONSE_BYTES_MAX: u64 = 16 * 1024;
 
 /// Asks the process that listens at the address of `http`, on this host. The error says why it is
 /// not ready.
@@ -46,6 +46,6 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<Stri
         .await?;
     stream.flush().await?;
     let mut answer = Vec::new();
-    stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut answer).await?;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }

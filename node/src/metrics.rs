@@ -106,7 +106,7 @@ pub(crate) fn placed(placement: &RepositoryPlacement, node: NodeId) {
 /// Reads who leads the cluster before each response. A node that was removed needs no leader, and
 /// does not say whether it has one.
 pub(crate) fn follow_leader(consensus: Consensus) {
-    zot_metrics::before_each_answer(move || {
+    zot_metrics::before_each_scrape(move || {
         let is_removed = *consensus.standing().borrow() == ClusterParticipation::Removed;
         let leader = consensus.known_leader().filter(|_| !is_removed);
         LEADS.set([], f64::from(leader == Some(consensus.id())));

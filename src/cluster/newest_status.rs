@@ -35,7 +35,7 @@ pub(super) struct NewestStatus {
     /// The nodes that refuse this command.
     pub(super) refusals: Vec<RefusingNode>,
     /// The facts that nodes reported about themselves.
-    told: BTreeMap<NodeId, MemberDetails>,
+    reported: BTreeMap<NodeId, MemberDetails>,
     /// The nodes that responded.
     clients: Vec<(NodeId, ClusterClient)>,
     hash_key: HashKey,
@@ -53,7 +53,7 @@ struct NodeDialers {
 /// The nodes' responses to the request for their status.
 #[derive(Default)]
 struct StatusResponses {
-    told: Vec<(ClusterClient, ClusterState, Option<SecretAge>)>,
+    reported: Vec<(ClusterClient, ClusterState, Option<SecretAge>)>,
     failed: Vec<(String, PlaneError)>,
 }
 
@@ -71,7 +71,7 @@ impl NewestStatus {
         );
         let mut answers = StatusResponses::default();
         answers.gather(&dialers, &configured).await?;
-        if answers.told.is_empty() && arguments.asked.is_none() {
+        if answers.reported.is_empty() && arguments.asked.is_none() {
             answers.gather(&dialers, &zot_gateway::remembered_nodes(&cluster).await?).await?;
         }
         if arguments.asked.is_none() {
@@ -130,7 +130,7 @@ impl NewestStatus {
             probing.spawn(async move { (id, timeout(PROBED_WITHIN, client.probe_stores()).await) });
         }
         for (id, probed) in probing.join_all().await {
-            self.told.entry(id).or_default().store_failures = match probed {
+            self.reported.entry(id).or_default().store_failures = match probed {
                 Ok(Ok(failures)) => failures,
                 Ok(Err(error)) => {
                     vec![format!("could not be probed: {}", telemetry::chain(&error))]
@@ -142,7 +142,7 @@ impl NewestStatus {
 
     /// The details of the members.
     pub(super) fn details(&self) -> BTreeMap<NodeId, MemberDetails> {
-        let mut details = self.told.clone();
+        let mut details = self.reported.clone();
         for (id, share) in
             RepositoryPlacement::new(self.status.view.clone(), self.hash_key).shares()
         {
@@ -170,14 +170,16 @@ impl StatusResponses {
             });
         }
         loop {
-            let within = match self.told.as_slice() {
+            let within = match self.reported.as_slice() {
                 [] => Duration::MAX,
-                told if told.iter().any(|(_, status, _)| status.leader.is_some()) => OTHERS_WITHIN,
+                reported if reported.iter().any(|(_, status, _)| status.leader.is_some()) => {
+                    OTHERS_WITHIN
+                }
                 _ => LEADER_WITHIN,
             };
             let Ok(Some(answer)) = timeout(within, asking.join_next()).await else { return Ok(()) };
             match answer? {
-                (_, Ok(told)) => self.told.push(told),
+                (_, Ok(reported)) => self.reported.push(reported),
                 (address, Err(error)) => self.failed.push((address, error)),
             }
         }
@@ -186,7 +188,7 @@ impl StatusResponses {
     /// Returns the addresses of all members in the responses, except the `known` ones.
     fn members_besides(&self, known: &[String]) -> Vec<String> {
         let members = self
-            .told
+            .reported
             .iter()
             .flat_map(|(_, status, _)| &status.view.members)
             .map(|member| &member.address);
@@ -196,9 +198,9 @@ impl StatusResponses {
     }
 
     fn choose(self, hash_key: HashKey, config: &Path) -> anyhow::Result<NewestStatus> {
-        let Self { told, failed } = self;
+        let Self { reported, failed } = self;
         let clusters: Vec<Option<ClusterId>> =
-            told.iter().map(|(_, status, _)| status.view.cluster.clone()).collect();
+            reported.iter().map(|(_, status, _)| status.view.cluster.clone()).collect();
         let companions = |status: &ClusterState| {
             clusters.iter().filter(|cluster| **cluster == status.view.cluster).count()
         };
@@ -212,11 +214,12 @@ impl StatusResponses {
                 },
             )
         };
-        let details = told.iter().map(details).collect();
+        let details = reported.iter().map(details).collect();
         let clients =
-            told.iter().map(|(client, status, _)| (status.node, client.clone())).collect();
-        let newest =
-            told.into_iter().max_by_key(|(_, status, _)| (companions(status), status.knowledge()));
+            reported.iter().map(|(client, status, _)| (status.node, client.clone())).collect();
+        let newest = reported
+            .into_iter()
+            .max_by_key(|(_, status, _)| (companions(status), status.knowledge()));
         let Some((client, status, _)) = newest else {
             let reasons: Vec<String> =
                 failed.iter().map(|(address, error)| explain(address, error, config)).collect();
@@ -226,7 +229,7 @@ impl StatusResponses {
             .into_iter()
             .filter_map(|(address, error)| refusal(&status, address, &error, config))
             .collect();
-        Ok(NewestStatus { client, status, refusals, told: details, clients, hash_key })
+        Ok(NewestStatus { client, status, refusals, reported: details, clients, hash_key })
     }
 }
 

@@ -72,19 +72,19 @@ pub(crate) fn run(arguments: &ExportArguments) -> ExitCode {
             Ok(zot_archive::export(&access, options, progress).await?)
         })
     });
-    let is_whole = finished.as_ref().is_ok_and(|finished| finished.lost_tags.is_empty());
+    let is_complete = finished.as_ref().is_ok_and(|finished| finished.lost_tags.is_empty());
     let draw = |finished: &FinishedExport| draw(finished, arguments.dry_run);
     match finished {
         // Standard output has the archive.
         Ok(finished) if arguments.output.is_none() && !arguments.dry_run => {
-            output::tell(draw(&finished).trim_end());
-            if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            output::print_stderr(draw(&finished).trim_end());
+            if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         finished => print(
             arguments.control.json,
             finished.and_then(|finished| Ok(vec![serde_json::to_value(finished)?])),
             |finished: Vec<FinishedExport>| finished.iter().map(draw).collect(),
-            |_| is_whole,
+            |_| is_complete,
         ),
     }
 }

@@ -61,14 +61,16 @@ pub(crate) fn run(arguments: &ImportArguments) -> ExitCode {
         })
     });
     if key.is_none() && finished.as_ref().is_ok_and(|finished| finished.is_signed) {
-        output::tell("the archive is signed, and the signature was not checked; `--key` checks it");
+        output::print_stderr(
+            "the archive is signed, and the signature was not checked; `--key` checks it",
+        );
     }
-    let is_whole = finished.as_ref().is_ok_and(|finished| finished.failures.is_empty());
+    let is_complete = finished.as_ref().is_ok_and(|finished| finished.failures.is_empty());
     print(
         control.json,
         finished.and_then(|finished| Ok(vec![serde_json::to_value(finished)?])),
         |finished: Vec<FinishedImport>| finished.iter().map(|one| draw(one, *dry_run)).collect(),
-        |_| is_whole,
+        |_| is_complete,
     )
 }
 

@@ -150,9 +150,13 @@ fn watch<T>(
     bar.enable_steady_tick(Duration::from_millis(100));
     let mut take = |answer| match answer {
         ControlResponse::Item(item) => take_item(item),
-        ControlResponse::Progress(progress) if bar.is_hidden() => tell(&mut step, progress),
+        ControlResponse::Progress(progress) if bar.is_hidden() => {
+            print_progress(&mut step, progress)
+        }
         ControlResponse::Progress(progress) => show(&bar, progress),
-        ControlResponse::Remark(remark) => bar.suspend(|| output::tell(escape::line(&remark))),
+        ControlResponse::Remark(remark) => {
+            bar.suspend(|| output::print_stderr(escape::line(&remark)))
+        }
     };
     let outcome = runtime.block_on(work(&mut take));
     bar.finish_and_clear();
@@ -160,7 +164,7 @@ fn watch<T>(
 }
 
 /// Prints a progress line now and then. `step` is the current one, with its time.
-fn tell(
+fn print_progress(
     step: &mut Option<(String, StepTime)>,
     ControlProgress { doing, done, all }: ControlProgress,
 ) {
@@ -172,12 +176,12 @@ fn tell(
         return;
     }
     match time.left(done, all) {
-        Some(left) => output::tell(format_args!(
+        Some(left) => output::print_stderr(format_args!(
             "{doing}: {} %, {} left",
             done * 100 / all,
             readable::duration(left)
         )),
-        None => output::tell(format_args!("{doing}")),
+        None => output::print_stderr(format_args!("{doing}")),
     }
 }
 

@@ -29,16 +29,20 @@ pub(super) fn with_archive_access<T>(
     let keys = config.cluster.as_ref().map(zot_process::claim_keys).transpose()?;
     let working = async |take: &mut (dyn FnMut(ControlResponse) + Send)| {
         let take = Mutex::new(take);
-        let mut tell = |answer| {
+        let mut on_response = |answer| {
             if let Ok(mut take) = take.lock() {
                 take(answer);
             }
         };
         let progress = move |doing: &'static str, done, all| {
-            tell(ControlResponse::Progress(ControlProgress { doing: doing.to_owned(), done, all }));
+            on_response(ControlResponse::Progress(ControlProgress {
+                doing: doing.to_owned(),
+                done,
+                all,
+            }));
         };
         let work = async |registry| work(RegistryAccess::new(registry, keys), &progress).await;
-        with_registry(config, &mut tell, work).await
+        with_registry(config, &mut on_response, work).await
     };
     super::watch(working, drop)?
 }

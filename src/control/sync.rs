@@ -75,10 +75,10 @@ fn accepted_name(text: &str) -> Result<AcceptedName, String> {
     let (repository, reference) = text.split_once('@').or_else(|| text.split_once(':')).ok_or(
         "expected a tag or a digest, like `library/alpine:3` or `library/alpine@sha256:…`",
     )?;
-    let told = |error: &dyn std::fmt::Display| error.to_string();
+    let message = |error: &dyn std::fmt::Display| error.to_string();
     Ok(AcceptedName {
-        repository: TextValue(repository.parse().map_err(|error| told(&error))?),
-        reference: TextValue(reference.parse().map_err(|error| told(&error))?),
+        repository: TextValue(repository.parse().map_err(|error| message(&error))?),
+        reference: TextValue(reference.parse().map_err(|error| message(&error))?),
     })
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
         }
         TagsCommand::Restore { of: Some((_, Some(_))), .. }
         | TagsCommand::Restore { digest: Some(_), .. } => {
-            output::tell(
+            output::print_stderr(
                 "`--digest` is for a single tag, like `apps/web:v1`, and `--removed-since` for a repository or all of them",
             );
             ExitCode::FAILURE
@@ -96,10 +96,10 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
                 repository: of.map(|(name, _)| TextValue(name)),
                 removed_since_unix_ms: since,
             };
-            let is_whole = |restored: &[Value]| {
+            let is_complete = |restored: &[Value]| {
                 restored.iter().all(|restored| restored["lost"] == 0 && restored["refused"] == 0)
             };
-            super::run_judged(&control, &request, |restored| draw_restored(&restored), is_whole)
+            super::run_judged(&control, &request, |restored| draw_restored(&restored), is_complete)
         }
     }
 }

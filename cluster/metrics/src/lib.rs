@@ -242,7 +242,7 @@ impl Histogram {
 }
 
 /// Calls `read` before each scrape, so that it can set gauges. It must be quick and must not wait.
-pub fn before_each_answer(read: impl Fn() + Send + Sync + 'static) {
+pub fn before_each_scrape(read: impl Fn() + Send + Sync + 'static) {
     READINGS.lock().push(Box::new(read));
 }
 
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn gauges_are_set_before_each_answer() {
         static GAUGE: Gauges<1> = Gauges::new("tested_now", "The number of answers.", ["of"]);
-        before_each_answer(|| GAUGE.add(["text"], 1.0));
+        before_each_scrape(|| GAUGE.add(["text"], 1.0));
         let first = lines("tested_now");
         assert_ne!(lines("tested_now"), first);
         GAUGE.clear();

@@ -26,7 +26,7 @@ const VALID_AFTERWARDS: Duration = Duration::from_secs(24 * 3600);
 const SECRETS_MAX: usize = 4;
 
 /// How often replaced secrets are checked for expiry.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the keys of the secrets in a configuration, for a process that ends soon.
 ///
@@ -52,7 +52,7 @@ pub(crate) fn follow(
         watch.watch(RELOAD_POLL, stop.clone(), move || changing.read(&cluster)),
     );
     tasks.spawn("end-old-cluster-secrets", async move {
-        while stop.run_until_cancelled(sleep(LOOK_EVERY)).await.is_some() {
+        while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
             secrets.end_old(Instant::now());
         }
     });

@@ -70,7 +70,7 @@ fn logging(log: &LogConfig) -> Option<LogGuard> {
     match telemetry::init(&options(log)) {
         Ok(guard) => Some(guard),
         Err(error) => {
-            tell(format_args!("cannot write logs: {}", telemetry::chain(&error)));
+            print_stderr(format_args!("cannot write logs: {}", telemetry::chain(&error)));
             None
         }
     }
@@ -115,7 +115,8 @@ pub fn begin(path: &Path) -> Option<(LoadedConfig, LogGuard)> {
 /// error from level warn on. If the configuration is invalid, shows all problems and returns
 /// `None`.
 pub fn begin_to_print(path: &Path) -> Option<(Config, Option<LogGuard>)> {
-    let config = Config::load(path).map_err(|error| tell(telemetry::chain(&error))).ok()?.config;
+    let config =
+        Config::load(path).map_err(|error| print_stderr(telemetry::chain(&error))).ok()?.config;
     let logs = match &config.log.output {
         // The command does not make the file: the registry could not write to one of root.
         Some(file) if file.exists() && !is_standard_output(file) => logging(&config.log),
@@ -168,14 +169,14 @@ pub fn print_json(json: &str) -> std::io::Result<()> {
 }
 
 /// Writes a message for people to standard error, with control characters escaped.
-pub fn tell(text: impl std::fmt::Display) {
+pub fn print_stderr(text: impl std::fmt::Display) {
     // If this fails, there is no other output to report it on.
     writeln!(std::io::stderr(), "{}", escape::lines(&text.to_string())).ok();
 }
 
 /// Reports an invalid configuration.
 pub(crate) fn refuse(logs: &LogGuard, path: &Path, error: &ConfigError) {
-    tell(telemetry::chain(error));
+    print_stderr(telemetry::chain(error));
     if !logs.is_read_by_people() {
         tracing::error!(config = %path.display(), error = %telemetry::chain(error), "invalid config file");
     }
@@ -183,7 +184,7 @@ pub(crate) fn refuse(logs: &LogGuard, path: &Path, error: &ConfigError) {
 
 /// Reports the failure of a command without a log of its own.
 pub fn failed(error: &anyhow::Error) -> ExitCode {
-    tell(telemetry::chain(error.as_ref()));
+    print_stderr(telemetry::chain(error.as_ref()));
     ExitCode::FAILURE
 }
 
@@ -193,7 +194,7 @@ pub fn fail(
     what: &'static str,
     error: &(dyn std::error::Error + 'static),
 ) -> ExitCode {
-    tell(telemetry::chain(error));
+    print_stderr(telemetry::chain(error));
     if !logs.is_read_by_people() {
         tracing::error!(error = %telemetry::chain(error), "{what}");
     }

@@ -9,27 +9,27 @@ use zot_runtime::telemetry;
 use crate::output;
 
 /// The longest wait for the registry. Health checks have timeouts of a few seconds themselves.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns success if `ask` finds the registry ready. Otherwise shows the reason.
 pub fn ready(path: &Path, ask: impl AsyncFnOnce(Config) -> anyhow::Result<()>) -> ExitCode {
     let config = match Config::load(path) {
         Ok(loaded) => loaded.config,
         Err(error) => {
-            output::tell(telemetry::chain(&error));
+            output::print_stderr(telemetry::chain(&error));
             return ExitCode::FAILURE;
         }
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let asked = runtime.context("start a thread").and_then(|runtime| {
         let answer =
-            runtime.block_on(async { tokio::time::timeout(ANSWER_WITHIN, ask(config)).await });
-        answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {ANSWER_WITHIN:?}")))
+            runtime.block_on(async { tokio::time::timeout(RESPONSE_TIMEOUT, ask(config)).await });
+        answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {RESPONSE_TIMEOUT:?}")))
     });
     match asked {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
-            output::tell(format_args!("not ready: {}", telemetry::chain(reason.as_ref())));
+            output::print_stderr(format_args!("not ready: {}", telemetry::chain(reason.as_ref())));
             ExitCode::FAILURE
         }
     }

@@ -19,7 +19,7 @@ use crate::output;
 
 /// The pause between two checks of the file. Polling also notices when the file or a link to it is
 /// replaced.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches a configuration file, and publishes every new version.
 pub(crate) struct ConfigWatcher {
@@ -68,7 +68,7 @@ impl ConfigWatcher {
                 tokio::select! {
                     () = stop.cancelled() => return,
                     () = hangup.notified() => self.reload().await,
-                    () = tokio::time::sleep(LOOK_EVERY) => {
+                    () = tokio::time::sleep(POLL_INTERVAL) => {
                         let now = Self::state_of(&self.path);
                         // A file that still changes between two checks is not complete yet.
                         if now == seen && now != self.tried {

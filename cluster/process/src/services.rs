@@ -9,7 +9,7 @@ use tokio::{
 use zot_config::{ConfigWarning, ExternalService, KeyPath};
 
 /// The longest wait for a connection to a service.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The services that `verify` may ask.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ pub(crate) async fn ask(services: Vec<ExternalService>) -> (AnsweringServices, V
 }
 
 async fn connect(address: String) -> Result<(), String> {
-    let connected = timeout(ANSWER_WITHIN, async {
+    let connected = timeout(RESPONSE_TIMEOUT, async {
         let resolved: Vec<_> = lookup_host(&address)
             .await
             .map_err(|_| format!("the host of {address} cannot be resolved"))?
@@ -64,7 +64,7 @@ async fn connect(address: String) -> Result<(), String> {
         TcpStream::connect(resolved.as_slice()).await.map(drop).map_err(refused)
     });
     connected.await.unwrap_or_else(|_| {
-        Err(format!("{address} does not respond within {} seconds", ANSWER_WITHIN.as_secs()))
+        Err(format!("{address} does not respond within {} seconds", RESPONSE_TIMEOUT.as_secs()))
     })
 }
 

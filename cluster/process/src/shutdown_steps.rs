@@ -41,14 +41,14 @@ impl ShutdownStep {
 /// The time limit of a shutdown (`http.limits.drainTimeout`).
 #[derive(Debug)]
 pub struct ShutdownDeadline {
-    whole: Duration,
+    total: Duration,
     begun: OnceLock<Instant>,
 }
 
 impl ShutdownDeadline {
     /// A time limit that has not started.
-    pub(crate) fn within(whole: Duration) -> Self {
-        Self { whole, begun: OnceLock::new() }
+    pub(crate) fn within(total: Duration) -> Self {
+        Self { total, begun: OnceLock::new() }
     }
 
     /// Starts the time limit, unless it runs already.
@@ -63,7 +63,7 @@ impl ShutdownDeadline {
 
     /// The time from the start of the shutdown to the deadline of a step.
     pub fn share_of(&self, step: ShutdownStep) -> Duration {
-        self.whole / 100 * step.until()
+        self.total / 100 * step.until()
     }
 }
 

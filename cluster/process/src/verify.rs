@@ -92,8 +92,10 @@ pub fn verify(
 /// Reports a valid configuration with its warnings.
 fn accept(logs: &LogGuard, path: &Path, warnings: &[ConfigWarning]) {
     if logs.is_read_by_people() {
-        warnings.iter().for_each(|warning| output::tell(format_args!("warning: {warning}")));
-        output::tell(format_args!("{} is valid", path.display()));
+        warnings
+            .iter()
+            .for_each(|warning| output::print_stderr(format_args!("warning: {warning}")));
+        output::print_stderr(format_args!("{} is valid", path.display()));
     } else {
         output::warn(warnings);
         tracing::info!(config = %path.display(), "config file is valid");

@@ -18,7 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of a whole request. A client waits for its outcome.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response, in bytes: keys, tokens and user information are small.
-const ANSWER_BYTES_MAX: usize = 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// The `User-Agent`; some services reject requests without one.
 const USER_AGENT: &str = concat!("zot/", env!("CARGO_PKG_VERSION"));
 
@@ -44,7 +44,7 @@ pub enum EgressError {
         source: reqwest::Error,
     },
     /// The response was too large.
-    #[error("contact {host}: the response is larger than {ANSWER_BYTES_MAX} bytes")]
+    #[error("contact {host}: the response is larger than {RESPONSE_BYTES_MAX} bytes")]
     TooLarge {
         /// The host of the service.
         host: String,
@@ -109,7 +109,7 @@ impl Egress {
         let mut answer = client.execute(request).await.map_err(unreachable)?;
         let mut body = BytesMut::new();
         while let Some(piece) = answer.chunk().await.map_err(unreachable)? {
-            if body.len() + piece.len() > ANSWER_BYTES_MAX {
+            if body.len() + piece.len() > RESPONSE_BYTES_MAX {
                 return Err(EgressError::TooLarge { host });
             }
             body.extend_from_slice(&piece);

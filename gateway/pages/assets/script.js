@@ -8,20 +8,20 @@ const pageOf = (repository) => `/image/${encodeURIComponent(repository)}`;
 
 // Changes something. Someone whose session has ended logs in first, and comes back.
 async function change(method, path, headers, body) {
-  const answer = await ask(method, path, headers, body);
-  if (answer.status !== 401) return answer;
+  const response = await ask(method, path, headers, body);
+  if (response.status !== 401) return response;
   location.href = `/login?ended=on&back=${encodeURIComponent(location.pathname + location.search)}`;
   return new Promise(() => {});
 }
 
 // Shows why something failed: the registry's own reason if it gives one.
-async function reason(answer) {
-  const body = await answer.json().catch(() => ({}));
+async function reason(response) {
+  const body = await response.json().catch(() => ({}));
   const error = (body.errors || [])[0] || {};
-  return (error.detail && error.detail.reason) || error.message || `The registry responded with ${answer.status}.`;
+  return (error.detail && error.detail.reason) || error.message || `The registry responded with ${response.status}.`;
 }
 
-function tell(form, text) {
+function showError(form, text) {
   const place = form.querySelector("[role=alert]");
   place.textContent = text;
   place.hidden = !text;
@@ -53,9 +53,9 @@ async function deleteTags(repository, tags) {
   if (!confirm(`Delete ${tags.length === 1 ? `${repository}:${tags[0]}` : `${tags.length} tags of ${repository}: ${tags.join(", ")}`}?`)) return;
   const deleted = [];
   for (const tag of tags) {
-    const answer = await change("DELETE", `/v2/${repository}/manifests/${tag}`);
-    if (answer.ok) deleted.push(tag);
-    else alert(`${tag}: ${await reason(answer)}`);
+    const response = await change("DELETE", `/v2/${repository}/manifests/${tag}`);
+    if (response.ok) deleted.push(tag);
+    else alert(`${tag}: ${await reason(response)}`);
   }
   if (deleted.length) location.href = `${pageOf(repository)}?${deleted.map((tag) => `deleted=${encodeURIComponent(tag)}`).join("&")}`;
 }
@@ -66,8 +66,8 @@ async function restoreTags(repository, values) {
   for (let at = 0; at < values.length; at += 2) {
     const image = await ask("GET", path + values[at + 1], { Accept: "*/*" });
     if (!image.ok) return alert(`The image of ${values[at]} was deleted too. An administrator can restore it with: zot tags restore`);
-    const answer = await change("PUT", path + values[at], { "Content-Type": image.headers.get("Content-Type") }, await image.arrayBuffer());
-    if (!answer.ok) return alert(`${values[at]}: ${await reason(answer)}`);
+    const response = await change("PUT", path + values[at], { "Content-Type": image.headers.get("Content-Type") }, await image.arrayBuffer());
+    if (!response.ok) return alert(`${values[at]}: ${await reason(response)}`);
   }
   setTimeout(() => { location.href = pageOf(repository); }, 1000);
 }
@@ -88,22 +88,22 @@ document.addEventListener("click", async (event) => {
     await restoreTags(data.repository, data.restore.split(" "));
   } else if (data.delete) {
     if (!confirm(`Delete ${data.name}?`)) return;
-    const answer = await change("DELETE", data.delete);
-    if (!answer.ok) return alert(await reason(answer));
+    const response = await change("DELETE", data.delete);
+    if (!response.ok) return alert(await reason(response));
     button.closest("tr")?.remove();
     reloadSoon();
   } else if (data.accept) {
     if (!confirm(`Accept the new image of ${data.name} now?`)) return;
-    const answer = await change("PUT", data.accept);
-    if (answer.ok) button.closest("tr").remove();
-    else alert(await reason(answer));
+    const response = await change("PUT", data.accept);
+    if (response.ok) button.closest("tr").remove();
+    else alert(await reason(response));
   } else if (data.preference) {
-    const answer = await change("PUT", `/v2/_zot/ext/userprefs?action=${data.preference}&repo=${encodeURIComponent(data.repository)}`);
-    if (answer.ok) location.reload();
-    else alert(await reason(answer));
+    const response = await change("PUT", `/v2/_zot/ext/userprefs?action=${data.preference}&repo=${encodeURIComponent(data.repository)}`);
+    if (response.ok) location.reload();
+    else alert(await reason(response));
   } else if ("logout" in data) {
-    const answer = await ask("POST", data.logout ? "/zot/auth/logout?everywhere=true" : "/zot/auth/logout");
-    const { endSessionUrl } = await answer.json().catch(() => ({}));
+    const response = await ask("POST", data.logout ? "/zot/auth/logout?everywhere=true" : "/zot/auth/logout");
+    const { endSessionUrl } = await response.json().catch(() => ({}));
     location.href = endSessionUrl || "/home";
   }
 });
@@ -142,9 +142,9 @@ for (const list of all("[data-arrows]")) {
 for (const part of all("[data-live]")) {
   setInterval(async () => {
     if (document.hidden) return;
-    const answer = await ask("GET", location.href).catch(() => undefined);
-    if (!answer || !answer.ok) return;
-    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const response = await ask("GET", location.href).catch(() => undefined);
+    if (!response || !response.ok) return;
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
     const now = page.querySelector("[data-live]");
     if (now) part.replaceChildren(...now.childNodes);
     showButtons(part);
@@ -170,11 +170,11 @@ for (const form of all("form[data-login]")) {
     event.preventDefault();
     const bytes = new TextEncoder().encode(`${form.user.value}:${form.password.value}`);
     const credentials = btoa(String.fromCharCode(...bytes));
-    const answer = await ask("GET", "/v2/", { Authorization: `Basic ${credentials}` });
-    if (!answer.ok) return tell(form, answer.status === 401 ? "The user name or password is wrong." : await reason(answer));
+    const response = await ask("GET", "/v2/", { Authorization: `Basic ${credentials}` });
+    if (!response.ok) return showError(form, response.status === 401 ? "The user name or password is wrong." : await reason(response));
     // Without a session, the next page would only lead back to this one.
     const { status } = await ask("GET", "/zot/auth/sessions");
-    if (status === 401 || status === 503) tell(form, whyNoSession(form));
+    if (status === 401 || status === 503) showError(form, whyNoSession(form));
     else location.href = form.dataset.back;
   });
 }
@@ -184,10 +184,10 @@ for (const form of all("form[data-key]")) {
     event.preventDefault();
     const scopes = form.scopes.value.split(/\s+/).filter(Boolean);
     const expirationDate = form.expires.value ? `${form.expires.value}T23:59:59Z` : "";
-    const answer = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate }));
-    if (!answer.ok) return tell(form, await reason(answer));
-    tell(form, "");
-    const { apiKey } = await answer.json();
+    const response = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate }));
+    if (!response.ok) return showError(form, await reason(response));
+    showError(form, "");
+    const { apiKey } = await response.json();
     const shown = form.querySelector(".secret");
     shown.querySelector("code").textContent = apiKey;
     const copy = shown.querySelector("button");
@@ -200,9 +200,9 @@ for (const form of all("form[data-key]")) {
 for (const form of all("form[data-trust]")) {
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const answer = await change("POST", "/v2/_zot/ext/cosign", {}, `${form.elements.name.value.trim()}\n${form.elements.key.value.trim()}\n`);
-    if (answer.ok) location.reload();
-    else tell(form, await reason(answer));
+    const response = await change("POST", "/v2/_zot/ext/cosign", {}, `${form.elements.name.value.trim()}\n${form.elements.key.value.trim()}\n`);
+    if (response.ok) location.reload();
+    else showError(form, await reason(response));
   });
 }
 
@@ -213,8 +213,8 @@ for (const input of all("input[data-suggest]")) {
     const turn = ++last;
     if (text.length < 2) return;
     const query = "query q($text: String!) {GlobalSearch(query: $text, requestedPage: {limit: 8}) {Repos {Name} Images {RepoName Tag}}}";
-    const answer = await ask("POST", "/v2/_zot/ext/search", { "Content-Type": "application/json" }, JSON.stringify({ query, variables: { text } }));
-    const { data } = await answer.json().catch(() => ({}));
+    const response = await ask("POST", "/v2/_zot/ext/search", { "Content-Type": "application/json" }, JSON.stringify({ query, variables: { text } }));
+    const { data } = await response.json().catch(() => ({}));
     if (turn !== last || !data) return;
     const names = data.GlobalSearch.Repos.map((found) => found.Name).concat(data.GlobalSearch.Images.map((found) => `${found.RepoName}:${found.Tag}`));
     document.getElementById("suggestions").replaceChildren(...names.map((name) => new Option(name, name)));

@@ -110,10 +110,10 @@ impl StorageOverview {
             )
         });
         let kept: Vec<_> = kept.collect();
-        let told = self
+        let reported = self
             .activities()
             .flat_map(|(node, activity)| activity.jobs.iter().map(move |run| (node, run)));
-        for (node, run) in told.chain(kept.iter().map(|(node, run)| (*node, run))) {
+        for (node, run) in reported.chain(kept.iter().map(|(node, run)| (*node, run))) {
             let known = jobs.entry(&run.name).or_insert_with(|| (node, run.clone()));
             if weight(run) > weight(&known.1) {
                 *known = (node, run.clone());

@@ -30,7 +30,7 @@ pub(crate) fn badge(tally: Option<SeverityCounts>) -> Markup {
     html! {
         @if let Some(tally) = tally {
             @match tally.worst() {
-                Some((worst, count)) => { " " span class={ "badge " (look(worst)) } title={ (counts(&tally)) " vulnerabilities" } { (count) " " (name(worst)) } }
+                Some((worst, count)) => { " " span class={ "badge " (css_class(worst)) } title={ (counts(&tally)) " vulnerabilities" } { (count) " " (name(worst)) } }
                 None => { " " span.badge.added title="No known vulnerabilities" { "clean" } }
             }
         }
@@ -38,7 +38,7 @@ pub(crate) fn badge(tally: Option<SeverityCounts>) -> Markup {
 }
 
 /// The class of a severity.
-fn look(severity: Severity) -> &'static str {
+fn css_class(severity: Severity) -> &'static str {
     match severity {
         Severity::Critical => "critical",
         Severity::High => "removed",
@@ -109,7 +109,7 @@ fn row(found: &Vulnerability, details: Option<&ManifestDetails>) -> Markup {
     html! {
         tr {
             td.name { a href=(link::search(&found.id)) title="Images with this vulnerability" { (found.id) } }
-            td { span class={ "badge " (look(found.severity)) } { (name(found.severity)) } }
+            td { span class={ "badge " (css_class(found.severity)) } { (name(found.severity)) } }
             td { @for package in &found.packages { div { (package.name) " " (package.installed) } } }
             td {
                 @if found.packages.iter().any(|package| !package.fixed.is_empty()) {

@@ -21,31 +21,31 @@ pub(super) fn successor<'a>(
     seeds: &[String],
 ) -> Option<&'a ClusterView> {
     let members: Vec<&String> = known.members.iter().map(|member| &member.address).collect();
-    if tell_of(known, census, &members) { None } else { of_most(known, census, seeds) }
+    if most_name_cluster(known, census, &members) { None } else { of_most(known, census, seeds) }
 }
 
 /// Returns the newest view of another cluster than `reported`, if most of the configured nodes name
 /// that cluster.
 pub(super) fn of_most<'a>(
-    told: &ClusterView,
+    reported: &ClusterView,
     census: &'a Census,
     seeds: &[String],
 ) -> Option<&'a ClusterView> {
-    let others = census.values().filter(|view| view.is_of_another_cluster(told));
+    let others = census.values().filter(|view| view.is_of_another_cluster(reported));
     others.filter(|view| has_most(view, census, seeds)).max_by_key(|view| view.number)
 }
 
 /// Returns whether most of the configured nodes name the cluster of a view.
 pub(super) fn has_most(view: &ClusterView, census: &Census, seeds: &[String]) -> bool {
-    tell_of(view, census, &seeds.iter().collect::<Vec<_>>())
+    most_name_cluster(view, census, &seeds.iter().collect::<Vec<_>>())
 }
 
 /// Returns whether most of these nodes name the cluster of a view.
-fn tell_of(view: &ClusterView, census: &Census, addresses: &[&String]) -> bool {
-    let telling = addresses.iter().filter(|address| {
-        census.get(**address).is_some_and(|told| !told.is_of_another_cluster(view))
+fn most_name_cluster(view: &ClusterView, census: &Census, addresses: &[&String]) -> bool {
+    let agreeing = addresses.iter().filter(|address| {
+        census.get(**address).is_some_and(|reported| !reported.is_of_another_cluster(view))
     });
-    telling.count() * 2 > addresses.len()
+    agreeing.count() * 2 > addresses.len()
 }
 
 #[cfg(test)]
@@ -71,8 +71,8 @@ mod tests {
 
     /// Returns the cluster that replaces `old`, which has these members, when nodes name these
     /// clusters.
-    fn successor_of(members: &[&str], told: &[(&str, &str)], seeds: &[&str]) -> Option<String> {
-        let census = told
+    fn successor_of(members: &[&str], reported: &[(&str, &str)], seeds: &[&str]) -> Option<String> {
+        let census = reported
             .iter()
             .map(|(address, cluster)| ((*address).to_owned(), view(cluster, 3, &[])))
             .collect();
@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn a_cluster_that_was_formed_anew_takes_the_place() {
-        let told = [("a", "new"), ("b", "new"), ("c", "new")];
-        assert_eq!(successor_of(&THREE, &told, &THREE).as_deref(), Some("new"));
+        let reported = [("a", "new"), ("b", "new"), ("c", "new")];
+        assert_eq!(successor_of(&THREE, &reported, &THREE).as_deref(), Some("new"));
         assert_eq!(
-            successor_of(&THREE, &told[..2], &THREE).as_deref(),
+            successor_of(&THREE, &reported[..2], &THREE).as_deref(),
             Some("new"),
             "one is not there yet"
         );
@@ -117,31 +117,31 @@ mod tests {
     #[test]
     fn a_cluster_most_of_whose_members_are_there_is_kept_whatever_the_configured_nodes_say() {
         let members = ["a", "b", "c", "d", "e"];
-        let told = [("a", "other"), ("b", "other"), ("c", "old"), ("d", "old"), ("e", "old")];
-        assert_eq!(successor_of(&members, &told, &["a", "b"]), None);
-        assert_eq!(successor_of(&members, &told[..4], &["a", "b"]).as_deref(), Some("other"));
+        let reported = [("a", "other"), ("b", "other"), ("c", "old"), ("d", "old"), ("e", "old")];
+        assert_eq!(successor_of(&members, &reported, &["a", "b"]), None);
+        assert_eq!(successor_of(&members, &reported[..4], &["a", "b"]).as_deref(), Some("other"));
     }
 
     #[test]
     fn who_tells_first_of_all_is_kept_only_if_no_other_cluster_has_most_of_the_configured_nodes() {
-        let told = |told: &[(&str, &str)]| {
-            let census = told
+        let reported = |reported: &[(&str, &str)]| {
+            let census = reported
                 .iter()
                 .map(|(address, cluster)| ((*address).to_owned(), view(cluster, 3, &[])))
                 .collect();
             of_most(&view("alone", 90, &["c"]), &census, &THREE.map(str::to_owned)).is_some()
         };
-        assert!(told(&[("a", "all"), ("b", "all"), ("c", "alone")]));
-        assert!(!told(&[("a", "all"), ("c", "alone")]));
+        assert!(reported(&[("a", "all"), ("b", "all"), ("c", "alone")]));
+        assert!(!reported(&[("a", "all"), ("c", "alone")]));
     }
 
     #[test]
     fn the_newest_view_of_the_other_cluster_is_taken() {
-        let told = [("a", 2), ("b", 5), ("c", 4)]
+        let reported = [("a", 2), ("b", 5), ("c", 4)]
             .map(|(address, number)| (address.to_owned(), view("new", number, &[])));
         let seeds = THREE.map(str::to_owned);
         assert_eq!(
-            successor(&view("old", 40, &THREE), &told.into(), &seeds).map(|view| view.number),
+            successor(&view("old", 40, &THREE), &reported.into(), &seeds).map(|view| view.number),
             Some(5)
         );
     }

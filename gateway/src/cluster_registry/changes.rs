@@ -29,7 +29,7 @@ const GONE_MAX: Duration = Duration::from_secs(10);
 impl ClusterRegistry {
     /// Reports everything that the members change from now on.
     pub fn changes(&self) -> BoxStream<'static, RegistryChanges> {
-        let (reports, mut told) = mpsc::channel(REPORTS_WAITING_MAX);
+        let (reports, mut received) = mpsc::channel(REPORTS_WAITING_MAX);
         let following = AbortOnDropHandle::new(tokio::spawn(follow_all(
             Arc::clone(&self.directory),
             self.members.dialer().clone(),
@@ -37,7 +37,7 @@ impl ClusterRegistry {
         )));
         Box::pin(futures::stream::poll_fn(move |cx| {
             let _following = &following;
-            told.poll_recv(cx)
+            received.poll_recv(cx)
         }))
     }
 }

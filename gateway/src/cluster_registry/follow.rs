@@ -62,20 +62,14 @@ pub(super) async fn follow(
         let first = turn % sources.len().max(1);
         sources.rotate_left(first);
         turn = turn.wrapping_add(1);
-        let (told, met_stranger) = first_to_tell(&directory, &dialer, &sources).await;
+        let (reported, met_stranger) = first_to_respond(&directory, &dialer, &sources).await;
         if (met_stranger || !settled)
-            && look_for_successor(
-                &directory,
-                &dialer,
-                (&sources, &seeds),
-                &mut settled,
-                &mut strangers,
-            )
-            .await
+            && find_successor(&directory, &dialer, (&sources, &seeds), &mut settled, &mut strangers)
+                .await
         {
             continue;
         }
-        match told {
+        match reported {
             Ok(source) => {
                 pause = PAUSE_FIRST;
                 let address = source.address;
@@ -105,7 +99,7 @@ fn longer(pause: Duration, has_view: bool) -> Duration {
 
 /// Returns the first node that names its view, and whether another one named a different cluster
 /// before. Asks the next node when one takes long.
-async fn first_to_tell<'a>(
+async fn first_to_respond<'a>(
     directory: &OwnerDirectory,
     dialer: &NodeDialer,
     addresses: &'a [String],
@@ -120,7 +114,7 @@ async fn first_to_tell<'a>(
         let mut late = pin!(sleep(TELLS_WITHIN));
         loop {
             tokio::select! {
-                told = asked.next() => match told {
+                reported = asked.next() => match reported {
                     Some(Ok((source, ViewComparison::Newer | ViewComparison::Known))) => return (Ok(source), met_stranger),
                     Some(Ok((_, ViewComparison::OfAnotherCluster))) => (failed, met_stranger) = (OF_ANOTHER_CLUSTER.into(), true),
                     Some(Err(error)) => failed = error,
@@ -152,15 +146,15 @@ async fn ask<'a>(
         answer => answer?,
     };
     directory.note_welcome(address);
-    let told = note(directory, views.try_next().await?.ok_or(ENDED)?);
-    Ok((FollowedNode { address, views }, told))
+    let reported = note(directory, views.try_next().await?.ok_or(ENDED)?);
+    Ok((FollowedNode { address, views }, reported))
 }
 
 /// Changes to the cluster that replaced the known one, and returns whether there was one. The known
 /// cluster is `settled` once most of the configured nodes have named it; before that, it may be the
 /// cluster of a single node that the others do not know. `strangers` are the nodes that named
 /// another cluster the last time.
-async fn look_for_successor(
+async fn find_successor(
     directory: &OwnerDirectory,
     dialer: &NodeDialer,
     (sources, seeds): (&[String], &[String]),
@@ -182,8 +176,8 @@ async fn look_for_successor(
         return true;
     }
     *settled |= census::has_most(known.view(), &census, seeds);
-    let told = census.iter().filter(|(_, view)| view.is_of_another_cluster(known.view()));
-    let now: BTreeSet<String> = told.map(|(address, _)| address.clone()).collect();
+    let reported = census.iter().filter(|(_, view)| view.is_of_another_cluster(known.view()));
+    let now: BTreeSet<String> = reported.map(|(address, _)| address.clone()).collect();
     if *strangers != now && !now.is_empty() {
         tracing::warn!(addresses = ?now, "these nodes belong to another cluster, and get no requests");
     }
@@ -216,14 +210,14 @@ async fn follow_one(
 
 fn note(directory: &OwnerDirectory, view: ClusterView) -> ViewComparison {
     let (number, members) = (view.number, view.members.len());
-    let told = directory.take(view);
-    if told == ViewComparison::Newer {
+    let reported = directory.take(view);
+    if reported == ViewComparison::Newer {
         tracing::info!(view = number, members, "got a new list of the cluster's nodes");
     }
-    if told != ViewComparison::OfAnotherCluster {
+    if reported != ViewComparison::OfAnotherCluster {
         directory.hear();
     }
-    told
+    reported
 }
 
 /// Returns the nodes to follow, in order: members that are up, other members, then configured nodes

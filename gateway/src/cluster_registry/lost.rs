@@ -16,24 +16,24 @@ const PAUSE_FIRST: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// Probes every lost member until it is dropped.
-pub(super) async fn look_for_lost(
+pub(super) async fn probe_lost_members(
     directory: Arc<OwnerDirectory>,
     mut losses: mpsc::UnboundedReceiver<Arc<MemberBackend>>,
 ) {
-    let mut looking = FuturesUnordered::new();
+    let mut probing = FuturesUnordered::new();
     loop {
         tokio::select! {
             lost = losses.recv() => match lost {
-                Some(backend) => looking.push(look_for(&directory, backend)),
+                Some(backend) => probing.push(probe_member(&directory, backend)),
                 None => return,
             },
-            Some(()) = looking.next() => {}
+            Some(()) = probing.next() => {}
         }
     }
 }
 
 /// Pings a member until it responds or leaves the cluster.
-async fn look_for(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
+async fn probe_member(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
     // The reason of a refusal is logged already.
     if !directory.is_refused_by(&backend.address) {
         tracing::warn!(

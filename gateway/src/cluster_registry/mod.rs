@@ -85,9 +85,10 @@ impl ClusterRegistry {
     pub fn start(options: ClusterOptions, tasks: &BackgroundTasks) -> Self {
         let directory = Arc::new(OwnerDirectory::new(options.hash_key));
         let (members, losses) = ClusterMembers::new(options.dialer.clone(), options.own);
-        let (looking, stop) = (lost::look_for_lost(Arc::clone(&directory), losses), tasks.stop());
+        let (probing, stop) =
+            (lost::probe_lost_members(Arc::clone(&directory), losses), tasks.stop());
         tasks.spawn("look-for-lost-members", async move {
-            stop.run_until_cancelled(looking).await;
+            stop.run_until_cancelled(probing).await;
         });
         let (watched, dialer, memory) =
             (Arc::clone(&directory), options.dialer.clone(), options.memory.clone());

@@ -12,7 +12,7 @@ use zot_runtime::telemetry::chain;
 use super::ClusterRegistry;
 
 /// How long a member may take to respond.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterRegistry {
     /// Describes all members of the cluster. A member that does not respond is described by the
@@ -20,7 +20,8 @@ impl ClusterRegistry {
     pub async fn overview(&self) -> StorageOverview {
         let Ok(placement) = self.directory.placement() else { return StorageOverview::default() };
         let asked =
-            join_all(placement.view().members.iter().map(|member| self.look_at(member))).await;
+            join_all(placement.view().members.iter().map(|member| self.describe_member(member)))
+                .await;
         let (statuses, processes): (Vec<_>, Vec<_>) = asked.into_iter().unzip();
         let newest = statuses.into_iter().flatten().max_by_key(ClusterState::knowledge);
         StorageOverview {
@@ -38,19 +39,19 @@ impl ClusterRegistry {
         let Ok(placement) = self.directory.placement() else { return };
         let reports = placement.view().members.iter().map(|member| async {
             let client = ClusterClient::dial(self.members.dialer(), &member.address).ok()?;
-            timeout(ANSWERS_WITHIN, client.report_audit(changes.to_vec())).await.ok()?.ok()
+            timeout(RESPONSE_TIMEOUT, client.report_audit(changes.to_vec())).await.ok()?.ok()
         });
         join_all(reports).await;
     }
 
-    async fn look_at(&self, member: &Member) -> (Option<ClusterState>, StorageProcess) {
+    async fn describe_member(&self, member: &Member) -> (Option<ClusterState>, StorageProcess) {
         let asking = async {
             let client = ClusterClient::dial(self.members.dialer(), &member.address)
                 .map_err(|error| error.to_string())?;
             let (status, activity) = tokio::join!(client.status(), client.activity());
             Ok::<_, String>((status.ok(), activity.map_err(reason)))
         };
-        let answer = timeout(ANSWERS_WITHIN, asking)
+        let answer = timeout(RESPONSE_TIMEOUT, asking)
             .await
             .unwrap_or_else(|_| Err("it does not respond".to_owned()));
         let (status, activity): (Option<ClusterState>, Result<BackgroundActivity, String>) =

@@ -45,7 +45,7 @@ pub(super) struct OwnerDirectory {
     key: HashKey,
     placement: watch::Sender<Option<Arc<RepositoryPlacement>>>,
     /// The number of the newest view that any node named.
-    told: watch::Sender<u64>,
+    reported: watch::Sender<u64>,
     /// When a node last named its view.
     heard: Mutex<Option<Instant>>,
     /// The addresses of nodes that refuse calls of this gateway. Each refusal is logged once.
@@ -59,7 +59,7 @@ impl OwnerDirectory {
         Self {
             key,
             placement: watch::Sender::new(None),
-            told: watch::Sender::new(0),
+            reported: watch::Sender::new(0),
             heard: Mutex::default(),
             refusing: Mutex::default(),
             starting: Mutex::default(),
@@ -68,22 +68,22 @@ impl OwnerDirectory {
 
     /// Takes over a view if it is newer and belongs to the same cluster.
     pub(super) fn take(&self, view: ClusterView) -> ViewComparison {
-        let mut told = ViewComparison::Newer;
+        let mut reported = ViewComparison::Newer;
         self.placement.send_if_modified(|known| {
-            told =
+            reported =
                 known.as_ref().map_or(ViewComparison::Newer, |known| compare(known.view(), &view));
-            if told == ViewComparison::Newer {
+            if reported == ViewComparison::Newer {
                 *known = Some(Arc::new(RepositoryPlacement::new(view, self.key)));
             }
-            told == ViewComparison::Newer
+            reported == ViewComparison::Newer
         });
-        told
+        reported
     }
 
     /// Changes to the cluster of `view`.
     pub(super) fn replace(&self, view: ClusterView) {
         // The numbers that nodes named belong to the old cluster.
-        self.told.send_replace(0);
+        self.reported.send_replace(0);
         self.placement.send_replace(Some(Arc::new(RepositoryPlacement::new(view, self.key))));
     }
 
@@ -164,9 +164,9 @@ impl OwnerDirectory {
     /// Waits for the view with a number, or a newer one, and returns the owners by it.
     pub(super) async fn reach(&self, number: u64) -> Result<Arc<RepositoryPlacement>> {
         let mut placements = self.placement.subscribe();
-        self.told.send_if_modified(|told| {
-            let newer = number > *told;
-            *told = number.max(*told);
+        self.reported.send_if_modified(|reported| {
+            let newer = number > *reported;
+            *reported = number.max(*reported);
             newer
         });
         let reached = |placement: &Option<Arc<RepositoryPlacement>>| {
@@ -182,16 +182,19 @@ impl OwnerDirectory {
     /// Ends when other nodes have known a newer view for a while. Their number is then forgotten,
     /// so that a view that does not exist cannot keep this gateway busy.
     pub(super) async fn fell_behind(&self) {
-        let mut told = self.told.subscribe();
+        let mut reported = self.reported.subscribe();
         loop {
             // The sender lives as long as `self`.
-            if told.wait_for(|told| self.number().is_none_or(|known| *told > known)).await.is_err()
+            if reported
+                .wait_for(|reported| self.number().is_none_or(|known| *reported > known))
+                .await
+                .is_err()
             {
                 return;
             }
             sleep(BEHIND_MAX).await;
-            let told = self.told.send_replace(0);
-            if self.number().is_none_or(|known| told > known) {
+            let reported = self.reported.send_replace(0);
+            if self.number().is_none_or(|known| reported > known) {
                 return;
             }
         }
@@ -213,10 +216,10 @@ impl OwnerDirectory {
     }
 }
 
-fn compare(known: &ClusterView, told: &ClusterView) -> ViewComparison {
-    if told.is_of_another_cluster(known) {
+fn compare(known: &ClusterView, reported: &ClusterView) -> ViewComparison {
+    if reported.is_of_another_cluster(known) {
         ViewComparison::OfAnotherCluster
-    } else if told.number > known.number {
+    } else if reported.number > known.number {
         ViewComparison::Newer
     } else {
         ViewComparison::Known

@@ -11,7 +11,7 @@ use zot_proto::{LostNodes, NodeDialer, fetch_views};
 use super::{ClusterRegistry, memory::ViewMemory, owner_directory::OwnerDirectory};
 
 /// How often the seeds are compared with the members if no view is new.
-const LOOK_EVERY: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// How long the gateway waits for further changes of the members: they often come several at a
 /// time.
@@ -44,7 +44,7 @@ pub(super) async fn watch(
             sleep(SETTLES_WITHIN).await;
         }
         if !is_changed {
-            timeout(LOOK_EVERY, changed).await.ok();
+            timeout(POLL_INTERVAL, changed).await.ok();
         }
     }
 }
@@ -94,8 +94,9 @@ pub(super) async fn find_remembered(
     let remembered = memory.recall().await?;
     let addresses: Vec<String> =
         remembered.members.iter().map(|member| member.address.clone()).collect();
-    let told = fetch_views(dialer, &addresses).await.into_values();
-    told.filter(|view| view.cluster.is_some() && view.cluster == remembered.cluster)
+    let reported = fetch_views(dialer, &addresses).await.into_values();
+    reported
+        .filter(|view| view.cluster.is_some() && view.cluster == remembered.cluster)
         .max_by_key(|view| view.number)
 }
 
@@ -107,8 +108,9 @@ impl ClusterRegistry {
         seeds: &[String],
         memory: Option<&dyn ViewMemory>,
     ) -> Option<LostNodes> {
-        let told = fetch_views(dialer, seeds).await.into_values().max_by_key(|view| view.number);
-        let view = match (told, memory) {
+        let reported =
+            fetch_views(dialer, seeds).await.into_values().max_by_key(|view| view.number);
+        let view = match (reported, memory) {
             (Some(view), _) => view,
             (None, Some(memory)) => find_remembered(dialer, memory).await?,
             (None, None) => return None,

@@ -138,11 +138,11 @@ impl ClusterRegistry {
         if self.shares_uploads || view.storage == MemberStorage::Local {
             return Ok(None);
         }
-        let look = |node: Arc<MemberBackend>, cx: CallContext| async move {
+        let get_status = |node: Arc<MemberBackend>, cx: CallContext| async move {
             node.upload_status(&cx, repository, upload).await
         };
         if !matches!(
-            self.ask(cx, repository, CallEffect::Change, look).await,
+            self.ask(cx, repository, CallEffect::Change, get_status).await,
             Err(RegistryError::UploadUnknown { .. })
         ) {
             return Ok(None);

@@ -114,13 +114,13 @@ async fn answer(
             sites::answer(call, repository, body).await?
         }
 
-        _ => return answer_beside_images(call, route, body).await,
+        _ => return handle_other_routes(call, route, body).await,
     };
     Ok(response)
 }
 
 /// Serves the login and extension endpoints, and methods that have no handler.
-async fn answer_beside_images(
+async fn handle_other_routes(
     call: &HandlerContext<'_>,
     route: &Route,
     body: RequestBody,

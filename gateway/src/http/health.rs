@@ -123,37 +123,39 @@ impl std::fmt::Debug for Health {
 
 /// `/livez`: 200 as long as the process responds.
 pub(super) fn live() -> Response {
-    answer(StatusCode::OK, Cow::Borrowed("ok"))
+    text_response(StatusCode::OK, Cow::Borrowed("ok"))
 }
 
 /// `/startupz`: 200 as soon as the process has started.
 pub(super) fn started(health: &Health) -> Response {
-    told(health, health.stage() >= HealthStage::Ready)
+    probe_response(health, health.stage() >= HealthStage::Ready)
 }
 
 /// `/readyz`: 200 while the process wants requests.
 pub(super) fn ready(health: &Health) -> Response {
-    told(health, health.is_ready())
+    probe_response(health, health.is_ready())
 }
 
-fn told(health: &Health, yes: bool) -> Response {
+fn probe_response(health: &Health, yes: bool) -> Response {
     let no = StatusCode::SERVICE_UNAVAILABLE;
     match health.stage() {
         _ if yes => live(),
-        HealthStage::Starting => answer(no, format!("starting: {}", health.doing.lock()).into()),
-        HealthStage::Ready => answer(
+        HealthStage::Starting => {
+            text_response(no, format!("starting: {}", health.doing.lock()).into())
+        }
+        HealthStage::Ready => text_response(
             no,
             health.lacks().map_or("not ready".into(), |lacks| format!("not ready: {lacks}").into()),
         ),
-        HealthStage::Draining => answer(no, "not ready: it is stopping".into()),
+        HealthStage::Draining => text_response(no, "not ready: it is stopping".into()),
     }
 }
 
-fn answer(status: StatusCode, text: Cow<'static, str>) -> Response {
+fn text_response(status: StatusCode, text: Cow<'static, str>) -> Response {
     const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
-    let mut answer = response(status, text);
-    answer.headers_mut().insert(header::CONTENT_TYPE, TEXT);
-    answer
+    let mut text_response = response(status, text);
+    text_response.headers_mut().insert(header::CONTENT_TYPE, TEXT);
+    text_response
 }
 
 #[cfg(test)]
@@ -166,7 +168,8 @@ mod tests {
     fn each_stage_answers_for_itself() {
         let health = Health::new();
         let statuses = |health: &Health| {
-            [live(), started(health), ready(health)].map(|answer| answer.status().as_u16())
+            [live(), started(health), ready(health)]
+                .map(|text_response| text_response.status().as_u16())
         };
         assert_eq!(statuses(&health), [200, 503, 503]);
         health.enter(HealthStage::Ready);

@@ -16,7 +16,7 @@ use axum::{
 use parking_lot::Mutex;
 use zot_config::extensions::MetricsConfig;
 use zot_metrics::{
-    AVERAGE, Counter, Counters, Histograms, OwnCounter, OwnHistogram, SECONDS, before_each_answer,
+    AVERAGE, Counter, Counters, Histograms, OwnCounter, OwnHistogram, SECONDS, before_each_scrape,
 };
 use zot_oci::RepositoryName;
 
@@ -133,7 +133,7 @@ impl RequestMeter {
             repositories: Mutex::default(),
         });
         let gathered = Arc::downgrade(&shelf);
-        before_each_answer(move || gathered.upgrade().iter().for_each(|shelf| shelf.gather()));
+        before_each_scrape(move || gathered.upgrade().iter().for_each(|shelf| shelf.gather()));
         Self { path, shelf }
     }
 

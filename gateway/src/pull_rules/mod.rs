@@ -161,7 +161,7 @@ impl PullRuleJudge {
 
     /// Logs and counts a refusal, or what would be one without a dry run: once an hour for each
     /// image and rule.
-    pub(crate) fn tell(
+    pub(crate) fn report_refusal(
         &self,
         repository: &RuledRepository<'_>,
         rule: PullRule,
@@ -169,7 +169,7 @@ impl PullRuleJudge {
         verdict: &RuleVerdict,
     ) {
         let is_dry_run = repository.rules.is_dry_run(rule);
-        self.notices.tell(repository.name, image, rule, is_dry_run, &verdict.reason);
+        self.notices.report_refusal(repository.name, image, rule, is_dry_run, &verdict.reason);
     }
 
     /// Returns the newest tag that can be pulled. One request at a time looks for it.

@@ -32,7 +32,7 @@ impl Default for RuleNotices {
 }
 
 impl RuleNotices {
-    pub(super) fn tell(
+    pub(super) fn report_refusal(
         &self,
         repository: &RepositoryName,
         image: Digest,
@@ -41,12 +41,12 @@ impl RuleNotices {
         reason: &str,
     ) {
         let key = (repository.clone(), image, rule);
-        let mut told = self.0.lock();
-        if told.get(&key).is_some_and(|at| at.elapsed() < QUIET_FOR) {
+        let mut reported = self.0.lock();
+        if reported.get(&key).is_some_and(|at| at.elapsed() < QUIET_FOR) {
             return;
         }
-        told.put(key, Instant::now());
-        drop(told);
+        reported.put(key, Instant::now());
+        drop(reported);
         let rule = rule.as_str();
         REFUSED.of([rule, if is_dry_run { "true" } else { "false" }]).add(1);
         if is_dry_run {

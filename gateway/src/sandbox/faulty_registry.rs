@@ -58,7 +58,7 @@ impl FaultyRegistry {
         }
     }
 
-    async fn look(&self) -> Result<()> {
+    async fn inject_fault(&self) -> Result<()> {
         match self.fault {
             RegistryFault::Panic => panic!("scripted"),
             RegistryFault::Internal => Err(RegistryError::internal("scripted secret")),
@@ -194,7 +194,7 @@ impl Manifests for FaultyRegistry {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<ManifestInfo> {
-        self.look().await?;
+        self.inject_fault().await?;
         self.memory.stat_manifest(cx, repository, reference).await
     }
 
@@ -204,7 +204,7 @@ impl Manifests for FaultyRegistry {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<StoredManifest> {
-        self.look().await?;
+        self.inject_fault().await?;
         self.memory.get_manifest(cx, repository, reference).await
     }
 

@@ -176,7 +176,7 @@ impl ConnectionHandler {
         peer: SocketAddr,
     ) {
         let mut connection = pin!(connection);
-        let mut look = pin!(tokio::time::sleep(self.options.header_read_timeout));
+        let mut timer = pin!(tokio::time::sleep(self.options.header_read_timeout));
         let mut draining = false;
         loop {
             tokio::select! {
@@ -194,12 +194,12 @@ impl ConnectionHandler {
                     connection.as_mut().graceful_shutdown();
                 }
                 () = self.cut.cancelled(), if draining => return,
-                () = look.as_mut() => match activity.verdict(&self.options) {
-                    TimeoutDecision::Wait(time) => look.as_mut().reset(tokio::time::Instant::now() + time),
+                () = timer.as_mut() => match activity.verdict(&self.options) {
+                    TimeoutDecision::Wait(time) => timer.as_mut().reset(tokio::time::Instant::now() + time),
                     TimeoutDecision::Cut(reason) => return tracing::debug!(%peer, reason, "closed a connection"),
                     TimeoutDecision::Close => {
                         connection.as_mut().graceful_shutdown();
-                        look.as_mut().reset(tokio::time::Instant::now() + self.options.header_read_timeout);
+                        timer.as_mut().reset(tokio::time::Instant::now() + self.options.header_read_timeout);
                     }
                 }
             }

@@ -120,7 +120,7 @@ impl AccessControl {
     pub(super) fn check(
         &self,
         can_log_in: bool,
-        others_tell_groups: bool,
+        others_provide_groups: bool,
         path: &KeyPath,
         report: &ConfigReport,
     ) {
@@ -137,7 +137,7 @@ impl AccessControl {
             for (index, policy) in policies.policies.iter().enumerate() {
                 let path = path.key("policies").index(index);
                 policy.check(&path, report);
-                policy.check_groups(&self.groups, others_tell_groups, &path, report);
+                policy.check_groups(&self.groups, others_provide_groups, &path, report);
                 if policy.users.is_empty() && policy.groups.is_empty() {
                     report.warning(&path, "has no effect: it names neither users nor groups");
                 }
@@ -145,7 +145,7 @@ impl AccessControl {
         }
         let path = path.key("adminPolicy");
         self.admin_policy.check(&path, report);
-        self.admin_policy.check_groups(&self.groups, others_tell_groups, &path, report);
+        self.admin_policy.check_groups(&self.groups, others_provide_groups, &path, report);
         let AccessPolicyConfig { users, groups, actions, .. } = &self.admin_policy;
         let has_administrators = !users.is_empty() || !groups.is_empty();
         if has_administrators && !actions.contains(&RepositoryAction::Update) {
@@ -259,7 +259,7 @@ impl AccessPolicyConfig {
     fn check_groups(
         &self,
         known: &BTreeMap<String, UserGroupConfig>,
-        others_tell_groups: bool,
+        others_provide_groups: bool,
         path: &KeyPath,
         report: &ConfigReport,
     ) {
@@ -273,7 +273,7 @@ impl AccessPolicyConfig {
                     &path,
                     format!("no group is called {group:?}, did you mean {alike:?}?"),
                 ),
-                None if !others_tell_groups => report
+                None if !others_provide_groups => report
                     .warning(&path, format!("has no effect: no group {group:?} is configured")),
                 None => {}
             }

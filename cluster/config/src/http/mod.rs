@@ -178,7 +178,7 @@ impl HttpConfig {
             let path = path.key("accessControl");
             access_control.check(
                 self.has_logins(),
-                self.login_ways().into_iter().any(LoginWay::tells_groups),
+                self.login_ways().into_iter().any(LoginWay::provides_groups),
                 &path,
                 report,
             );

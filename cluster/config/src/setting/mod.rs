@@ -60,7 +60,9 @@ pub(crate) trait Setting: Sized + PartialEq {
 /// A whole number, also one written as text, as a whole float or as a boolean.
 fn integer(value: &Value) -> Option<i64> {
     match value {
-        Value::Number(number) => number.as_i64().or_else(|| number.as_f64().and_then(whole)),
+        Value::Number(number) => {
+            number.as_i64().or_else(|| number.as_f64().and_then(exact_integer))
+        }
         Value::String(text) if text.is_empty() => Some(0),
         Value::String(text) => text.parse().ok(),
         Value::Bool(on) => Some(i64::from(*on)),
@@ -68,7 +70,7 @@ fn integer(value: &Value) -> Option<i64> {
     }
 }
 
-fn whole(float: f64) -> Option<i64> {
+fn exact_integer(float: f64) -> Option<i64> {
     // Up to 2^53 every whole number has exactly one float, so that nothing is rounded silently.
     const EXACT: f64 = 9_007_199_254_740_992.0;
     #[expect(

@@ -55,8 +55,8 @@ impl FileWatch {
         let mut seen = self.tried.lock().clone();
         while stop.run_until_cancelled(tokio::time::sleep(poll)).await.is_some() {
             let (watch, changed, before) = (Arc::clone(&self), Arc::clone(&changed), seen.clone());
-            let looked = tokio::task::spawn_blocking(move || watch.look(&before, &*changed));
-            match looked.await {
+            let checked = tokio::task::spawn_blocking(move || watch.check(&before, &*changed));
+            match checked.await {
                 Ok(now) => seen = now,
                 Err(error) => tracing::error!(%error, "could not check watched files for changes"),
             }
@@ -65,7 +65,7 @@ impl FileWatch {
 
     /// Checks the files once. Calls `changed` if they differ from when they were last read, but not
     /// from `seen`.
-    pub fn look(&self, seen: &FileSetFingerprint, changed: impl Fn()) -> FileSetFingerprint {
+    pub fn check(&self, seen: &FileSetFingerprint, changed: impl Fn()) -> FileSetFingerprint {
         let now = self.now();
         if now == *seen && now != *self.tried.lock() {
             *self.tried.lock() = now.clone();

@@ -6,22 +6,22 @@ use std::fs;
 use super::*;
 
 /// A file, its watch, and the number of reported changes.
-struct Looked {
+struct WatchedFile {
     folder: tempfile::TempDir,
     watch: FileWatch,
-    told: Cell<usize>,
+    notified: Cell<usize>,
 }
 
-impl Looked {
+impl WatchedFile {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("file"), "one").unwrap();
         let watch = FileWatch::new(vec![folder.path().join("file")]);
-        Self { folder, watch, told: Cell::new(0) }
+        Self { folder, watch, notified: Cell::new(0) }
     }
 
-    fn look(&self, seen: &FileSetFingerprint) -> FileSetFingerprint {
-        self.watch.look(seen, || self.told.set(self.told.get() + 1))
+    fn check(&self, seen: &FileSetFingerprint) -> FileSetFingerprint {
+        self.watch.check(seen, || self.notified.set(self.notified.get() + 1))
     }
 
     fn tried(&self) -> FileSetFingerprint {
@@ -35,37 +35,37 @@ impl Looked {
 
 #[test]
 fn a_change_is_told_once_when_it_has_settled() {
-    let looked = Looked::new();
-    let seen = looked.look(&looked.tried());
-    looked.write("three");
-    assert!(!looked.watch.is_current());
-    let seen = looked.look(&seen);
-    assert_eq!(looked.told.get(), 0, "it may be half written");
-    let seen = looked.look(&seen);
-    looked.look(&seen);
-    assert_eq!(looked.told.get(), 1);
-    assert!(looked.watch.is_current());
+    let checked = WatchedFile::new();
+    let seen = checked.check(&checked.tried());
+    checked.write("three");
+    assert!(!checked.watch.is_current());
+    let seen = checked.check(&seen);
+    assert_eq!(checked.notified.get(), 0, "it may be half written");
+    let seen = checked.check(&seen);
+    checked.check(&seen);
+    assert_eq!(checked.notified.get(), 1);
+    assert!(checked.watch.is_current());
 }
 
 #[test]
 fn what_was_read_on_request_is_not_told_again() {
-    let looked = Looked::new();
-    looked.write("three");
-    looked.watch.trying();
-    let seen = looked.look(&looked.tried());
-    looked.look(&seen);
-    assert_eq!(looked.told.get(), 0);
+    let checked = WatchedFile::new();
+    checked.write("three");
+    checked.watch.trying();
+    let seen = checked.check(&checked.tried());
+    checked.check(&seen);
+    assert_eq!(checked.notified.get(), 0);
 }
 
 #[test]
 fn a_file_that_disappears_and_one_that_comes_back_are_changes() {
-    let looked = Looked::new();
-    fs::remove_file(looked.folder.path().join("file")).unwrap();
-    let seen = looked.look(&looked.tried());
-    let seen = looked.look(&seen);
-    assert_eq!(looked.told.get(), 1);
-    looked.write("one");
-    let seen = looked.look(&seen);
-    looked.look(&seen);
-    assert_eq!(looked.told.get(), 2);
+    let checked = WatchedFile::new();
+    fs::remove_file(checked.folder.path().join("file")).unwrap();
+    let seen = checked.check(&checked.tried());
+    let seen = checked.check(&seen);
+    assert_eq!(checked.notified.get(), 1);
+    checked.write("one");
+    let seen = checked.check(&seen);
+    checked.check(&seen);
+    assert_eq!(checked.notified.get(), 2);
 }

@@ -16,7 +16,7 @@ impl JobSlots {
         let jobs_max = jobs_max.clamp(1, Semaphore::MAX_PERMITS);
         let workers = Arc::new(Self(Semaphore::new(jobs_max)));
         let measured = Arc::clone(&workers);
-        zot_metrics::before_each_answer(move || {
+        zot_metrics::before_each_scrape(move || {
             let idle = measured.0.available_permits();
             metrics::workers(jobs_max - idle, idle);
         });

@@ -24,8 +24,8 @@ impl fmt::Display for ErrorChain<'_> {
         let mut rest = texts.as_slice();
         while let [text, causes @ ..] = rest {
             f.write_str(text)?;
-            let told = causes.iter().rposition(|cause| text.ends_with(cause.as_str()));
-            rest = causes.get(told.map_or(0, |last| last + 1)..).unwrap_or_default();
+            let rendered = causes.iter().rposition(|cause| text.ends_with(cause.as_str()));
+            rest = causes.get(rendered.map_or(0, |last| last + 1)..).unwrap_or_default();
             if !rest.is_empty() {
                 f.write_str(": ")?;
             }
@@ -46,7 +46,7 @@ mod tests {
     }
 
     /// The text of errors of which each is the source of the one before it.
-    fn told(texts: &[&'static str]) -> String {
+    fn rendered(texts: &[&'static str]) -> String {
         let failure =
             texts.iter().rev().fold(None, |source, text| Some(Box::new(Failure { text, source })));
         chain(&*failure.unwrap()).to_string()
@@ -54,19 +54,19 @@ mod tests {
 
     #[test]
     fn every_cause_is_told_once() {
-        assert_eq!(told(&["open blob", "permission denied"]), "open blob: permission denied");
-        assert_eq!(told(&["ask a: refused", "refused", "refused"]), "ask a: refused");
+        assert_eq!(rendered(&["open blob", "permission denied"]), "open blob: permission denied");
+        assert_eq!(rendered(&["ask a: refused", "refused", "refused"]), "ask a: refused");
         assert_eq!(
-            told(&["no answer: refused", "transport error", "refused"]),
+            rendered(&["no answer: refused", "transport error", "refused"]),
             "no answer: refused"
         );
         assert_eq!(
-            told(&["ask a: connect: refused", "connect: refused", "refused (os error 111)"]),
+            rendered(&["ask a: connect: refused", "connect: refused", "refused (os error 111)"]),
             "ask a: connect: refused: refused (os error 111)"
         );
         // The way tonic reports an unreachable server.
         assert_eq!(
-            told(&["no answer", "refused", "transport error", "refused"]),
+            rendered(&["no answer", "refused", "transport error", "refused"]),
             "no answer: refused"
         );
     }

@@ -14,7 +14,7 @@ pub struct ApiKeyFilter<S>(pub S);
 #[async_trait::async_trait]
 impl<S: PasswordSource> PasswordSource for ApiKeyFilter<S> {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
-        if secret::looks_like_one(password) {
+        if secret::has_key_format(password) {
             CredentialVerdict::Wrong
         } else {
             self.0.check(user, password).await

@@ -17,7 +17,7 @@ const DIGITS: usize = 32;
 pub(super) struct KeyHash([u8; 32]);
 
 /// Whether a password looks like a key. Then no other source sees it.
-pub(super) fn looks_like_one(password: &Secret) -> bool {
+pub(super) fn has_key_format(password: &Secret) -> bool {
     password.reveal().starts_with(PREFIX)
 }
 

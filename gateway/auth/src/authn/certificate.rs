@@ -61,7 +61,7 @@ impl CertificateNames {
             .unwrap_or_default();
         self.attributes.iter().find_map(|attribute| match attribute {
             IdentityAttribute::CommonName => subject::common_name(certificate.subject()),
-            IdentityAttribute::Subject => subject::whole(certificate.subject()),
+            IdentityAttribute::Subject => subject::distinguished_name(certificate.subject()),
             IdentityAttribute::Email => nth(alternatives, self.email, |name| match name {
                 GeneralName::RFC822Name(email) => Some(email),
                 _ => None,

@@ -27,7 +27,7 @@ pub(super) fn common_name(subject: &X509Name<'_>) -> Option<String> {
 
 /// The whole subject: `CN=alice,OU=dev+OU=ops,O=Example`. Attributes without a name come last, as
 /// numbers with their value in DER.
-pub(super) fn whole(subject: &X509Name<'_>) -> Option<String> {
+pub(super) fn distinguished_name(subject: &X509Name<'_>) -> Option<String> {
     let read = |attribute: &AttributeTypeAndValue<'_>| {
         Some((attribute.attr_type().to_id_string(), value(attribute)?))
     };
@@ -120,7 +120,7 @@ mod tests {
         ]);
         assert_eq!(common_name(&alice).as_deref(), Some("alice"));
         let expected = format!("CN=alice,{COMPONENT}=#1304636f7270,{COMPONENT}=#1303636f6d");
-        assert_eq!(whole(&alice), Some(expected));
+        assert_eq!(distinguished_name(&alice), Some(expected));
     }
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
         let expected = format!(
             "CN=alice,OU=dev+OU=ops,O=Ex\\, Inc,C=DE,{EMAIL}=#0c0c616c6963654065782e6f7267"
         );
-        assert_eq!(whole(&alice), Some(expected));
+        assert_eq!(distinguished_name(&alice), Some(expected));
     }
 
     #[test]

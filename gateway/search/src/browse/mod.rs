@@ -48,15 +48,15 @@ impl ImageSearch {
     ///
     /// # Errors
     /// The index is not complete yet.
-    pub async fn look<T: Send + 'static>(
+    pub async fn with_index<T: Send + 'static>(
         self: &Arc<Self>,
         reader: Arc<dyn ReaderRights>,
-        look: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
+        inspect: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
     ) -> std::result::Result<T, SearchUnavailable> {
         self.complete().await?;
         let search = Arc::clone(self);
         self.workers
-            .run(move || look(&ReaderIndex { index: &search.index.read(), reader: &*reader }))
+            .run(move || inspect(&ReaderIndex { index: &search.index.read(), reader: &*reader }))
             .await
             .ok_or(SearchUnavailable::Interrupted)
     }

@@ -53,7 +53,7 @@ impl ImageSearch {
                 Some(report) = changes.next() => queue.report(report),
                 Some(Ok((done, task))) = reading.next() => {
                     if let Some(error) = &done.error {
-                        tell(&queue, &task, error);
+                        log_failure(&queue, &task, error);
                         if !queue.has_failed() {
                             next_round = Instant::now() + ROUND;
                         }
@@ -76,7 +76,7 @@ impl ImageSearch {
 
 /// Logs that something could not be read: when the first thing fails, and when searches have to do
 /// without a repository or a part of it.
-fn tell(queue: &IndexingQueue, task: &IndexingTask, error: &RegistryError) {
+fn log_failure(queue: &IndexingQueue, task: &IndexingTask, error: &RegistryError) {
     let stuck = match task {
         IndexingTask::Repository(name, _) if queue.is_stuck(task) => Some(name),
         _ => None,

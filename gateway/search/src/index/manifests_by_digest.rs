@@ -16,7 +16,7 @@ pub(super) struct ManifestsByDigest {
     lists: BTreeMap<Digest, Vec<Arc<ManifestFacts>>>,
     /// The entries of lists that removals visited.
     #[cfg(test)]
-    pub(super) looked_at: usize,
+    pub(super) visited: usize,
 }
 
 impl ManifestsByDigest {
@@ -41,7 +41,7 @@ impl ManifestsByDigest {
             let Some(list) = self.lists.get_mut(&digest) else { continue };
             #[cfg(test)]
             {
-                self.looked_at += list.len();
+                self.visited += list.len();
             }
             list.retain(|manifest| !gone.contains(&Arc::as_ptr(manifest)));
             if list.is_empty() {

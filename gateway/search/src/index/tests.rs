@@ -142,7 +142,7 @@ fn removing_many_images_looks_once_at_those_that_share_their_base() {
     index.put(&name, repository_on(|_| 0, &images));
     index.put(&name, repository_on(|_| 0, &images[..100]));
     assert_eq!(
-        index.naming.looked_at,
+        index.naming.visited,
         200 + 100,
         "all on the base, and those that go by their own layers"
     );

@@ -28,7 +28,7 @@ pub(super) const DISABLED: &str = "cve search is disabled";
 
 /// The first pause before polling again for the result of a scan. Each further one is twice as
 /// long.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+const FIRST_POLL_DELAY: Duration = Duration::from_millis(250);
 
 /// The number of these pauses. They take 16 seconds together.
 const PAUSES: u32 = 6;
@@ -182,7 +182,7 @@ async fn wait_for_report(
         if found.is_some() || manifests.is_empty() {
             break;
         }
-        sleep(LOOK_AGAIN_AFTER * 2_u32.pow(pause)).await;
+        sleep(FIRST_POLL_DELAY * 2_u32.pow(pause)).await;
         found = search.vulnerabilities(repository, manifests).await?;
     }
     match found.ok_or(SearchQueryError::Unscanned)? {

@@ -160,7 +160,7 @@ impl Node {
     }
 
     /// Gives the node a view, and sends it to followers.
-    pub(super) fn tell(&self, view: &ClusterView, key: HashKey) {
+    pub(super) fn publish_view(&self, view: &ClusterView, key: HashKey) {
         self.place(view, key);
         self.view.send_replace(view.clone());
     }
@@ -185,7 +185,7 @@ impl Cluster {
             nodes.push(Node::start(id, registry, nobody.clone(), key).await);
         }
         let cluster = Self { nodes, storage, key, tasks: BackgroundTasks::new() };
-        cluster.tell(&cluster.view(1, &[]));
+        cluster.publish_view(&cluster.view(1, &[]));
         cluster
     }
 
@@ -215,8 +215,8 @@ impl Cluster {
     }
 
     /// Gives a view to every node.
-    pub(super) fn tell(&self, view: &ClusterView) {
-        self.nodes.iter().for_each(|node| node.tell(view, self.key));
+    pub(super) fn publish_view(&self, view: &ClusterView) {
+        self.nodes.iter().for_each(|node| node.publish_view(view, self.key));
     }
 
     /// The registry of a gateway that knows the cluster.

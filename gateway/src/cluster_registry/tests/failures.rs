@@ -75,7 +75,7 @@ async fn the_last_node_that_works_is_asked_whatever_the_view_says_of_it() {
             let mut view = cluster.view(2, &[]);
             view.members.iter_mut().for_each(|member| member.state = others);
             view.members[2].state = last;
-            cluster.tell(&view);
+            cluster.publish_view(&view);
             until(async || gateway.view().is_some_and(|view| view.number == 2)).await;
             cluster.nodes[..2].iter_mut().for_each(super::cluster::Node::kill);
             let client = SuiteClient::new(&(Arc::new(gateway.clone()) as Arc<dyn Registry>), NAME);
@@ -116,7 +116,7 @@ async fn a_node_that_advertises_a_url_as_its_address_disturbs_no_client() {
     let mut view = cluster.view(2, &[]);
     let owner = cluster.owner(&view, NAME);
     view.members[owner].address.insert_str(0, "http://");
-    cluster.tell(&view);
+    cluster.publish_view(&view);
     until(async || gateway.view().is_some_and(|view| view.number == 2)).await;
     let client = SuiteClient::new(&(Arc::new(gateway.clone()) as Arc<dyn Registry>), NAME);
     let push = client.push_image(1, &["v1"]).await;
@@ -243,7 +243,7 @@ async fn a_gateway_stays_ready_while_one_node_answers() {
         cluster.nodes[place].kill();
     }
     let view = cluster.view(2, &[0, 1]);
-    cluster.nodes[2].tell(&view, cluster.key());
+    cluster.nodes[2].publish_view(&view, cluster.key());
     until(async || {
         assert!(registry.is_ready());
         registry.view().is_some_and(|known| known.number == 2)
@@ -427,7 +427,7 @@ async fn members_that_the_others_do_not_hear_are_asked_when_nobody_else_answers(
     let mut view = cluster.view(2, &[]);
     let others = view.members.iter_mut().enumerate().filter(|(place, _)| *place != owner);
     others.for_each(|(_, member)| member.state = MemberState::Down);
-    cluster.tell(&view);
+    cluster.publish_view(&view);
     until(async || {
         client.has_blob(&Digest::sha256(b"")).await;
         routes(&recordings) == [Some(CallRouting { view: 2, failover: false })]

@@ -32,7 +32,7 @@ async fn a_move_is_followed_once_the_new_view_is_told() {
         let (loser, heir) = (cluster.owner(&before, &name), cluster.owner(&after, &name));
         SuiteClient::new(&cluster.nodes[heir].registry, &name).push_image(1, &["v1"]).await;
         for node in [loser, heir] {
-            cluster.nodes[node].tell(&after, cluster.key());
+            cluster.nodes[node].publish_view(&after, cluster.key());
         }
         assert!(SuiteClient::new(&shared, &name).resolve("v1").await.is_some());
         assert_eq!(registry.view().unwrap().number, 2);
@@ -50,7 +50,7 @@ async fn an_owner_that_does_not_know_it_yet_is_waited_for() {
         &cluster.nodes[cluster.owner(&after, &name)],
     );
     let registry = cluster.registry_of(vec![loser.member.address.clone()]).await;
-    loser.tell(&after, cluster.key());
+    loser.publish_view(&after, cluster.key());
     until(async || registry.view().unwrap().number == 2).await;
     let client = SuiteClient::new(&(Arc::new(registry) as Arc<dyn Registry>), &name);
     let (pushed, ()) = tokio::join!(client.push_blob("abc"), async {
@@ -76,11 +76,11 @@ async fn a_move_to_nobody_knows_where_is_told_as_unavailable() {
 #[tokio::test]
 async fn views_never_go_back_whoever_tells_them() {
     let cluster = Cluster::start(MemberStorage::Shared).await;
-    cluster.nodes[0].tell(&cluster.view(5, &[]), cluster.key());
+    cluster.nodes[0].publish_view(&cluster.view(5, &[]), cluster.key());
     let registry = cluster.registry_of(vec![cluster.nodes[0].member.address.clone()]).await;
     until(async || registry.view().unwrap().number == 5).await;
-    cluster.nodes[0].tell(&cluster.view(4, &[1]), cluster.key());
-    cluster.nodes[0].tell(&cluster.view(6, &[2]), cluster.key());
+    cluster.nodes[0].publish_view(&cluster.view(4, &[1]), cluster.key());
+    cluster.nodes[0].publish_view(&cluster.view(6, &[2]), cluster.key());
     until(async || registry.view().unwrap().number == 6).await;
     assert_eq!(registry.view().unwrap().members.len(), 2);
 }
@@ -92,24 +92,27 @@ async fn a_cluster_that_was_formed_anew_is_gone_over_to_and_one_node_alone_takes
         cluster: Some(ClusterId::new(name)),
         ..cluster.view(number, &[])
     };
-    let tell = |nodes: &[usize], view: &ClusterView| {
-        nodes.iter().for_each(|node| cluster.nodes[*node].tell(view, cluster.key()))
+    let publish_view = |nodes: &[usize], view: &ClusterView| {
+        nodes.iter().for_each(|node| cluster.nodes[*node].publish_view(view, cluster.key()))
     };
     let registry = cluster.registry().await;
     let knows =
         async |view: &ClusterView| until(async || registry.view().as_ref() == Some(view)).await;
-    cluster.tell(&of("old", 40));
+    cluster.publish_view(&of("old", 40));
     knows(&of("old", 40)).await;
-    tell(&[0], &of("other", 50));
-    tell(&[1, 2], &of("old", 41));
+    publish_view(&[0], &of("other", 50));
+    publish_view(&[1, 2], &of("old", 41));
     knows(&of("old", 41)).await;
-    cluster.tell(&of("new", 2));
+    cluster.publish_view(&of("new", 2));
     knows(&of("new", 2)).await;
-    tell(&[2], &of("old", 99));
-    tell(&[0, 1], &of("new", 3));
+    publish_view(&[2], &of("old", 99));
+    publish_view(&[0, 1], &of("new", 3));
     knows(&of("new", 3)).await;
     // Another gateway meets the old cluster first, of which one node is still running.
-    tell(&[2], &ClusterView { cluster: Some(ClusterId::new("old")), ..cluster.view(99, &[0, 1]) });
+    publish_view(
+        &[2],
+        &ClusterView { cluster: Some(ClusterId::new("old")), ..cluster.view(99, &[0, 1]) },
+    );
     let late = cluster
         .registry_of([2, 0, 1].map(|node| cluster.nodes[node].member.address.clone()).into())
         .await;
@@ -158,7 +161,7 @@ async fn nothing_fails_and_nothing_is_missing_while_members_come_and_go() {
             let view = changing(&cluster, number);
             // Nodes get the view one after the other, and gateways from any of them.
             for node in &cluster.nodes {
-                node.tell(&view, cluster.key());
+                node.publish_view(&view, cluster.key());
                 tokio::task::yield_now().await;
             }
             let (client, _) = &pushing[usize::try_from(number).unwrap() % pushing.len()];
@@ -187,7 +190,7 @@ async fn an_upload_goes_on_while_its_repository_moves() {
     client.append(upload, UploadChunk::of(content.slice(1_000_000..2_000_000))).await.unwrap();
     let digest = Digest::sha256(&content);
     client.finish(upload, UploadChunk::of(content.slice(2_000_000..)), &digest).await.unwrap();
-    cluster.tell(&after);
+    cluster.publish_view(&after);
     assert_eq!(client.read(&digest).await.unwrap(), content);
 }
 
@@ -202,7 +205,7 @@ async fn without_redis_an_upload_goes_on_at_the_node_that_has_it() {
     let name = cluster.moving(&before, &after);
     let client = SuiteClient::new(&(Arc::new(gateway.clone()) as Arc<dyn Registry>), &name);
     let follow = async |view: &ClusterView| {
-        cluster.tell(view);
+        cluster.publish_view(view);
         until(async || gateway.view().as_ref() == Some(view)).await;
     };
     follow(&before).await;
@@ -248,7 +251,7 @@ async fn a_view_of_nodes_that_are_only_joining_is_not_ready_and_refuses() {
     let registry = cluster.registry().await;
     let mut view = cluster.view(2, &[]);
     view.members.iter_mut().for_each(|member| member.state = MemberState::Joining);
-    cluster.tell(&view);
+    cluster.publish_view(&view);
     until(async || !registry.is_ready()).await;
     let shared: Arc<dyn Registry> = Arc::new(registry);
     let refused = SuiteClient::new(&shared, "app").stat(&Digest::sha256(b"")).await;
@@ -270,6 +273,6 @@ async fn a_member_that_leaves_may_have_changed_anything() {
     for _ in 0..2 * cluster.nodes.len() {
         assert!(told().await.others);
     }
-    cluster.tell(&cluster.view(2, &[2]));
+    cluster.publish_view(&cluster.view(2, &[2]));
     assert!(told().await.others);
 }

@@ -56,7 +56,7 @@ async fn a_repository_that_left_the_own_node_is_found_at_its_new_owner() {
     let client = SuiteClient::new(&registry, &name);
     // The node knows the new view before its gateway does.
     cluster.nodes[own].place(&after, cluster.key());
-    let (resolved, ()) = tokio::join!(client.resolve("v1"), async { cluster.tell(&after) });
+    let (resolved, ()) = tokio::join!(client.resolve("v1"), async { cluster.publish_view(&after) });
     assert!(resolved.is_some());
 }
 
@@ -98,7 +98,7 @@ async fn an_own_node_that_is_drained_gives_its_repositories_to_others_until_it_i
     {
         let mut view = cluster.view(number, &[]);
         view.members[0].state = state;
-        cluster.tell(&view);
+        cluster.publish_view(&view);
         until(async || {
             let routes = routes(&client, &recordings).await;
             let by_the_view = CallRouting { view: number, failover: false };

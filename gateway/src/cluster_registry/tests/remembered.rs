@@ -31,7 +31,7 @@ impl ViewMemory for Notes {
 async fn named() -> (Cluster, ClusterView) {
     let cluster = Cluster::start(MemberStorage::Shared).await;
     let view = ClusterView { cluster: Some(ClusterId::new("ours")), ..cluster.view(7, &[]) };
-    cluster.tell(&view);
+    cluster.publish_view(&view);
     (cluster, view)
 }
 

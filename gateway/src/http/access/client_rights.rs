@@ -109,7 +109,7 @@ impl ClientRights<'_> {
             AccessRequirement::Nothing => true,
             AccessRequirement::Guest => let_in,
             AccessRequirement::Ping => let_in && !self.waits_for_401(),
-            AccessRequirement::Known => !self.who.is_anonymous() || !policy.tells_users_apart(),
+            AccessRequirement::Known => !self.who.is_anonymous() || !policy.distinguishes_users(),
             AccessRequirement::Search => let_in && self.may_enumerate(),
             // A token without the catalog's scope gets a 401, so that its client asks for another
             // token.
@@ -275,7 +275,10 @@ impl ClientRights<'_> {
     ///
     /// Helm before 3.18 cannot send a manifest again after a 401. Where everybody may pull, and the
     /// blobs of a chart are there, the manifest would be the first thing that needs a login.
-    pub(crate) fn ask_helm(&self, repository: &RepositoryName) -> Result<(), HttpRefusal> {
+    pub(crate) fn require_login_for_helm3(
+        &self,
+        repository: &RepositoryName,
+    ) -> Result<(), HttpRefusal> {
         let is_helm = agent(self.asked.headers).starts_with("Helm/3.");
         let lacks_login = is_helm
             && self.who.is_anonymous()
@@ -285,7 +288,7 @@ impl ClientRights<'_> {
     }
 
     /// Turns a 403 into a 401 with a challenge for clients that may be allowed more after a login.
-    pub(crate) fn told(&self, refusal: HttpRefusal) -> HttpRefusal {
+    pub(crate) fn challenge_if_login_helps(&self, refusal: HttpRefusal) -> HttpRefusal {
         if refusal.status() == StatusCode::FORBIDDEN && self.should_say_more() {
             let error = matches!(self.who.rights, CredentialRights::Granted(_))
                 .then_some(TokenError::InsufficientScope);
@@ -297,7 +300,7 @@ impl ClientRights<'_> {
     /// The refusal of something that the policy does not grant.
     fn denied(&self, reason: Option<&str>) -> HttpRefusal {
         let refusal = HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied);
-        self.told(match reason {
+        self.challenge_if_login_helps(match reason {
             Some(reason) => refusal.detail("reason", reason),
             None => refusal,
         })
@@ -340,7 +343,7 @@ impl ClientRights<'_> {
     }
 
     fn could_log_in(&self) -> bool {
-        self.access.policy().tells_users_apart() && self.access.challenges().are_any()
+        self.access.policy().distinguishes_users() && self.access.challenges().are_any()
     }
 }
 

@@ -49,13 +49,16 @@ pub(crate) async fn make(
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
     let (key, secret) = keys.make(&user, wish, user_agent).await?;
-    Ok(told(StatusCode::CREATED, &KeyDescription::of(&key, now_unix_ms()).with_secret(&secret)))
+    Ok(json_response(
+        StatusCode::CREATED,
+        &KeyDescription::of(&key, now_unix_ms()).with_secret(&secret),
+    ))
 }
 
 /// `GET /zot/auth/apikey`, for administrators also with `?user=…`.
 pub(crate) async fn list(call: &HandlerContext<'_>) -> Result<Response, HttpRefusal> {
     let (keys, user) = keys_of_named_user(call).await?;
-    Ok(told(StatusCode::OK, &ApiKeyList { api_keys: keys.list(&user).await? }))
+    Ok(json_response(StatusCode::OK, &ApiKeyList { api_keys: keys.list(&user).await? }))
 }
 
 /// `DELETE /zot/auth/apikey?id=…`, for administrators also with `&user=…`.
@@ -119,7 +122,7 @@ fn too_large(refusal: HttpRefusal) -> HttpRefusal {
     HttpRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::SizeInvalid).detail("reason", reason)
 }
 
-fn told(status: StatusCode, what: &impl Serialize) -> Response {
+fn json_response(status: StatusCode, what: &impl Serialize) -> Response {
     // Texts always serialise; the fallback only keeps this free of a panic.
     let mut response = response(status, serde_json::to_vec(what).unwrap_or_default());
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);

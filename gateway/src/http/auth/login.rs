@@ -13,7 +13,7 @@ use crate::http::{
 /// Starts a login.
 pub(crate) async fn begin(call: &HandlerContext<'_>) -> Response {
     match call.access.begin_login(call.head.uri.query()).await {
-        Ok(told) => redirect(told.location, told.cookies, StatusCode::OK),
+        Ok(outcome) => redirect(outcome.location, outcome.cookies, StatusCode::OK),
         Err(error) => {
             page::trouble(&LoginTrouble::logged(&error, &call.cx.request), &call.cx.request)
         }

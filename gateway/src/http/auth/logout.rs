@@ -37,7 +37,7 @@ pub(crate) async fn end(call: &HandlerContext<'_>) -> Result<Response, HttpRefus
             HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied).detail("reason", reason)
         );
     }
-    let told = if is_everywhere(call.head.uri.query())? {
+    let outcome = if is_everywhere(call.head.uri.query())? {
         call.access
             .log_out_everywhere(call.headers())
             .await
@@ -54,9 +54,9 @@ pub(crate) async fn end(call: &HandlerContext<'_>) -> Result<Response, HttpRefus
     };
     // A URL always serialises; the fallback only keeps this free of a panic.
     let body =
-        serde_json::to_vec(&LoggedOut { end_session_url: told.location }).unwrap_or_default();
+        serde_json::to_vec(&LoggedOut { end_session_url: outcome.location }).unwrap_or_default();
     let mut response = json(JSON, body);
-    cookies::set(&mut response, told.cookies);
+    cookies::set(&mut response, outcome.cookies);
     Ok(response)
 }
 

@@ -81,7 +81,7 @@ async fn answer(
     let body = read(call.headers(), body).await?;
     let shown = TokenRequestCredentials::of(call.headers(), &body)?;
     match endpoint.exchange(&shown.candidates).await {
-        IdentityTokenLookup::Token(issued) => Ok(told(&issued)),
+        IdentityTokenLookup::Token(issued) => Ok(token_response(&issued)),
         IdentityTokenLookup::Refused => Err(refused(endpoint)),
         IdentityTokenLookup::Unavailable(source) => {
             Err(HttpRefusal::authentication_unavailable("the identity provider", source))
@@ -100,7 +100,7 @@ async fn for_login(
 ) -> Result<Response, HttpRefusal> {
     let here = if login.is_some() { call.access.password_token(login).await } else { Ok(None) };
     if let Ok(Some(issued)) = here {
-        return Ok(told(&issued));
+        return Ok(token_response(&issued));
     }
     let there = match endpoint.upstream() {
         Some(upstream) => forward(call, upstream, body).await,
@@ -113,9 +113,11 @@ async fn for_login(
         Err(unavailable @ LoginRejection::Unavailable { .. }) => Err(unavailable.into()),
         // The token service may refuse anonymous clients although this registry allows them
         // something.
-        Ok(_) if login.is_none() => {
-            call.access.password_token(None).await?.map_or(there, |issued| Ok(told(&issued)))
-        }
+        Ok(_) if login.is_none() => call
+            .access
+            .password_token(None)
+            .await?
+            .map_or(there, |issued| Ok(token_response(&issued))),
         _ => there,
     }
 }
@@ -133,7 +135,7 @@ async fn forward(
     })
 }
 
-fn told(issued: &IssuedToken) -> Response {
+fn token_response(issued: &IssuedToken) -> Response {
     let (token, issued_at) =
         (issued.token.reveal(), humantime::format_rfc3339_seconds(issued.issued_at).to_string());
     let answer = IssuedTokenResponse {

@@ -37,29 +37,29 @@ impl LoginTrouble {
 /// Exhaustive: a new error does not compile until it is decided here.
 impl From<&LoginError> for LoginTrouble {
     fn from(error: &LoginError) -> Self {
-        let told = |status, text: String| Self { status, text, retry_after: None };
+        let trouble = |status, text: String| Self { status, text, retry_after: None };
         match error {
-            LoginError::ProviderUnknown => told(StatusCode::BAD_REQUEST, "This registry has no login provider of that name.".to_owned()),
-            LoginError::Unknown => told(
+            LoginError::ProviderUnknown => trouble(StatusCode::BAD_REQUEST, "This registry has no login provider of that name.".to_owned()),
+            LoginError::Unknown => trouble(
                 StatusCode::UNAUTHORIZED,
                 "This login has expired, is already complete, or was started in another browser. Please start again.".to_owned(),
             ),
-            LoginError::Denied { provider, reason } => told(StatusCode::UNAUTHORIZED, format!("{provider} refused your login: {reason}.")),
-            LoginError::Untrusted { provider, .. } => told(
+            LoginError::Denied { provider, reason } => trouble(StatusCode::UNAUTHORIZED, format!("{provider} refused your login: {reason}.")),
+            LoginError::Untrusted { provider, .. } => trouble(
                 StatusCode::UNAUTHORIZED,
                 format!("This registry rejected the response of {provider}; the registry's log says why. Please start again."),
             ),
-            LoginError::Nameless { provider, reason } => told(
+            LoginError::Nameless { provider, reason } => trouble(
                 StatusCode::UNAUTHORIZED,
                 format!("{provider} authenticated you, but this registry found no user name in its response: {reason}."),
             ),
             LoginError::ProviderUnavailable { provider, .. } => Self {
                 retry_after: Some(STORE_RETRY_AFTER),
-                ..told(StatusCode::SERVICE_UNAVAILABLE, format!("{provider} is not responding. Please try again in a few seconds."))
+                ..trouble(StatusCode::SERVICE_UNAVAILABLE, format!("{provider} is not responding. Please try again in a few seconds."))
             },
             LoginError::StoreUnavailable(_) => Self {
                 retry_after: Some(STORE_RETRY_AFTER),
-                ..told(
+                ..trouble(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "This registry cannot store logins at the moment. Please try again in a few seconds.".to_owned(),
                 )

@@ -119,7 +119,7 @@ fn every_error() -> Vec<(RegistryError, u16, &'static str)> {
     ]
 }
 
-async fn told(refusal: HttpRefusal) -> (Response, serde_json::Value) {
+async fn rendered(refusal: HttpRefusal) -> (Response, serde_json::Value) {
     let (parts, body) = refusal.render(&RequestId::new("r1")).into_parts();
     let bytes = body.collect().await.unwrap().to_bytes();
     (Response::from_parts(parts, ()), serde_json::from_slice(&bytes).unwrap())
@@ -131,7 +131,7 @@ type Response = axum::http::Response<()>;
 async fn every_error_has_a_status_a_code_and_a_body() {
     for (error, status, code) in every_error() {
         let text = error.to_string();
-        let (response, body) = told(error.into()).await;
+        let (response, body) = rendered(error.into()).await;
         assert_eq!(response.status(), status, "{text}");
         assert_eq!(response.headers()["content-type"], "application/json");
         let entry = &body["errors"][0];
@@ -146,7 +146,7 @@ async fn faults_are_for_the_log_alone() {
     for (error, status, _) in every_error() {
         let refusal = HttpRefusal::from(error);
         assert_eq!(refusal.fault().is_some(), status >= 500);
-        let (_, body) = told(refusal).await;
+        let (_, body) = rendered(refusal).await;
         assert!(!body.to_string().contains("secret"), "{body}");
     }
 }
@@ -154,7 +154,7 @@ async fn faults_are_for_the_log_alone() {
 #[tokio::test]
 async fn headers_say_how_to_go_on() {
     for (error, status, _) in every_error() {
-        let (response, _) = told(error.into()).await;
+        let (response, _) = rendered(error.into()).await;
         match status {
             416 => assert_eq!(response.headers()["range"], "0-4"),
             503 => {

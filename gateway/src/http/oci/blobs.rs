@@ -55,7 +55,7 @@ pub(crate) async fn head(
     repository: &RepositoryName,
     digest: &Digest,
 ) -> Result<Response, HttpRefusal> {
-    call.permit.ask_helm(repository)?;
+    call.permit.require_login_for_helm3(repository)?;
     let info = call.registry.stat_blob(call.cx, repository, digest).await?;
     if condition::is_known(call.headers(), digest) {
         return Ok(not_modified(digest));

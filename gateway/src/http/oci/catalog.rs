@@ -15,7 +15,7 @@ use crate::http::{
 
 /// The maximum number of result pages of the registry that are read for one page of a client that
 /// may see few repositories: at least half a million names.
-const PAGES_LOOKED_THROUGH_MAX: usize = 64;
+const PAGES_SCANNED_MAX: usize = 64;
 
 /// `GET /v2/_catalog`.
 pub(crate) async fn list(call: &HandlerContext<'_>) -> Result<Response, HttpRefusal> {
@@ -42,7 +42,7 @@ async fn visible(call: &HandlerContext<'_>, paging: &ListPaging) -> Result<Respo
     let mut request = paging.request();
     let mut seen = ListPage { entries: Vec::new(), more: false };
     let wanted = request.entries_max;
-    for _ in 0..PAGES_LOOKED_THROUGH_MAX {
+    for _ in 0..PAGES_SCANNED_MAX {
         let page = call.registry.list_repositories(call.cx, &request).await?;
         let last = page.entries.last().cloned();
         let mut names = page.entries.into_iter().filter(|name| call.permit.lists(name));

@@ -99,7 +99,7 @@ pub(crate) async fn put(
                 RegistryError::AnnotationsMissing { .. } => {
                     HttpRefusal::from(error).detail("reference", reference)
                 }
-                error => call.permit.told(error.into()),
+                error => call.permit.challenge_if_login_helps(error.into()),
             },
         )?;
     Ok(accepted(repository, digest, pushed, &extra_tags))

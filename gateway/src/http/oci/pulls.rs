@@ -82,7 +82,7 @@ pub(crate) async fn refusal_reason(
     match (RuledPull { call, repository, reference }).decide(&image.wanted()).await? {
         PullDecision::Allowed(_) => Ok(None),
         PullDecision::Refused(RefusedPull { image, rule, verdict }) => {
-            call.pull_rules.tell(&repository, rule, image, &verdict);
+            call.pull_rules.report_refusal(&repository, rule, image, &verdict);
             Ok(Some(verdict.reason.clone()))
         }
     }
@@ -132,8 +132,8 @@ impl RuledPull<'_> {
             }
             PullDecision::Allowed(PassedFor::ThisClient) => Ok(()),
             PullDecision::Refused(RefusedPull { image, rule, verdict }) => {
-                self.call.pull_rules.tell(&self.repository, rule, image, &verdict);
-                Err(self.call.permit.told(refusal(&verdict)))
+                self.call.pull_rules.report_refusal(&self.repository, rule, image, &verdict);
+                Err(self.call.permit.challenge_if_login_helps(refusal(&verdict)))
             }
         }
     }
@@ -179,7 +179,7 @@ impl RuledPull<'_> {
             if is_exempt() {
                 passed = PassedFor::ThisClient;
             } else if repository.rules.is_dry_run(rule) {
-                call.pull_rules.tell(repository, rule, image.digest, &verdict);
+                call.pull_rules.report_refusal(repository, rule, image.digest, &verdict);
             } else {
                 let image = image.digest;
                 return Ok(PullDecision::Refused(RefusedPull { image, rule, verdict }));

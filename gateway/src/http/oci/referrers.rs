@@ -21,7 +21,7 @@ use crate::http::{
 const FILTER: &str = "artifactType";
 /// The maximum number of result pages of the registry that are read for one page of a filtered
 /// list: 160,000 referrers, or 64 MiB of them.
-const PAGES_LOOKED_THROUGH_MAX: usize = 16;
+const PAGES_SCANNED_MAX: usize = 16;
 
 /// An image index, as the specification asks for.
 #[derive(Serialize)]
@@ -92,7 +92,7 @@ async fn of_types(
 ) -> Result<ReferrersCursorPage, HttpRefusal> {
     let mut gathered = ReferrersPage::new(request.entries_max);
     request.entries_max = call.options.page_entries_max;
-    for _ in 0..PAGES_LOOKED_THROUGH_MAX {
+    for _ in 0..PAGES_SCANNED_MAX {
         let page = call.registry.list_referrers(call.cx, repository, subject, &request).await?;
         for entry in page.entries {
             let digest = entry.digest;

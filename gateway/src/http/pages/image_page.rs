@@ -37,7 +37,7 @@ impl BrowserRequest<'_> {
         let with = self.parameters.get("with").trim().to_owned();
         let (named, tagged, other) = (name.to_owned(), tag.to_owned(), with.clone());
         let found = self
-            .look(move |index| {
+            .with_index(move |index| {
                 let other = (!other.is_empty()).then(|| index.image(&named, &other, 0));
                 (index.image(&named, &tagged, shown), other.flatten())
             })

@@ -15,7 +15,7 @@ impl BrowserRequest<'_> {
     pub(super) async fn operations(&self) -> Result<Response, HttpRefusal> {
         let mut overview = (self.call.overlook)().await;
         if overview.has_losses() {
-            let names = self.look(|index| index.repository_names()).await;
+            let names = self.with_index(|index| index.repository_names()).await;
             overview.note_lost(names.unwrap_or_default());
         }
         let keys = match self.call.signatures {

@@ -25,7 +25,7 @@ impl BrowserRequest<'_> {
         }
         let wanted = self.parameters.wanted();
         let (asked, named) = (wanted.clone(), name.to_owned());
-        let mut found = match self.look(move |index| index.repository(&named, &asked)).await {
+        let mut found = match self.with_index(move |index| index.repository(&named, &asked)).await {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(self.absent("repository")),
             Err(response) => return Ok(response),
@@ -55,7 +55,7 @@ impl BrowserRequest<'_> {
         let is_typed = self.parameters.get("compare") == "typed";
         let named = name.to_owned();
         let found = self
-            .look(move |index| {
+            .with_index(move |index| {
                 let image = |tag: &String| index.image(&named, tag, 0);
                 tags.iter().take(2).map(image).collect::<Option<Vec<_>>>()
             })
@@ -114,7 +114,7 @@ impl BrowserRequest<'_> {
             return;
         }
         let name = repository.to_string();
-        let all = self.look(move |index| index.pushes(&name)).await.unwrap_or_default();
+        let all = self.with_index(move |index| index.pushes(&name)).await.unwrap_or_default();
         let is_gone = |past: &PastTag| {
             let pushed = all.get(&past.tag).copied().unwrap_or_default();
             pushed <= past.replaced_unix_ms.cast_signed()

@@ -92,23 +92,25 @@ impl BrowserRequest<'_> {
     }
 
     /// Queries the index. If that fails, the result is an error page.
-    pub(super) async fn look<T: Send + 'static>(
+    pub(super) async fn with_index<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
+        inspect: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
     ) -> Result<T, Response> {
         self.finder.meet(self.call.permit.who).await;
         let reader = page_reader(self.call, self.route);
-        self.finder.search.look(reader, look).await.map_err(|unfinished: SearchUnavailable| {
-            let text = format!("Sorry, {unfinished}.");
-            page(
-                StatusCode::SERVICE_UNAVAILABLE,
-                zot_pages::trouble(&self.frame(), "Not ready yet", &text),
-            )
-        })
+        self.finder.search.with_index(reader, inspect).await.map_err(
+            |unfinished: SearchUnavailable| {
+                let text = format!("Sorry, {unfinished}.");
+                page(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    zot_pages::trouble(&self.frame(), "Not ready yet", &text),
+                )
+            },
+        )
     }
 
     async fn home(&self) -> Result<Response, HttpRefusal> {
-        Ok(match self.look(|index| index.home()).await {
+        Ok(match self.with_index(|index| index.home()).await {
             Ok(view) => page(StatusCode::OK, zot_pages::home(&self.frame(), &view)),
             Err(response) => response,
         })
@@ -119,7 +121,7 @@ impl BrowserRequest<'_> {
         let (asked, reader) = (wanted.clone(), Arc::new(SearcherRights::of(self.call)));
         let untagged = self.finder.search.untagged(reader, &pasted(&wanted.text)).await?;
         let found = self
-            .look(move |index| {
+            .with_index(move |index| {
                 let has_names = asked.text.is_empty() && asked.offset == 0;
                 let names =
                     if has_names { index.names(&asked.within) } else { NameGroups::default() };

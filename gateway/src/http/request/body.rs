@@ -84,16 +84,16 @@ impl ContinueState {
         Self(asks.then(Arc::default))
     }
 
-    fn tell(&self) {
-        if let Some(told) = &self.0 {
-            told.store(true, Ordering::Relaxed);
+    fn mark_sent(&self) {
+        if let Some(sent) = &self.0 {
+            sent.store(true, Ordering::Relaxed);
         }
     }
 
     /// Whether the client still waits. Then its body never comes, and the connection must be
     /// closed.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.0.as_ref().is_some_and(|told| !told.load(Ordering::Relaxed))
+        self.0.as_ref().is_some_and(|sent| !sent.load(Ordering::Relaxed))
     }
 }
 
@@ -187,7 +187,7 @@ impl Stream for RequestBody {
         if self.ended {
             return Poll::Ready(None);
         }
-        self.continued.tell();
+        self.continued.mark_sent();
         let Poll::Ready(next) = self.pieces.poll_next_unpin(cx) else {
             self.waits_since.get_or_insert_with(Instant::now);
             return Poll::Pending;

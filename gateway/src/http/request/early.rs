@@ -13,7 +13,7 @@ use crate::http::health::{Health, HealthStage};
 /// The maximum number of waiting requests at a time. Each keeps a connection open.
 const WAITING_MAX: usize = 1000;
 /// The interval at which a waiting request checks whether the process is ready.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The limits of waiting: a time and a number of requests.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl EarlyRequests {
         }
         let Ok(_place) = self.places.try_acquire() else { return };
         while !self.is_over(health) {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

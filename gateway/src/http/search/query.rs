@@ -38,7 +38,7 @@ pub(super) async fn answer(
         Ok(query) => query,
         Err(error) => {
             let message = format!("the query cannot be read as JSON: {error}");
-            return Ok(told(
+            return Ok(json_response(
                 StatusCode::BAD_REQUEST,
                 json!({ "errors": [{ "message": message }], "data": null }).to_string().into(),
             ));
@@ -52,7 +52,7 @@ pub(super) async fn answer(
         GraphqlOutcome::Invalid => StatusCode::UNPROCESSABLE_ENTITY,
         GraphqlOutcome::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
     };
-    Ok(told(status, json))
+    Ok(json_response(status, json))
 }
 
 /// Reads the query in a URL. It may have line breaks, unlike the parameters of other endpoints.
@@ -71,7 +71,7 @@ fn of_url(text: &str) -> serde_json::Result<GraphqlQuery> {
     Ok(query)
 }
 
-fn told(status: StatusCode, json: Bytes) -> Response {
+fn json_response(status: StatusCode, json: Bytes) -> Response {
     let mut response = response(status, json);
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);
     response

@@ -145,22 +145,25 @@ impl RepositoryNameMapping {
 
     fn here(&self, there: &str) -> Option<String> {
         // `a/**` is for `a` too, of which nothing is left without the prefix.
-        let rest =
-            if there == whole(&self.stripped) { "" } else { there.strip_prefix(&self.stripped)? };
-        Some(whole(&format!("{}{rest}", self.destination)).to_owned())
+        let rest = if there == trim_slash(&self.stripped) {
+            ""
+        } else {
+            there.strip_prefix(&self.stripped)?
+        };
+        Some(trim_slash(&format!("{}{rest}", self.destination)).to_owned())
             .filter(|here| !here.is_empty())
     }
 
     fn there(&self, here: &str) -> Option<String> {
         // A prefix that names a single repository leaves nothing of its name: the repository is at
         // the destination itself.
-        let rest = if whole(&self.destination) == here {
+        let rest = if trim_slash(&self.destination) == here {
             ""
         } else {
             here.strip_prefix(&self.destination)?
         };
         let there = format!("{}{rest}", self.stripped);
-        let there = whole(&there);
+        let there = trim_slash(&there);
         (self.pattern.matches(there) && !there.is_empty()).then(|| there.to_owned())
     }
 
@@ -171,19 +174,22 @@ impl RepositoryNameMapping {
         if *literal == *stripped {
             let is_expressible = exact.is_some() || literal.is_empty() || literal.ends_with('/');
             return is_expressible
-                .then(|| (whole(literal).to_owned(), whole(destination).to_owned()));
+                .then(|| (trim_slash(literal).to_owned(), trim_slash(destination).to_owned()));
         }
         let parent = if exact.is_some() {
             literal.as_str()
         } else {
             literal.rsplit_once('/').map_or("", |(parent, _)| parent)
         };
-        Some((whole(parent).to_owned(), whole(&format!("{destination}{parent}")).to_owned()))
+        Some((
+            trim_slash(parent).to_owned(),
+            trim_slash(&format!("{destination}{parent}")).to_owned(),
+        ))
     }
 }
 
 /// A prefix without the slash at its end.
-fn whole(prefix: &str) -> &str {
+fn trim_slash(prefix: &str) -> &str {
     prefix.trim_end_matches('/')
 }
 

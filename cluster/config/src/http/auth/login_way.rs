@@ -83,7 +83,7 @@ impl LoginWay<'_> {
     }
 
     /// Whether this method provides a user's groups.
-    pub(crate) fn tells_groups(self) -> bool {
+    pub(crate) fn provides_groups(self) -> bool {
         match self {
             Self::Ldap(ldap) => ldap.user_group_attribute.is_some(),
             Self::Bearer(bearer) => !bearer.oidc.is_empty(),

@@ -159,7 +159,7 @@ fn a_bad_pair_is_logged_once_with_its_file_and_reason() {
     let log = TestLog::of(LogLevel::Info, |_| {
         let mut seen = FileSetFingerprint::of([]);
         for _ in 0..4 {
-            seen = source.changes.look(&seen, || source.reload_logged());
+            seen = source.changes.check(&seen, || source.reload_logged());
         }
     });
     let lines = log.lines();

@@ -76,7 +76,7 @@ impl PasswordCache {
 impl VerifiedPasswords {
     fn cached(&self, version: u64, key: &Key) -> Option<AuthenticatedUser> {
         let mut state = self.state.lock();
-        state.heed(version);
+        state.sync_version(version);
         state.entries.get(key, Instant::now()).cloned()
     }
 
@@ -85,7 +85,7 @@ impl VerifiedPasswords {
         match self.source.check(user, password).await {
             CredentialVerdict::Proved(proof) => {
                 let mut state = self.state.lock();
-                state.heed(version);
+                state.sync_version(version);
                 if state.version == version {
                     state.entries.insert(key, proof.clone(), self.life, ENTRIES_MAX);
                 }
@@ -101,7 +101,7 @@ impl VerifiedPasswords {
 
 impl PasswordCacheState {
     /// Clears the cache if the source has a newer version.
-    fn heed(&mut self, version: u64) {
+    fn sync_version(&mut self, version: u64) {
         if version > self.version {
             self.version = version;
             self.entries = ExpiringCache::default();

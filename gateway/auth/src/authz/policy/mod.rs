@@ -301,7 +301,7 @@ impl AccessPolicy {
     }
 
     /// Whether a login can allow a client more.
-    pub fn tells_users_apart(&self) -> bool {
+    pub fn distinguishes_users(&self) -> bool {
         match &self.basis {
             AccessPolicyMode::Open => false,
             AccessPolicyMode::LoggedIn => true,

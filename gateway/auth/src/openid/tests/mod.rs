@@ -99,10 +99,10 @@ impl Shared {
 }
 
 /// The query with which the browser comes back from the provider, and its cookies.
-fn browser(told: &BrowserResponse) -> (String, HeaderMap) {
-    let url = Url::parse(told.location.as_ref().unwrap()).unwrap();
+fn browser(outcome: &BrowserResponse) -> (String, HeaderMap) {
+    let url = Url::parse(outcome.location.as_ref().unwrap()).unwrap();
     let state = url.query_pairs().find(|(name, _)| name == "state").unwrap().1.into_owned();
-    (state, sending(&told.cookies))
+    (state, sending(&outcome.cookies))
 }
 
 fn sending(cookies: &[HeaderValue]) -> HeaderMap {
@@ -118,22 +118,22 @@ async fn begin(logins: &ProviderLogins) -> (String, HeaderMap) {
 #[tokio::test]
 async fn a_login_begun_on_one_gateway_ends_on_another_with_a_session() {
     let shared = Shared::new();
-    let told = shared.gateway().begin(Some("provider=oidc&callback_ui=%2Fhome")).await.unwrap();
-    let location = told.location.as_ref().unwrap();
+    let outcome = shared.gateway().begin(Some("provider=oidc&callback_ui=%2Fhome")).await.unwrap();
+    let location = outcome.location.as_ref().unwrap();
     assert!(
         location.contains(
             "redirect_uri=https%3A%2F%2Fregistry.example.org%2Fzot%2Fauth%2Fcallback%2Foidc"
         ),
         "{location}"
     );
-    let cookie = told.cookies[0].to_str().unwrap();
+    let cookie = outcome.cookies[0].to_str().unwrap();
     assert!(
         cookie.ends_with("; Path=/zot/auth/callback; Max-Age=600; HttpOnly; SameSite=Lax; Secure"),
         "{cookie}"
     );
 
-    let (state, headers) = browser(&told);
-    let (session, told) = shared
+    let (state, headers) = browser(&outcome);
+    let (session, outcome) = shared
         .gateway()
         .end("oidc", Some(&format!("state={state}&code=alice,a,b")), &headers)
         .await
@@ -142,9 +142,9 @@ async fn a_login_begun_on_one_gateway_ends_on_another_with_a_session() {
         (session.user.as_str(), &session.groups[..]),
         ("alice", &["a".to_owned(), "b".to_owned()][..])
     );
-    assert_eq!(told.location.as_deref(), Some("/home"));
+    assert_eq!(outcome.location.as_deref(), Some("/home"));
     assert_eq!(
-        shared.sessions.find(&sending(&told.cookies)).await.unwrap(),
+        shared.sessions.find(&sending(&outcome.cookies)).await.unwrap(),
         SessionLookup::Session(session)
     );
 }
@@ -152,18 +152,18 @@ async fn a_login_begun_on_one_gateway_ends_on_another_with_a_session() {
 #[tokio::test]
 async fn a_browser_sends_the_cookie_also_to_a_callback_below_another_path() {
     let logins = Shared::new().gateway_at("https://example.org/registry");
-    let told = logins.begin(Some("provider=oidc")).await.unwrap();
-    let location = told.location.as_ref().unwrap();
+    let outcome = logins.begin(Some("provider=oidc")).await.unwrap();
+    let location = outcome.location.as_ref().unwrap();
     assert!(
         location.contains(
             "redirect_uri=https%3A%2F%2Fexample.org%2Fregistry%2Fzot%2Fauth%2Fcallback%2Foidc"
         ),
         "{location}"
     );
-    let (state, headers) = browser(&told);
+    let (state, headers) = browser(&outcome);
     let (_, ended) =
         logins.end("oidc", Some(&format!("state={state}&code=alice")), &headers).await.unwrap();
-    for cookie in [&told.cookies[0], ended.cookies.last().unwrap()] {
+    for cookie in [&outcome.cookies[0], ended.cookies.last().unwrap()] {
         let cookie = cookie.to_str().unwrap();
         assert!(cookie.starts_with("login-") && cookie.contains("; Path=/; "), "{cookie}");
     }
@@ -181,9 +181,9 @@ async fn without_a_destination_there_is_none_and_a_forbidden_one_is_the_start() 
         let logins = shared.gateway();
         let (state, headers) =
             browser(&logins.begin(Some(&format!("provider=OIDC{query}"))).await.unwrap());
-        let (_, told) =
+        let (_, outcome) =
             logins.end("oidc", Some(&format!("state={state}&code=alice")), &headers).await.unwrap();
-        assert_eq!(told.location.as_deref(), location, "{query}");
+        assert_eq!(outcome.location.as_deref(), location, "{query}");
     }
 }
 
@@ -281,7 +281,7 @@ async fn groups_are_those_of_the_last_login() {
     for groups in [&["a", "b"][..], &["a"], &[]] {
         let (state, headers) = begin(&logins).await;
         let code = ["alice"].iter().chain(groups).copied().collect::<Vec<_>>().join(",");
-        let (session, told) = logins
+        let (session, outcome) = logins
             .end("oidc", Some(&format!("state={state}&code={code}")), &headers)
             .await
             .unwrap();
@@ -293,7 +293,7 @@ async fn groups_are_those_of_the_last_login() {
             .map(|record| record.groups.clone());
         assert_eq!(noted.unwrap_or_default(), groups, "API keys go by them");
         assert_eq!(
-            shared.sessions.find(&sending(&told.cookies)).await.unwrap(),
+            shared.sessions.find(&sending(&outcome.cookies)).await.unwrap(),
             SessionLookup::Session(session)
         );
     }

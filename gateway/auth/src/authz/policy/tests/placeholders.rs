@@ -32,7 +32,7 @@ fn a_name_stands_for_exactly_one_component() {
             assert!(!may(&policy, &user(name, &[name]), READ, repository), "{name} {repository}");
         }
     }
-    assert!(!policy.admits_anonymous() && policy.tells_users_apart());
+    assert!(!policy.admits_anonymous() && policy.distinguishes_users());
 }
 
 #[test]
