@@ -34,14 +34,19 @@ pub(super) async fn wait_for_refusal(node: &StorageNode, consensus: &Consensus) 
     }
 }
 
-/// Waits until the leader's heartbeats are found or missed, and returns the error in the second
-/// case. A leader that names none, such as one of an older release, is believed.
+/// Waits until new heartbeats of the leader are found or missed, and returns the error in the
+/// second case. A leader that names none, such as one of an older release, is believed.
 async fn prove(node: &StorageNode, consensus: &Consensus) -> Result<(), String> {
-    let mut misses = 0;
+    let (mut misses, mut first) = (0, None);
     loop {
         if let Ok((leader, heartbeats)) = consensus.leader_heartbeats().await {
             match find_missing(node, &heartbeats).await {
-                Ok(None) => return Ok(()),
+                Ok(None) if heartbeats.is_empty() => return Ok(()),
+                // A fresh copy has the first ones too.
+                Ok(None) if are_newer(&heartbeats, first.get_or_insert(heartbeats.clone())) => {
+                    return Ok(());
+                }
+                Ok(None) => misses = 0,
                 Ok(Some(_)) if misses + 1 < MISSES_MAX => misses += 1,
                 Ok(Some(place)) => {
                     return Err(format!(
@@ -55,6 +60,10 @@ async fn prove(node: &StorageNode, consensus: &Consensus) -> Result<(), String> 
         }
         sleep(RETRY_AFTER).await;
     }
+}
+
+fn are_newer(heartbeats: &StoreHeartbeats, first: &StoreHeartbeats) -> bool {
+    heartbeats.iter().all(|(place, heartbeat)| first.get(place) != Some(heartbeat))
 }
 
 /// Returns the place of a store that lacks its heartbeat.

@@ -66,6 +66,10 @@ pub trait ImageBucket: BlobStore + HeartbeatBucket {
 
     /// Replaces a note.
     async fn set_note(&self, note: BucketNote, content: Bytes) -> Result<()>;
+
+    /// Returns the time by the clock of the service, in milliseconds since the Unix epoch, as far
+    /// as it is known. Processes on several hosts compare their notes by it.
+    fn unix_ms(&self) -> u64;
 }
 
 /// A note that a process leaves in a bucket for others.

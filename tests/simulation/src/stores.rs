@@ -371,10 +371,6 @@ impl HeartbeatBucket for Far {
     async fn delete_heartbeat(&self, process: &str) -> Result<()> {
         self.way.call(self.stores.heartbeats.delete_heartbeat(process)).await
     }
-
-    fn unix_ms(&self) -> u64 {
-        self.stores.heartbeats.unix_ms()
-    }
 }
 
 /// Staged bytes, as one node reaches them.

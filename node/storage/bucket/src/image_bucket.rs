@@ -51,6 +51,11 @@ impl ImageBucket for BucketBlobs {
     async fn set_note(&self, note: BucketNote, content: Bytes) -> Result<()> {
         self.store().bucket.put_bytes(&self.store().keys.of(note.object()), content).await
     }
+
+    fn unix_ms(&self) -> u64 {
+        let now = self.store().bucket.now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+    }
 }
 
 #[async_trait::async_trait]
@@ -74,10 +79,5 @@ impl HeartbeatBucket for BucketBlobs {
 
     async fn delete_heartbeat(&self, process: &str) -> Result<()> {
         self.store().bucket.delete(&self.store().keys.of(&[WRITERS, process].concat())).await
-    }
-
-    fn unix_ms(&self) -> u64 {
-        let now = self.store().bucket.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
     }
 }

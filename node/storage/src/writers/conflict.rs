@@ -17,6 +17,13 @@ pub enum WriterConflict {
          its own database; the nodes of a cluster need the same `storageDriver`"
     )]
     OtherBucket(ProcessAddress),
+    /// It was a second writer that had the store first, and it has stopped. Its supervisor may be
+    /// trying to restart it.
+    #[error(
+        "this registry ran beside an earlier one that had a different database or bucket: {0}, which has stopped. If that one is the original, \
+         stop this copy. Otherwise, restart this process"
+    )]
+    Displaced(ProcessAddress),
     /// It has the store for itself.
     #[error("`zot rebuild` or `zot pair` is working on this store: {0}. Wait until it has ended")]
     Exclusive(ProcessAddress),

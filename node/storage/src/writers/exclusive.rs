@@ -10,7 +10,7 @@ use super::{
 use crate::Result;
 
 /// A store that no other process uses. While this lives, processes that start wait, and those that
-/// continue after a long pause refuse requests.
+/// continue after a long pause refuse requests as long as their rows are incomplete.
 #[derive(Debug)]
 pub struct ExclusiveAccess {
     bucket: HeartbeatStores,
@@ -61,7 +61,6 @@ impl ExclusiveAccess {
 
 async fn beat(bucket: &HeartbeatStores, heartbeat: &mut Heartbeat) -> Result<()> {
     heartbeat.sequence += 1;
-    heartbeat.at_unix_ms = bucket.bucket.unix_ms();
     bucket.put_object(heartbeat).await
 }
 

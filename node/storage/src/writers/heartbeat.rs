@@ -1,7 +1,7 @@
 //! The heartbeat of a process, and its two places: a row in the database and an object in the
 //! bucket.
 
-use std::{collections::BTreeMap, fmt, fs, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, fs, sync::Arc};
 
 use bytes::Bytes;
 use rustix::{io::Errno, process::Pid};
@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::{
-    Error, Result,
+    Result,
     metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction},
+    stores::is_complete,
 };
 
 /// The prefix of the rows. They are of the same kind as those of background jobs, which other
@@ -19,10 +20,6 @@ const ROWS: &str = "writer/";
 
 /// Rows read at a time.
 const ROWS_PAGE: usize = 1000;
-
-/// The age at which a heartbeat is stale whatever the clocks say: bucket services refuse requests
-/// whose time is more than 15 minutes off.
-const STALE_AGE: Duration = Duration::from_secs(60 * 60);
 
 /// The stores of `storage.subPaths`: the place of each, by its route.
 pub type StoreRoutes = BTreeMap<String, String>;
@@ -41,10 +38,6 @@ pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
 
     /// Deletes the heartbeat of a process, if it has one.
     async fn delete_heartbeat(&self, process: &str) -> Result<()>;
-
-    /// Returns the time by the clock of the service, in milliseconds since the Unix epoch, as far
-    /// as it is known. Processes on several hosts compare their times by it.
-    fn unix_ms(&self) -> u64;
 }
 
 /// A process, as an operator finds it.
@@ -69,7 +62,7 @@ impl ProcessAddress {
     }
 
     /// Whether the kernel of the process `here` knows that this one has exited.
-    fn has_exited(&self, here: &Self) -> bool {
+    pub(super) fn has_exited(&self, here: &Self) -> bool {
         let is_local = !here.pid_space.is_empty()
             && (&self.host, &self.pid_space) == (&here.host, &here.pid_space);
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw).filter(|_| is_local);
@@ -94,7 +87,6 @@ pub(super) struct Heartbeat {
     pub(super) sequence: u64,
     /// The last `sequence` that the bucket acknowledged; zero before the first.
     pub(super) published: u64,
-    pub(super) at_unix_ms: u64,
     /// Whether the process needs the store for itself, as `zot rebuild` does. Such a heartbeat is
     /// in the bucket only.
     pub(super) is_exclusive: bool,
@@ -112,22 +104,15 @@ impl Heartbeat {
         Self { process, address: ProcessAddress::current(), ..Self::default() }
     }
 
-    /// Whether the process has ended, as far as that is certain without waiting for its next
-    /// heartbeat.
-    pub(super) fn is_stale(&self, here: &ProcessAddress, now_unix_ms: u64) -> bool {
-        let age_ms = now_unix_ms.saturating_sub(self.at_unix_ms);
-        u128::from(age_ms) > STALE_AGE.as_millis() || self.address.has_exited(here)
-    }
-
     fn encode(&self) -> Bytes {
         // A struct of texts and numbers can always be written.
         serde_json::to_vec(self).unwrap_or_default().into()
     }
 
-    fn decode(bytes: &[u8], place: impl fmt::Display) -> Result<Self> {
-        serde_json::from_slice(bytes).map_err(|error| {
-            Error::damaged(format!("the heartbeat {place}"), format!("{error}; delete it"))
-        })
+    /// A record that cannot be read counts as a heartbeat that does not change, so that it ends as a
+    /// leftover. A live process replaces it before then.
+    fn decode(process: &str, bytes: &[u8]) -> Self {
+        Self { process: process.to_owned(), ..serde_json::from_slice(bytes).unwrap_or_default() }
     }
 }
 
@@ -151,7 +136,7 @@ impl HeartbeatStores {
             let is_last = page.len() < ROWS_PAGE;
             for (key, row) in page {
                 let RowKey::Progress(name) = key else { continue };
-                let heartbeat = Heartbeat::decode(&row.value, format_args!("row `{name}`"))?;
+                let heartbeat = Heartbeat::decode(name.trim_start_matches(ROWS), &row.value);
                 rows.insert(heartbeat.process.clone(), heartbeat);
                 after = Some(name);
             }
@@ -163,9 +148,13 @@ impl HeartbeatStores {
 
     pub(super) async fn get_object(&self, process: &str) -> Result<Option<Heartbeat>> {
         let bytes = self.bucket.get_heartbeat(process).await?;
-        bytes
-            .map(|bytes| Heartbeat::decode(&bytes, format_args!("object `_zot/writers/{process}`")))
-            .transpose()
+        Ok(bytes.map(|bytes| Heartbeat::decode(process, &bytes)))
+    }
+
+    /// Whether the database has all its rows, and is not being rebuilt.
+    pub(super) async fn has_complete_rows(&self) -> Result<bool> {
+        let Some(metadata) = &self.metadata else { return Ok(false) };
+        metadata.get(&RowKey::Schema).await?.map_or(Ok(false), |row| is_complete(&row))
     }
 
     pub(super) async fn put_row(&self, heartbeat: &Heartbeat) -> Result<()> {

@@ -49,6 +49,11 @@ pub(super) struct StoreWriter {
     /// When the current conflict was last reported.
     reported: Option<Instant>,
     is_failing: bool,
+    /// Whether the bucket refused the last heartbeat.
+    is_unheard: bool,
+    /// A second writer that had the store first. It is probably the original, so its end does not
+    /// let this process delete again.
+    displaced: Option<ProcessAddress>,
 }
 
 impl StoreWriter {
@@ -63,6 +68,8 @@ impl StoreWriter {
             status: watch::Sender::default(),
             reported: None,
             is_failing: false,
+            is_unheard: false,
+            displaced: None,
         }
     }
 
@@ -124,21 +131,21 @@ impl StoreWriter {
         let verdict = match in_time(self.observer.observe()).await {
             Ok(verdict) => verdict,
             Err(error) => {
-                self.status.send_modify(|status| {
-                    status.failures = (status.failures.0 + 1, chain(&error));
-                });
+                self.fail(chain(&error));
                 self.note_outcome(Err(error));
                 return None;
             }
         };
         self.advance(&verdict);
-        self.conclude(&verdict, begun);
+        let standing = self.judge(&verdict, begun).await;
+        let is_confirmed = matches!(standing, WriterStanding::Confirmed(_));
+        self.conclude(standing);
         if !matches!(self.status.borrow().standing, WriterStanding::Refused(_)) {
             // Deletion does not depend on this: it is how a full bucket gets room again.
             let written = in_time(self.beat()).await;
             self.note_outcome(written);
         }
-        if verdict == WriterVerdict::Consistent && self.stage == JoinStage::Joined {
+        if is_confirmed {
             for process in self.observer.leftovers() {
                 // The next step tries again.
                 in_time(self.stores.delete(&process)).await.ok();
@@ -156,23 +163,55 @@ impl StoreWriter {
             _ if self.observer.is_welcome() => JoinStage::Published,
             _ => JoinStage::Announced,
         };
-        self.observer.trusts_peers = self.stage == JoinStage::Joined;
+        self.observer.has_joined = self.stage == JoinStage::Joined;
     }
 
-    /// Passes the verdict of an observation that began at `observed` on to the guard.
-    fn conclude(&mut self, verdict: &WriterVerdict, observed: Instant) {
+    /// Decides what the verdict of an observation that began at `observed` means for this process.
+    async fn judge(&mut self, verdict: &WriterVerdict, observed: Instant) -> WriterStanding {
         let has_joined = self.stage == JoinStage::Joined;
-        let standing = match verdict {
-            WriterVerdict::Consistent if has_joined => WriterStanding::Confirmed(observed),
+        match verdict {
+            WriterVerdict::Consistent if has_joined => self.confirm(observed),
             WriterVerdict::Consistent | WriterVerdict::Undecided(_) => WriterStanding::Unconfirmed,
+            // The command may work on another database, or only change the identity.
             WriterVerdict::Conflict(conflict @ WriterConflict::Exclusive(_)) => {
-                WriterStanding::Suspended(conflict.clone())
+                match in_time(self.stores.has_complete_rows()).await {
+                    Ok(true) if has_joined => WriterStanding::Contested(conflict.clone()),
+                    Ok(true) => WriterStanding::Unconfirmed,
+                    Ok(false) | Err(_) => WriterStanding::Suspended(conflict.clone()),
+                }
             }
             WriterVerdict::Conflict(conflict) if has_joined => {
+                self.displaced = self.displaced.take().or_else(|| self.observer.earlier_rival());
                 WriterStanding::Contested(conflict.clone())
             }
             WriterVerdict::Conflict(conflict) => WriterStanding::Refused(conflict.clone()),
-        };
+        }
+    }
+
+    /// Allows deletion after an observation that found no conflict, unless that proves nothing.
+    fn confirm(&self, observed: Instant) -> WriterStanding {
+        if let Some(earlier) = &self.displaced {
+            return WriterStanding::Contested(WriterConflict::Displaced(earlier.clone()));
+        }
+        match self.observer.stranger().filter(|_| self.is_unheard) {
+            Some(Heartbeat { process, address, .. }) => {
+                self.fail(format!(
+                    "the bucket refuses heartbeats, so {address} may still be running. If it has stopped, delete `_zot/writers/{process}`"
+                ));
+                WriterStanding::Unconfirmed
+            }
+            None => WriterStanding::Confirmed(observed),
+        }
+    }
+
+    /// Gives those who wait for a confirmation the reason why there is none.
+    fn fail(&self, why: String) {
+        self.status.send_modify(|status| status.failures = (status.failures.0 + 1, why));
+    }
+
+    /// Passes a standing on to the guard.
+    fn conclude(&mut self, standing: WriterStanding) {
+        let has_joined = self.stage == JoinStage::Joined;
         self.report(&standing);
         let disputes = routes::find_disputes(
             self.heartbeat.routes.as_ref(),
@@ -215,13 +254,14 @@ impl StoreWriter {
         let newcomers = self.observer.live_rows().filter(|row| row.published == 0);
         self.heartbeat.newcomers = newcomers.map(|row| row.process.clone()).collect();
         self.heartbeat.sequence += 1;
-        self.heartbeat.at_unix_ms = self.stores.bucket.unix_ms();
         self.stores.put_row(&self.heartbeat).await?;
         if self.stage == JoinStage::Announced {
             return Ok(());
         }
         let begun = Instant::now();
+        self.is_unheard = true;
         self.stores.put_object(&self.heartbeat).await?;
+        self.is_unheard = false;
         let is_first = self.heartbeat.published == 0;
         self.heartbeat.published = self.heartbeat.sequence;
         self.status.send_modify(|status| status.published = Some((self.heartbeat.sequence, begun)));

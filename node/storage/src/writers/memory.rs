@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::HeartbeatBucket;
 use crate::Result;
 
-/// The heartbeats of a bucket in memory. Its clock stands still, so none becomes stale by its age.
+/// The heartbeats of a bucket in memory.
 #[derive(Debug, Default)]
 pub struct MemoryHeartbeats(Mutex<BTreeMap<String, Bytes>>);
 
@@ -38,9 +38,5 @@ impl HeartbeatBucket for MemoryHeartbeats {
     async fn delete_heartbeat(&self, process: &str) -> Result<()> {
         self.0.lock().remove(process);
         Ok(())
-    }
-
-    fn unix_ms(&self) -> u64 {
-        0
     }
 }

@@ -68,7 +68,7 @@ enum WriterStanding {
     Confirmed(Instant),
     /// A second writer appeared after this process had joined.
     Contested(WriterConflict),
-    /// A command has the store for itself.
+    /// A command is replacing the rows.
     Suspended(WriterConflict),
     /// This process is the second writer, and has to end.
     Refused(WriterConflict),

@@ -83,16 +83,17 @@ impl ObservedWriter {
         self.row.iter().chain(&self.object)
     }
 
-    /// Whether it was seen writing to both stores, and has now written `row` too.
-    fn continues_with(&self, row: Option<&Heartbeat>) -> bool {
-        let is_peer =
+    /// Whether it was seen writing to both stores.
+    fn is_peer(&self) -> bool {
+        let is_written =
             |seen: &HeartbeatSighting| seen.has_advanced && seen.unmatched_since.is_none();
-        match (&self.row, &self.object, row) {
-            (Some(before), Some(object), Some(row)) => {
-                is_peer(before) && is_peer(object) && row.sequence > before.heartbeat.sequence
-            }
-            _ => false,
-        }
+        [&self.row, &self.object].iter().all(|seen| seen.as_ref().is_some_and(is_written))
+    }
+
+    /// Whether it is a peer that has now written `row` too.
+    fn continues_with(&self, row: Option<&Heartbeat>) -> bool {
+        let rows = self.row.as_ref().zip(row);
+        self.is_peer() && rows.is_some_and(|(before, row)| row.sequence > before.heartbeat.sequence)
     }
 
     fn verdicts(&self) -> impl Iterator<Item = WriterVerdict> {
@@ -120,8 +121,12 @@ pub(super) struct WriterObserver {
     writers: BTreeMap<String, ObservedWriter>,
     /// When the last successful observation ended.
     observed: Option<Instant>,
-    /// Whether to spare the read of an object whose process is known to write to both stores.
-    pub(super) trusts_peers: bool,
+    /// The processes that were there before this one joined, and were never seen as its peers. A
+    /// peer can look like a second writer during a failover.
+    predecessors: BTreeSet<String>,
+    /// Whether this process has joined. From then on, it spares the read of an object whose process
+    /// is known to write to both stores.
+    pub(super) has_joined: bool,
 }
 
 impl WriterObserver {
@@ -132,7 +137,8 @@ impl WriterObserver {
             here: own.address.clone(),
             writers: BTreeMap::new(),
             observed: None,
-            trusts_peers: false,
+            predecessors: BTreeSet::new(),
+            has_joined: false,
         }
     }
 
@@ -140,15 +146,17 @@ impl WriterObserver {
     pub(super) async fn observe(&mut self) -> Result<WriterVerdict> {
         // An outage or a pause of this process is no silence of the others.
         let watched = self.observed.map_or(Duration::ZERO, |last| last.elapsed().min(PERIOD));
-        // Each claim is read before the store that has to confirm it: a row names an object that
-        // was written before it, and an object a row.
+        // A row names an object that was written before it, and an object a row. So each is read
+        // before the store that has to confirm it.
         let mut rows = self.stores.list_rows().await?;
-        let listed = self.stores.bucket.list_heartbeats().await?;
+        let mut listed = self.stores.bucket.list_heartbeats().await?;
+        // In some services, listings lag behind.
+        listed.extend(rows.values().filter(|row| row.published > 0).map(|row| row.process.clone()));
         let (peers, others): (BTreeSet<String>, BTreeSet<String>) = listed
             .into_iter()
             .filter(|process| *process != self.own_process)
             .partition(|process| {
-                let known = self.writers.get(process).filter(|_| self.trusts_peers);
+                let known = self.writers.get(process).filter(|_| self.has_joined);
                 known.is_some_and(|writer| writer.continues_with(rows.get(process)))
             });
         let mut objects = self.get_objects(others).await?;
@@ -162,6 +170,9 @@ impl WriterObserver {
 
         rows.remove(&self.own_process);
         let processes: BTreeSet<String> = rows.keys().chain(objects.keys()).cloned().collect();
+        if !self.has_joined {
+            self.predecessors.extend(processes.iter().cloned());
+        }
         let mut before = std::mem::take(&mut self.writers);
         for process in processes {
             let ObservedWriter { row, object } = before.remove(&process).unwrap_or_default();
@@ -180,7 +191,11 @@ impl WriterObserver {
                 }
                 object
             };
-            self.writers.insert(process, ObservedWriter { row, object });
+            let writer = ObservedWriter { row, object };
+            if writer.is_peer() {
+                self.predecessors.remove(&process);
+            }
+            self.writers.insert(process, writer);
         }
         self.observed = Some(Instant::now());
         let severity = |verdict: &WriterVerdict| matches!(verdict, WriterVerdict::Conflict(_));
@@ -228,7 +243,7 @@ impl WriterObserver {
                 unmatched_since: None,
             },
         };
-        if !seen.has_advanced && seen.heartbeat.is_stale(&self.here, self.stores.bucket.unix_ms()) {
+        if !seen.has_advanced && seen.heartbeat.address.has_exited(&self.here) {
             seen.silent_for = LEFTOVER_AFTER;
         }
         Some(seen)
@@ -257,6 +272,27 @@ impl WriterObserver {
         let live: Vec<_> = objects.filter(|seen| seen.may_be_alive()).collect();
         live.is_empty()
             || live.iter().any(|seen| seen.heartbeat.newcomers.contains(&self.own_process))
+    }
+
+    /// Returns a second writer that was there before this process joined.
+    pub(super) fn earlier_rival(&self) -> Option<ProcessAddress> {
+        let earlier =
+            self.writers.iter().filter(|(process, _)| self.predecessors.contains(*process));
+        earlier.flat_map(|(_, writer)| writer.verdicts()).find_map(|verdict| match verdict {
+            WriterVerdict::Conflict(
+                WriterConflict::OtherDatabase(rival) | WriterConflict::OtherBucket(rival),
+            ) => Some(rival),
+            _ => None,
+        })
+    }
+
+    /// Returns an object whose process is neither known to have exited, nor to write to this
+    /// database.
+    pub(super) fn stranger(&self) -> Option<&Heartbeat> {
+        let is_writing = |row: &HeartbeatSighting| row.has_advanced && row.may_be_alive();
+        let others = self.writers.values().filter(|it| !it.row.as_ref().is_some_and(is_writing));
+        let mut objects = others.filter_map(|it| it.object.as_ref()).map(|seen| &seen.heartbeat);
+        objects.find(|object| !object.address.has_exited(&self.here))
     }
 
     /// Returns the processes that ended without deleting their heartbeats.

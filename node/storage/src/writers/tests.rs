@@ -9,13 +9,14 @@ use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::*;
-use crate::metadata::MemoryMetadata;
+use crate::metadata::{MemoryMetadata, MetadataStore as _, RowCondition, RowKey, Transaction};
 
 /// A bucket as one process reaches it.
 #[derive(Debug)]
 struct BucketLink {
     bucket: Arc<MemoryHeartbeats>,
     is_down: AtomicBool,
+    is_full: AtomicBool,
     reads: AtomicUsize,
     writes: AtomicUsize,
 }
@@ -45,15 +46,14 @@ impl HeartbeatBucket for BucketLink {
     }
 
     async fn put_heartbeat(&self, process: &str, heartbeat: Bytes) -> Result<()> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(Error::remote("write to the bucket", "it is full"));
+        }
         self.reach(&self.writes)?.put_heartbeat(process, heartbeat).await
     }
 
     async fn delete_heartbeat(&self, process: &str) -> Result<()> {
         self.reach(&self.writes)?.delete_heartbeat(process).await
-    }
-
-    fn unix_ms(&self) -> u64 {
-        0
     }
 }
 
@@ -66,8 +66,8 @@ struct TestSite {
 
 impl TestSite {
     fn on(bucket: Arc<MemoryHeartbeats>, database: Arc<MemoryMetadata>) -> Self {
-        let (is_down, reads, writes) = Default::default();
-        Self { link: Arc::new(BucketLink { bucket, is_down, reads, writes }), database }
+        let (is_down, is_full, reads, writes) = Default::default();
+        Self { link: Arc::new(BucketLink { bucket, is_down, is_full, reads, writes }), database }
     }
 
     fn new() -> Self {
@@ -264,6 +264,12 @@ async fn exclusive_access_needs_silence_in_both_stores_and_keeps_others_waiting(
     let starting = tokio::spawn(async move { peer.try_start().await });
     sleep(SILENCE * 4).await;
     assert!(running.expect_serving().is_err() && !starting.is_finished());
+    // With complete rows, the command works on another database.
+    let mut complete = Transaction::new();
+    complete.put(RowKey::Schema, RowCondition::Anything, Bytes::new());
+    site.database.commit(complete).await.unwrap();
+    sleep(PERIOD * 2).await;
+    assert!(running.expect_serving().is_ok() && is_contested(&running).await);
     access.release().await;
     starting.await.unwrap().unwrap().expect_sole_writer().await.unwrap();
     sleep(PERIOD).await;
@@ -287,4 +293,64 @@ async fn a_route_is_disputed_until_all_processes_that_serve_have_it() {
     old.leave().await;
     sleep(PERIOD * 2).await;
     assert_eq!(is_established(&new, "/team"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_does_not_resume_deletion_when_the_original_stops_during_a_conflict() {
+    let site = TestSite::new();
+    let production = site.run().await;
+    site.link.set_down(true);
+    let staging = site.with_database_copy().run().await;
+    site.link.set_down(false);
+    sleep(PERIOD * 3).await;
+    production.leave().await;
+    sleep(SILENCE * 10).await;
+    let refused = staging.expect_sole_writer().await.unwrap_err();
+    assert!(matches!(refused, Error::SecondWriter(WriterConflict::Displaced(_))), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_full_bucket_the_original_deletes_and_a_copy_does_not() {
+    let site = TestSite::new();
+    let peer = site.peer();
+    let production = [site.run().await, peer.run().await];
+    let copy = site.with_database_copy();
+    for site in [&site, &peer, &copy] {
+        site.link.is_full.store(true, Ordering::Relaxed);
+    }
+    let staging = copy.try_start().await.unwrap();
+    sleep(SILENCE * 10).await;
+    let refused = crate::error::chain(&staging.expect_sole_writer().await.unwrap_err());
+    assert!(refused.contains("the bucket refuses heartbeats"), "{refused}");
+    for guard in &production {
+        guard.expect_sole_writer().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_heartbeat_hides_no_second_writer_and_is_deleted() {
+    let site = TestSite::new();
+    let production = site.run().await;
+    site.link.bucket.put_heartbeat("damaged", Bytes::from_static(b"{\"seq")).await.unwrap();
+    let empty = TestSite::on(site.link.bucket.clone(), Arc::default());
+    assert!(empty.try_start().await.is_err());
+    production.expect_sole_writer().await.unwrap();
+    sleep(SILENCE * 5).await;
+    assert_eq!(site.link.bucket.get_heartbeat("damaged").await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn peers_resume_after_a_failover_that_keeps_losing_writes_for_a_while() {
+    let site = TestSite::new();
+    let guards = [site.run().await, site.peer().run().await];
+    let backup = site.database.backup();
+    for _ in 0..400 {
+        sleep(FAST_PERIOD / 10).await;
+        site.database.lose_changes_since(&backup);
+    }
+    assert!(is_contested(&guards[1]).await);
+    sleep(PERIOD * 3).await;
+    for guard in &guards {
+        guard.expect_sole_writer().await.unwrap();
+    }
 }
