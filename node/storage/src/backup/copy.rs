@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use bytes::Bytes;
@@ -104,10 +104,6 @@ impl BackupWriter {
         origin: String,
     ) -> Result<Self> {
         let taken = names(files.as_ref()).await?;
-        let mut begun = SystemTime::now();
-        while taken.contains(&BackupName::at(begun)) {
-            begun += Duration::from_secs(1);
-        }
         let mut known = HashMap::new();
         for algorithm in DigestAlgorithm::ALL {
             for (name, size) in files.list(&format!("blobs/{algorithm}")).await? {
@@ -128,7 +124,7 @@ impl BackupWriter {
         };
         Ok(Self {
             files,
-            name: BackupName::at(begun),
+            name: BackupName::next(&taken, SystemTime::now()),
             known,
             record,
             users: UserRows::new(),

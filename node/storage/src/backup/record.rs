@@ -1,7 +1,11 @@
 //! The files that describe backups. Their format is versioned, and other tools can read it: see
 //! `docs/operations/backup-and-disaster-recovery.md`.
 
-use std::{fmt, str::FromStr, time::SystemTime};
+use std::{
+    fmt,
+    str::FromStr,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -29,6 +33,10 @@ const COPIED: &str = "dev.zotregistry.backup.copied";
 /// The media type of content whose type does not matter.
 pub(super) const BYTES: &str = "application/octet-stream";
 
+/// How far a name may be ahead of the time and still delay the next. A later one is from a wrong
+/// clock.
+const AHEAD_MAX_SECONDS: u64 = 60;
+
 /// The name of a backup: the time at which it began, like `2026-12-22T21-41-08Z`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupName(String);
@@ -36,6 +44,18 @@ pub struct BackupName(String);
 impl BackupName {
     pub(super) fn at(time: SystemTime) -> Self {
         Self(humantime::format_rfc3339_seconds(time).to_string().replace(':', "-"))
+    }
+
+    /// Returns the name of a backup that begins `now`. Backups in quick succession take the following
+    /// seconds, so the name must also sort after those, even if `--keep` has freed an earlier one.
+    pub(super) fn next(taken: &[Self], now: SystemTime) -> Self {
+        let after = |seconds| Self::at(now + Duration::from_secs(seconds));
+        let last = (0..=AHEAD_MAX_SECONDS).rfind(|seconds| taken.contains(&after(*seconds)));
+        let mut seconds = last.unwrap_or(0);
+        while taken.contains(&after(seconds)) {
+            seconds += 1;
+        }
+        after(seconds)
     }
 
     /// The name of the file that describes the backup.
@@ -172,8 +192,7 @@ impl PushOrigin {
         if let Some(tag) = tag {
             add(REFERENCE_NAME, tag.to_owned());
         }
-        let time = SystemTime::UNIX_EPOCH
-            + std::time::Duration::from_millis(self.unix_ms.min(SHOWN_MAX_MS));
+        let time = SystemTime::UNIX_EPOCH + Duration::from_millis(self.unix_ms.min(SHOWN_MAX_MS));
         add(PUSHED, humantime::format_rfc3339_millis(time).to_string());
         if !self.user.is_empty() {
             add(PUSHED_BY, self.user.clone());
@@ -341,5 +360,19 @@ pub(super) mod text {
         deserializer: D,
     ) -> Result<T, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_sorts_after_that_of_a_backup_a_moment_before() {
+        let now = SystemTime::now();
+        let after = |seconds| BackupName::at(now + Duration::from_secs(seconds));
+        assert_eq!(BackupName::next(&[after(0)], now), after(1));
+        assert_eq!(BackupName::next(&[after(1)], now), after(2));
+        assert_eq!(BackupName::next(&[after(3600)], now), after(0));
     }
 }
