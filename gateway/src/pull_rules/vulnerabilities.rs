@@ -197,7 +197,7 @@ mod tests {
             ..rule.clone()
         };
         assert_eq!(refusal(&until("2026-12-23"), &report), None, "the last day counts");
-        let over = format!("{only}; the exception for CVE-1 ended on 2026-12-22");
+        let over = format!("{only}; the exception for CVE-1 expired on 2026-12-22");
         assert_eq!(refusal(&until("2026-12-22"), &report), Some(over));
     }
 

@@ -85,7 +85,7 @@ pub enum ProgramError {
         program: String,
     },
     /// It ended with an error.
-    #[error("{program} exited with {status}: {message}")]
+    #[error("{program} ended with {status}: {message}")]
     Failed {
         /// Its name.
         program: String,

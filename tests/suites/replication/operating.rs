@@ -104,7 +104,7 @@ async fn the_log_names_a_wrong_address_and_a_site_that_the_other_does_not_know()
     for site in [&west, &east] {
         site.client().push_image("app", "v1", &Image::small(1)).await;
     }
-    let unknown = "east says: `extensions.replication.sites` has no site `west`";
+    let unknown = "east reports: `extensions.replication.sites` has no site `west`";
     wait::until("the west says so", async || west.logs().contains(unknown)).await;
     let misled = "the `url` of north points to the site `west`";
     wait::until("the east says so", async || east.logs().contains(misled)).await;

@@ -201,7 +201,7 @@ impl PostgresConfig {
         let password = url.password.map(Secret::new).or_else(|| self.password.clone());
         if password.is_some() && self.password_file.is_some() {
             let message =
-                "cannot be used with `password`, and with a password in `url`: keep one of them";
+                "cannot be used with `password`, or with a password in `url`: keep one of them";
             report.problem(&path.key("password_file"), message);
         }
         Some(PostgresDeployment {

@@ -144,5 +144,5 @@ fn connection_strings_of_providers_are_accepted() {
 fn a_password_file_is_exclusive_with_a_password() {
     let with = |url| PostgresConfig { password_file: Some("/password".into()), ..from_url(url) };
     assert!(with("postgresql://me@db").deployment().unwrap().password_file.is_some());
-    assert!(problem(&with("postgresql://me:x@db")).contains("password_file: exclusive"));
+    assert!(problem(&with("postgresql://me:x@db")).contains("password_file: cannot be used with"));
 }

@@ -154,7 +154,7 @@ fn check(reach: &RedisDeployment, path: &KeyPath, report: &ConfigReport) -> bool
         (
             settings.password.is_some() && settings.password_file.is_some(),
             "password_file",
-            "exclusive with `password`, and with a password in `url`: keep one of them",
+            "cannot be used with `password`, or with a password in `url`: keep one of them",
         ),
         (!matches!(settings.protocol, None | Some(0 | 2 | 3)), "protocol", "must be 2 or 3"),
     ];

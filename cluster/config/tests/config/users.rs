@@ -48,7 +48,7 @@ fn a_directory_of_users_needs_its_keys() {
     only_problem(
         &ldap(r#""bindDN": "cn=x", "bindPassword": "y", "credentialsFile": "/c.json""#),
         "http.auth.ldap.credentialsFile",
-        "exclusive",
+        "cannot be used with",
     );
 }
 

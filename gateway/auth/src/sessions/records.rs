@@ -176,6 +176,8 @@ mod tests {
         store.create(&key(4), &value, LIFE).await.unwrap();
         assert_eq!(found().await, [false, false, true, true, true]);
         let refused = store.create(&key(5), &[b'x'; 9000], LIFE).await.unwrap_err();
-        assert!(std::error::Error::source(&refused).unwrap().to_string().contains("8192 at most"));
+        assert!(
+            std::error::Error::source(&refused).unwrap().to_string().contains("the limit is 8192")
+        );
     }
 }
