@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use zot_config::{Config, http::auth::BindCredentials};
 
 pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 /// Every configuration file below `folder`.

@@ -21,7 +21,7 @@ pub fn read(archive: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    const ARCHIVE: &[u8] = include_bytes!("../../../tests/fuzz/seeds/archives/format-1.tar");
+    const ARCHIVE: &[u8] = include_bytes!("../../../../tests/fuzz/seeds/archives/format-1.tar");
 
     #[test]
     fn an_archive_of_format_1_is_read_and_no_beginning_of_it() {
