@@ -13,7 +13,7 @@ ARG TRIVY_IMAGE=ghcr.io/aquasecurity/trivy:0.74.0@sha256:62b1e65e8869bc4b4c6aa4f
 FROM $TRIVY_IMAGE AS trivy
 
 FROM debian:bookworm-slim AS base
-ARG VERSION=0.1.0
+ARG VERSION=0.4.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="zot, clustered" \
       org.opencontainers.image.description="An OCI registry of stateless gateways and storage nodes" \

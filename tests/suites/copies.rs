@@ -255,7 +255,9 @@ async fn a_cache_at_the_edge_asks_the_one_of_its_region_first() {
             .logs()
             .with_message("HTTP API")
             .iter()
-            .filter(|line| line["headers"]["User-Agent"][0] == "zot/0.1.0")
+            .filter(|line| {
+                line["headers"]["User-Agent"][0] == concat!("zot/", env!("CARGO_PKG_VERSION"))
+            })
             .count()
     };
     // A request is logged after its answer.
