@@ -131,6 +131,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["zot-config", "zot-contract", "zot-macros", "zot-metrics", "zot-runtime", "zot-storage"],
     ),
     ("zot-archive", &["zot-cluster", "zot-config", "zot-contract", "zot-oci", "zot-runtime"]),
+    ("zot-graph", &["zot-contract", "zot-oci"]),
     ("zot-aws", &[]),
     ("zot-redis-stores", &["zot-config", "zot-contract", "zot-macros", "zot-redis", "zot-storage"]),
     ("zot-events", &["zot-config", "zot-runtime"]),
