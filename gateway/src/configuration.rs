@@ -149,7 +149,7 @@ mod tests {
     fn what_a_cluster_is_configured_for_fits_its_messages() {
         assert_eq!(
             usize::try_from(zot_config::cluster::MANIFEST_BYTES_MAX),
-            Ok(zot_proto::MANIFEST_BYTES_MAX)
+            Ok(zot_rpc::MANIFEST_BYTES_MAX)
         );
     }
 

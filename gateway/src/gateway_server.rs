@@ -20,8 +20,8 @@ use zot_config::{Config, cluster::ClusterConfig, extensions as config};
 use zot_contract::{Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_process::{ServerProcess, ShutdownStep, http_tls_files};
-use zot_proto::NodeDialer;
 use zot_redis::RedisConnection;
+use zot_rpc::NodeDialer;
 use zot_runtime::{
     file_watch::{FileWatch, RELOAD_POLL},
     tasks::BackgroundTasks,

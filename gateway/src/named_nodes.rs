@@ -9,7 +9,7 @@ use zot_config::{Config, cluster::ClusterConfig};
 use zot_contract::Registry;
 use zot_macros::boxed;
 use zot_process::{ConfigFindings, claim_keys, plane_tls_files};
-use zot_proto::{LostNodes, NodeDialer};
+use zot_rpc::{LostNodes, NodeDialer};
 use zot_runtime::{tasks::BackgroundTasks, tls::TlsSource};
 
 use crate::{

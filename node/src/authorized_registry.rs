@@ -1,16 +1,18 @@
 //! Rejects calls that no gateway has authorized. Each call carries a *signed claim* from a gateway,
 //! which lists the client's permissions.
 //!
-//! Every method of the contract passes here and states the permission that it needs. Gateways
-//! decide the finer points, such as which tags a push may move and which repositories a list shows.
+//! Every method of the contract passes here, and the table of calls states the permission that it
+//! needs. Gateways decide the finer points, such as which tags a push may move and which
+//! repositories a list shows.
 
 use std::sync::Arc;
 
 use zot_cluster::{Claim, ClaimKeys, ClaimOpener, GrantedActions, GrantedRights, UntrustedCaller};
 use zot_contract::{
-    CallContext, Registry, RegistryCall, RegistryError, RegistryGate, RepositoryCall, Result,
+    CallContext, CallPermission, CallScope, Registry, RegistryCall, RegistryError, RegistryGate,
+    RegistryMethod, Result,
 };
-use zot_oci::RepositoryName;
+use zot_oci::{Digest, RepositoryName};
 use zot_storage::WallClock;
 
 /// A registry that serves only calls with a valid signed claim.
@@ -29,8 +31,8 @@ enum ClaimRefusal {
     /// A gateway has a fault, or a signed claim that was read off the network is replayed.
     #[error("the signed claim was issued for another user")]
     Subject,
-    #[error("the signed claim does not allow the gateway to {act}")]
-    Act { act: &'static str },
+    #[error("the signed claim does not grant the permission `{needed:?}`")]
+    Permission { needed: CallPermission },
 }
 
 impl From<ClaimRefusal> for RegistryError {
@@ -64,109 +66,64 @@ impl AuthorizedRegistry {
         Ok(claim)
     }
 
-    /// The registry, if the claim of the call grants the `needed` permission on `repository`. `act`
-    /// describes it in the log.
-    fn on(
+    /// Checks that the claim of a call grants the `needed` permission on `scope`.
+    fn authorize(
         &self,
         cx: &CallContext,
-        repository: &RepositoryName,
-        act: &'static str,
-        needed: fn(GrantedActions) -> bool,
-    ) -> Result<&dyn Registry> {
-        let granted = self.claim(cx).map(|claim| needed(claim.acts_on(repository)));
-        self.where_granted(cx, act, granted)
-    }
-
-    fn where_granted(
-        &self,
-        cx: &CallContext,
-        act: &'static str,
-        granted: std::result::Result<bool, ClaimRefusal>,
-    ) -> Result<&dyn Registry> {
-        let refused = match granted {
-            Ok(true) => return Ok(&*self.registry),
-            Ok(false) => ClaimRefusal::Act { act },
+        method: RegistryMethod,
+        needed: CallPermission,
+        scope: CallScope<'_>,
+    ) -> Result<()> {
+        let refused = match self.claim(cx) {
+            Ok(claim) if grants(&claim, needed, scope) => return Ok(()),
+            Ok(_) => ClaimRefusal::Permission { needed },
             Err(refused) => refused,
         };
-        tracing::warn!(request = %cx.request, error = %refused, "refused a gateway's request to {act}");
+        tracing::warn!(request = %cx.request, call = method.name(), error = %refused, "refused a gateway's request");
         Err(refused.into())
     }
 }
 
 impl RegistryGate for AuthorizedRegistry {
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
-        match call {
-            RegistryCall::Repository(repository, call) => {
-                if let RepositoryCall::MountBlob { from: Some(from) } = call {
-                    self.on(cx, from, "mount from the source repository", read)?;
-                }
-                let (act, needed) = needed(call);
-                self.on(cx, repository, act, needed)
-            }
-            RegistryCall::ListRepositories => {
-                let granted = self.claim(cx).map(|claim| claim.grants == GrantedRights::Catalog);
-                self.where_granted(cx, "list repositories", granted)
-            }
-            RegistryCall::User(_) | RegistryCall::ListUsers => {
-                let granted = self.claim(cx).map(|claim| claim.grants == GrantedRights::Users);
-                self.where_granted(cx, "access user records", granted)
-            }
+        self.authorize(cx, call.method, call.method.permission(), call.scope)?;
+        Ok(&*self.registry)
+    }
+
+    /// A mount also reads its source repository.
+    async fn mount_blob(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+        from: Option<&RepositoryName>,
+    ) -> Result<bool> {
+        let method = RegistryMethod::MountBlob;
+        if let Some(from) = from {
+            self.authorize(cx, method, CallPermission::Read, CallScope::Repository(from))?;
         }
+        let call = RegistryCall { method, scope: CallScope::Repository(repository) };
+        self.admit(cx, call)?.mount_blob(cx, repository, digest, from).await
     }
 }
 
-/// The name of a call in the log, and the permissions that its claim must grant.
-fn needed(call: RepositoryCall<'_>) -> (&'static str, fn(GrantedActions) -> bool) {
-    match call {
-        // A client that may only push or only delete still learns what is there, so that it can
-        // repeat a request.
-        RepositoryCall::StatBlob => ("see a blob", any),
-        RepositoryCall::StatManifest => ("see a manifest", any),
-        RepositoryCall::ReadBlob | RepositoryCall::FetchBlob => ("read a blob", read),
-        RepositoryCall::MountBlob { .. } => ("mount a blob", create),
-        RepositoryCall::DeleteBlob => ("delete a blob", delete),
-        RepositoryCall::OpenUpload => ("open an upload", create),
-        RepositoryCall::UploadStatus => ("see an upload", create),
-        RepositoryCall::AppendUpload => ("append to an upload", create),
-        RepositoryCall::FinishUpload => ("finish an upload", create),
-        RepositoryCall::CancelUpload => ("cancel an upload", create),
-        RepositoryCall::GetManifest => ("read a manifest", read),
-        RepositoryCall::PutManifest => ("push a manifest", push),
-        RepositoryCall::DeleteManifest => ("delete a manifest", delete),
-        RepositoryCall::AnswerSite => ("respond to another site", read),
-        RepositoryCall::AcceptImage => ("accept an image in cooldown", push),
-        RepositoryCall::ListTags => ("list tags", read),
-        RepositoryCall::ListReferrers => ("list referrers", read),
-        RepositoryCall::ListImages | RepositoryCall::DescribeImages => ("describe images", read),
+fn grants(claim: &Claim, needed: CallPermission, scope: CallScope<'_>) -> bool {
+    let acts = scope.repository().map(|repository| claim.acts_on(repository)).unwrap_or_default();
+    match needed {
+        CallPermission::Any => acts != GrantedActions::default(),
+        CallPermission::Read => acts.read,
+        CallPermission::Create => acts.create,
+        CallPermission::Push => acts.create || acts.update,
+        CallPermission::Delete => acts.delete,
+        CallPermission::Catalog => claim.grants == GrantedRights::Catalog,
+        CallPermission::Users => claim.grants == GrantedRights::Users,
     }
-}
-
-fn any(acts: GrantedActions) -> bool {
-    acts != GrantedActions::default()
-}
-
-fn read(acts: GrantedActions) -> bool {
-    acts.read
-}
-
-fn create(acts: GrantedActions) -> bool {
-    acts.create
-}
-
-fn push(acts: GrantedActions) -> bool {
-    acts.create || acts.update
-}
-
-fn delete(acts: GrantedActions) -> bool {
-    acts.delete
 }
 
 #[cfg(test)]
 mod tests {
     use zot_cluster::ClaimKey;
-    use zot_contract::{
-        CallSubject, MemoryRegistry, RequestId, SealedClaim, Uploads as _, Users as _,
-    };
+    use zot_contract::{CallSubject, MemoryRegistry, RequestId, SealedClaim};
     use zot_oci::DigestAlgorithm;
 
     use super::*;
@@ -224,6 +181,22 @@ mod tests {
             .await,
             "another key"
         );
+    }
+
+    #[tokio::test]
+    async fn a_mount_needs_permissions_on_both_repositories() {
+        let mounts = async |create: bool, from: Option<&str>| {
+            let acts = GrantedActions { create, ..GrantedActions::default() };
+            let (name, from) = ("app".to_owned(), from.map(str::to_owned));
+            let claim = Claim::new("alice", GrantedRights::Repository { name, acts, from });
+            let (app, base) = ("app".parse().unwrap(), "base".parse().unwrap());
+            let (cx, digest) = (cx("alice", Some(claim)), Digest::sha256(b""));
+            registry().mount_blob(&cx, &app, &digest, Some(&base)).await.is_ok()
+        };
+        assert!(mounts(true, Some("base")).await);
+        assert!(!mounts(true, Some("other")).await);
+        assert!(!mounts(true, None).await);
+        assert!(!mounts(false, Some("base")).await);
     }
 
     #[tokio::test]

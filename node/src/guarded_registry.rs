@@ -4,8 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{
-    BoxError, CallContext, Registry, RegistryCall, RegistryError, RegistryGate, RepositoryCall,
-    Result,
+    BoxError, CallContext, CallEffect, Registry, RegistryCall, RegistryError, RegistryGate, Result,
 };
 use zot_storage::writers::WriterGuard;
 
@@ -33,36 +32,18 @@ impl GuardedRegistry {
 
 impl RegistryGate for GuardedRegistry {
     fn admit(&self, _: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
+        let is_read = call.method.effect() == CallEffect::Read;
         for guard in &self.guards {
             guard.expect_serving().map_err(|conflict| unavailable("storage", conflict))?;
-            let RegistryCall::Repository(repository, call) = call else { continue };
+            let Some(repository) = call.scope.repository() else { continue };
             // No node accepts changes, so those that had the route before still have all its images.
             let dispute = guard.route_dispute(|| route_of(repository));
-            if let Some(dispute) = dispute.filter(|it| !(it.is_established && is_read(call))) {
+            if let Some(dispute) = dispute.filter(|it| !(it.is_established && is_read)) {
                 return Err(unavailable("repository", dispute));
             }
         }
         Ok(&*self.registry)
     }
-}
-
-fn is_read(call: RepositoryCall<'_>) -> bool {
-    use RepositoryCall::{
-        DescribeImages, FetchBlob, GetManifest, ListImages, ListReferrers, ListTags, ReadBlob,
-        StatBlob, StatManifest,
-    };
-    matches!(
-        call,
-        StatBlob
-            | ReadBlob
-            | FetchBlob
-            | StatManifest
-            | GetManifest
-            | ListTags
-            | ListReferrers
-            | ListImages
-            | DescribeImages
-    )
 }
 
 fn unavailable(what: &'static str, cause: impl Into<BoxError>) -> RegistryError {

@@ -26,11 +26,14 @@ impl RegistryGate for TracedRegistry {
         call: RegistryCall<'_>,
         work: Work<'w, T>,
     ) -> Work<'w, T> {
-        let span = RequestSpan::join(|| name(call), cx.trace.as_ref().map(TraceParent::as_str));
+        let span = RequestSpan::join(
+            || call.method.name().to_owned(),
+            cx.trace.as_ref().map(TraceParent::as_str),
+        );
         if !span.is_recorded() {
             return work;
         }
-        if let RegistryCall::Repository(repository, _) = call {
+        if let Some(repository) = call.scope.repository() {
             span.set("zot.repository", repository.to_string());
         }
         Box::pin(async move {
@@ -41,13 +44,4 @@ impl RegistryGate for TracedRegistry {
             done
         })
     }
-}
-
-/// The name of a call, without its parameters.
-fn name(call: RegistryCall<'_>) -> String {
-    let shown = match call {
-        RegistryCall::Repository(_, call) => format!("{call:?}"),
-        call => format!("{call:?}"),
-    };
-    shown.split([' ', '(']).next().unwrap_or_default().to_owned()
 }

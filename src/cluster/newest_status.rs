@@ -13,7 +13,7 @@ use zot_cluster::{
     RepositoryPlacement,
 };
 use zot_config::{Config, cluster::ClusterConfig};
-use zot_proto::{ClusterClient, NodeDialer, PlaneError};
+use zot_rpc::{ClusterClient, NodeDialer, PlaneError};
 use zot_runtime::{telemetry, tls::TlsSource};
 
 use super::{ClusterArguments, MemberDetails, RefusingNode, SecretAge};

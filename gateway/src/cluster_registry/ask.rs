@@ -6,11 +6,11 @@ use futures::future::{BoxFuture, select_all};
 use tokio::time::{Instant, sleep};
 use zot_cluster::{Member, MemberState, MemberStorage, RepositoryPlacement};
 use zot_contract::{
-    CallContext, CallRouting, OperationAttempt, OperationId, OutOfReach, RegistryError, Result,
-    UserName,
+    CallContext, CallEffect, CallRouting, OperationAttempt, OperationId, OutOfReach, RegistryError,
+    Result, UserName,
 };
 use zot_oci::RepositoryName;
-use zot_proto::UnreachablePeer;
+use zot_rpc::UnreachablePeer;
 
 use super::{
     ClusterRegistry,
@@ -25,15 +25,6 @@ const TRIED_MAX: usize = 3;
 const NEWS_WITHIN: Duration = Duration::from_secs(2);
 /// The pause until such a member is asked again.
 const NEWS_PAUSE: Duration = Duration::from_millis(50);
-
-/// Whether a call may run on several members at a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CallEffect {
-    /// It may, and the first response counts.
-    Read,
-    /// It may not: the next member is tried only when the one before will certainly not respond.
-    Change,
-}
 
 /// The subject of a call, which decides the owner.
 #[derive(Debug, Clone, Copy)]

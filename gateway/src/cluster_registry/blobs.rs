@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use zot_cluster::MemberStorage;
-use zot_contract::{BlobBody, BlobInfo, Blobs, CallContext, FetchedBlob, RegistryError, Result};
+use zot_contract::{
+    BlobBody, BlobInfo, Blobs, CallContext, CallEffect, FetchedBlob, RegistryError, Result,
+};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{
     ClusterRegistry,
-    ask::CallEffect,
     failover_download::{DownloadRequest, continued},
     members::MemberBackend,
 };

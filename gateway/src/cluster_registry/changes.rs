@@ -12,7 +12,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 use zot_contract::RegistryChanges;
-use zot_proto::{ClusterClient, NodeDialer, PlaneError};
+use zot_rpc::{ClusterClient, NodeDialer, PlaneError};
 
 use super::{ClusterRegistry, owner_directory::OwnerDirectory};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream};
 use zot_contract::{BlobBody, BlobPiece, BlobStream, CallContext, RegistryError, Result};
 use zot_oci::{ByteRange, Digest, RepositoryName};
-use zot_proto::UnreachablePeer;
+use zot_rpc::UnreachablePeer;
 
 use super::{ClusterRegistry, members::MemberBackend};
 

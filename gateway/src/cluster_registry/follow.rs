@@ -9,7 +9,7 @@ use futures::{
 };
 use tokio::time::sleep;
 use zot_cluster::{ClusterId, ClusterView, MemberState};
-use zot_proto::{ClusterClient, NodeDialer, PlaneError, fetch_views};
+use zot_rpc::{ClusterClient, NodeDialer, PlaneError, fetch_views};
 use zot_runtime::telemetry::chain;
 
 use super::{

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use zot_cluster::NodeId;
 use zot_contract::{CallContext, Registry, RegistryCall, RegistryGate, Result};
-use zot_proto::RemoteRegistry;
+use zot_rpc::RemoteRegistry;
 
 /// The registry of a member.
 #[async_trait::async_trait]

@@ -17,7 +17,7 @@ use tokio::{
 };
 use zot_cluster::{ClusterView, Member, MemberState, NodeId};
 use zot_contract::{RegistryError, Result};
-use zot_proto::{NodeDialer, RemoteRegistry};
+use zot_rpc::{NodeDialer, RemoteRegistry};
 
 use super::{
     RETRY_AFTER,

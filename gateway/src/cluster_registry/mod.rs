@@ -18,30 +18,28 @@
 
 mod ask;
 mod blobs;
-mod catalog;
 mod census;
 mod changes;
 mod failover_body;
 mod failover_download;
 mod follow;
-mod images;
+mod lists;
 mod lost;
-mod manifests;
 mod member_registry;
 mod members;
 mod memory;
 mod merge;
 mod overview;
 mod owner_directory;
+mod routing;
 mod seeds;
 mod uploads;
-mod users;
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
 use zot_cluster::{ClusterView, HashKey, MemberState};
 use zot_contract::RegistryError;
-use zot_proto::NodeDialer;
+use zot_rpc::NodeDialer;
 use zot_runtime::tasks::BackgroundTasks;
 
 use self::{members::ClusterMembers, owner_directory::OwnerDirectory};

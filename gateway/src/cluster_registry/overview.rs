@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tokio::time::timeout;
 use zot_cluster::{AuditedChange, BackgroundActivity, ClusterState, Member};
 use zot_pages::{StorageOverview, StorageProcess};
-use zot_proto::{ClusterClient, PlaneError};
+use zot_rpc::{ClusterClient, PlaneError};
 use zot_runtime::telemetry::chain;
 
 use super::ClusterRegistry;

@@ -16,7 +16,7 @@ use tokio::{
 };
 use zot_cluster::{ClusterView, HashKey, RepositoryPlacement, UntrustedCaller};
 use zot_contract::Result;
-use zot_proto::StartingNode;
+use zot_rpc::StartingNode;
 
 use super::unavailable;
 

@@ -6,7 +6,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use zot_cluster::ClusterView;
-use zot_proto::{LostNodes, NodeDialer, fetch_views};
+use zot_rpc::{LostNodes, NodeDialer, fetch_views};
 
 use super::{ClusterRegistry, memory::ViewMemory, owner_directory::OwnerDirectory};
 

@@ -7,16 +7,13 @@ use std::sync::{
 
 use zot_cluster::MemberStorage;
 use zot_contract::{
-    Blobs as _, CallContext, CallRouting, OutOfReach, RegistryError, Result, UploadChunk, UploadId,
-    UploadStatus, Uploads,
+    Blobs as _, CallContext, CallEffect, CallRouting, OutOfReach, RegistryError, Result,
+    UploadChunk, UploadId, UploadStatus, Uploads,
 };
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
-use zot_proto::UnreachablePeer;
+use zot_rpc::UnreachablePeer;
 
-use super::{
-    ClusterRegistry, ask::CallEffect, failover_body::FailoverBody, members::MemberBackend,
-    unavailable,
-};
+use super::{ClusterRegistry, failover_body::FailoverBody, members::MemberBackend, unavailable};
 
 #[async_trait::async_trait]
 impl Uploads for ClusterRegistry {

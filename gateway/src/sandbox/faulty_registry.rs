@@ -5,14 +5,10 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
 use tokio::sync::Notify;
 use zot_contract::{
-    BlobBody, BlobInfo, Blobs, CallContext, Catalog, DescribedImage, FoundUser, Images, ListPage,
-    ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, MemoryRegistry, PageRequest,
-    PastTag, PushedManifest, RegistryError, Result, StoredManifest, TaggedImage, UploadChunk,
-    UploadId, UploadStatus, Uploads, UserName, UserRecord, UserRevision, Users,
+    BlobBody, Blobs as _, CallContext, FetchedBlob, ManifestInfo, Manifests as _, MemoryRegistry,
+    Registry, RegistryCall, RegistryError, RegistryGate, Result, StoredManifest,
 };
-use zot_oci::{
-    ByteRange, Descriptor, Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag,
-};
+use zot_oci::{ByteRange, Digest, ManifestReference, RepositoryName};
 
 use super::held;
 
@@ -80,15 +76,9 @@ impl FaultyRegistry {
     }
 }
 
-#[async_trait::async_trait]
-impl Blobs for FaultyRegistry {
-    async fn stat_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<BlobInfo> {
-        self.memory.stat_blob(cx, repository, digest).await
+impl RegistryGate for FaultyRegistry {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry> {
+        Ok(&self.memory)
     }
 
     async fn read_blob(
@@ -115,79 +105,15 @@ impl Blobs for FaultyRegistry {
         Ok(BlobBody { size, stream })
     }
 
-    async fn mount_blob(
+    async fn fetch_blob(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<bool> {
-        self.memory.mount_blob(cx, repository, digest, from).await
+    ) -> Result<FetchedBlob> {
+        RegistryGate::read_blob(self, cx, repository, digest, None).await.map(FetchedBlob::Here)
     }
 
-    async fn delete_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.memory.delete_blob(cx, repository, digest).await
-    }
-}
-
-#[async_trait::async_trait]
-impl Uploads for FaultyRegistry {
-    async fn open_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        algorithm: DigestAlgorithm,
-    ) -> Result<UploadId> {
-        self.memory.open_upload(cx, repository, algorithm).await
-    }
-
-    async fn upload_status(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<UploadStatus> {
-        self.memory.upload_status(cx, repository, upload).await
-    }
-
-    async fn append_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-    ) -> Result<UploadStatus> {
-        self.memory.append_upload(cx, repository, upload, chunk).await
-    }
-
-    async fn finish_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.memory.finish_upload(cx, repository, upload, chunk, digest).await
-    }
-
-    async fn cancel_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<()> {
-        self.memory.cancel_upload(cx, repository, upload).await
-    }
-}
-
-#[async_trait::async_trait]
-impl Manifests for FaultyRegistry {
     async fn stat_manifest(
         &self,
         cx: &CallContext,
@@ -206,115 +132,5 @@ impl Manifests for FaultyRegistry {
     ) -> Result<StoredManifest> {
         self.inject_fault().await?;
         self.memory.get_manifest(cx, repository, reference).await
-    }
-
-    async fn put_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        push: ManifestPush,
-    ) -> Result<PushedManifest> {
-        self.memory.put_manifest(cx, repository, push).await
-    }
-
-    async fn delete_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-        collisions: ManifestCollisionPolicy,
-    ) -> Result<()> {
-        self.memory.delete_manifest(cx, repository, reference, collisions).await
-    }
-}
-
-#[async_trait::async_trait]
-impl Catalog for FaultyRegistry {
-    async fn list_repositories(
-        &self,
-        cx: &CallContext,
-        page: &PageRequest,
-    ) -> Result<ListPage<RepositoryName>> {
-        self.memory.list_repositories(cx, page).await
-    }
-
-    async fn list_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<Tag>> {
-        self.memory.list_tags(cx, repository, page).await
-    }
-
-    async fn list_referrers(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        subject: &Digest,
-        page: &PageRequest<Digest>,
-    ) -> Result<ListPage<Descriptor>> {
-        self.memory.list_referrers(cx, repository, subject, page).await
-    }
-}
-
-#[async_trait::async_trait]
-impl Images for FaultyRegistry {
-    async fn list_images(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<TaggedImage>> {
-        self.memory.list_images(cx, repository, page).await
-    }
-
-    async fn list_past_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        tag: Option<&Tag>,
-    ) -> Result<Vec<PastTag>> {
-        self.memory.list_past_tags(cx, repository, tag).await
-    }
-
-    async fn find_scans(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digests: &[Digest],
-        whole: bool,
-    ) -> Result<Vec<Option<Bytes>>> {
-        self.memory.find_scans(cx, repository, digests, whole).await
-    }
-
-    async fn describe_images(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digests: &[Digest],
-    ) -> Result<Vec<Option<DescribedImage>>> {
-        self.memory.describe_images(cx, repository, digests).await
-    }
-}
-
-#[async_trait::async_trait]
-impl Users for FaultyRegistry {
-    async fn find_user(&self, cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
-        self.memory.find_user(cx, user).await
-    }
-
-    async fn list_users(&self, cx: &CallContext, page: &PageRequest) -> Result<ListPage<UserName>> {
-        self.memory.list_users(cx, page).await
-    }
-
-    async fn save_user(
-        &self,
-        cx: &CallContext,
-        user: &UserName,
-        expected: Option<UserRevision>,
-        record: &UserRecord,
-    ) -> Result<()> {
-        self.memory.save_user(cx, user, expected, record).await
     }
 }

@@ -11,7 +11,7 @@ use tokio::{
 };
 use zot_config::Config;
 use zot_contract::Registry;
-use zot_proto::{
+use zot_rpc::{
     NodeDialer, PlaneConnection, PlaneNetwork, PlaneServices, RemoteRegistry, serve_connections,
 };
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};

@@ -11,8 +11,8 @@ use std::{fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use zot_cluster::{Member, MemberStorage, NodeId, RepositoryPlacement};
 use zot_contract::{
-    CallContext, Registry, RegistryCall, RegistryError, RegistryGate, RepositoryCall, Result,
-    UserName,
+    CallContext, CallScope, Registry, RegistryCall, RegistryError, RegistryGate, RegistryMethod,
+    Result, UserName,
 };
 use zot_oci::RepositoryName;
 
@@ -99,17 +99,17 @@ fn elsewhere(view: u64) -> RegistryError {
 
 impl RegistryGate for OwnedRegistry {
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
-        match call {
-            RegistryCall::Repository(
-                repository,
-                RepositoryCall::AppendUpload | RepositoryCall::FinishUpload,
-            ) => self.of(cx, repository, RequestBodyPresence::Streamed),
-            RegistryCall::Repository(repository, _) => {
-                self.of(cx, repository, RequestBodyPresence::Absent)
+        let body = match call.method {
+            RegistryMethod::AppendUpload | RegistryMethod::FinishUpload => {
+                RequestBodyPresence::Streamed
             }
+            _ => RequestBodyPresence::Absent,
+        };
+        match call.scope {
+            CallScope::Repository(repository) => self.of(cx, repository, body),
+            CallScope::User(user) => self.of_user(cx, user),
             // With local storage the caller asks every member for what it has.
-            RegistryCall::ListRepositories | RegistryCall::ListUsers => Ok(&*self.registry),
-            RegistryCall::User(user) => self.of_user(cx, user),
+            CallScope::Registry => Ok(&*self.registry),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use zot_cluster::{ClusterView, HashKey, Member, MemberState};
 use zot_contract::{
-    Blobs as _, CallRouting, MemoryRegistry, UploadChunk, UploadId, Uploads as _,
+    CallRouting, MemoryRegistry, UploadChunk, UploadId,
     suite::{RegistryFixture, registry_suite},
 };
 use zot_oci::{Digest, DigestAlgorithm};

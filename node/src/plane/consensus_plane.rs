@@ -15,7 +15,7 @@ use zot_cluster::{
 };
 use zot_consensus::{Consensus, ConsensusError, ConsensusTransport, TransportError};
 use zot_contract::RegistryChanges;
-use zot_proto::{ClusterPlane, PeerError, PeerTransport, PlaneError, views_of};
+use zot_rpc::{ClusterPlane, PeerError, PeerTransport, PlaneError, views_of};
 use zot_runtime::version;
 
 use super::caller_log::CallerLog;
@@ -213,7 +213,7 @@ mod tests {
 
     use zot_cluster::{ClaimKey, MemberStorage, UsedStores};
     use zot_consensus::{BeforeWrites, ConsensusOptions, ConsensusTimings};
-    use zot_proto::NodeDialer;
+    use zot_rpc::NodeDialer;
 
     use super::*;
 

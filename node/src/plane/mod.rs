@@ -28,7 +28,7 @@ use zot_consensus::{
 use zot_contract::Registry;
 use zot_macros::boxed;
 use zot_process::{ServerProcess, ShutdownStep};
-use zot_proto::{NodeDialer, PeerTransport, PlaneServices, ServeError, ServeOutcome, serve};
+use zot_rpc::{NodeDialer, PeerTransport, PlaneServices, ServeError, ServeOutcome, serve};
 use zot_runtime::{
     schedule::{ProcessRoles, StandaloneRoles},
     telemetry::chain,

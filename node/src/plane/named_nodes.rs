@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zot_config::{Config, cluster::ClusterConfig};
 use zot_macros::boxed;
 use zot_process::ConfigFindings;
-use zot_proto::{LostNodes, NodeDialer, fetch_views};
+use zot_rpc::{LostNodes, NodeDialer, fetch_views};
 use zot_runtime::tls::TlsSource;
 
 use super::address::NodeEndpoint;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zot_cluster::{ClaimKeys, ClusterView};
 use zot_config::cluster::ClusterConfig;
-use zot_proto::{NodeDialer, fetch_views};
 use zot_redis::RedisConnection;
+use zot_rpc::{NodeDialer, fetch_views};
 use zot_runtime::telemetry::chain;
 
 /// How long Redis may take. The node starts without it too.

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use parking_lot::Mutex;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
-use zot_proto::serve_start;
+use zot_rpc::serve_start;
 use zot_runtime::{listening, tls::TlsSource};
 
 use super::address::NodeEndpoint;

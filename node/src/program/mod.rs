@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory, Parser};
 use zot_config::{Config, cluster::ClusterConfig};
 use zot_process::{ConfigFindings, ServerProcess, ServerProgram, ShutdownStep, output};
-use zot_proto::ServeOutcome;
+use zot_rpc::ServeOutcome;
 
 use self::command::{NodeArguments, NodeCommand, PlaceArguments};
 use crate::{ClusteredNode, RepositoryOwnership, StartingPlane, StorageNode};

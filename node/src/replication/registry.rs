@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use zot_contract::{
-    BlobBody, BlobInfo, Blobs, CallContext, Catalog, FetchedBlob, ListPage,
-    ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, PageRequest, PushedManifest,
-    Registry, RegistryError, Result, StoredManifest,
+    BlobBody, BlobInfo, CallContext, FetchedBlob, ListPage, ManifestInfo, ManifestPush,
+    PageRequest, PushedManifest, Registry, RegistryCall, RegistryError, RegistryGate, Result,
+    StoredManifest,
 };
-use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
+use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
 use zot_sync::{PeerError, is_absence};
 
 use super::{Replicator, at_once::ManifestAtOnce};
@@ -101,9 +101,11 @@ fn unavailable(error: PeerError) -> RegistryError {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Blobs for ReplicatedRegistry {
+impl RegistryGate for ReplicatedRegistry {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry> {
+        Ok(&*self.registry)
+    }
+
     /// Clients ask for each blob before they push it. So a site is asked only for the blobs of
     /// manifests that came from there.
     async fn stat_blob(
@@ -151,29 +153,6 @@ impl Blobs for ReplicatedRegistry {
         }
     }
 
-    async fn mount_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<bool> {
-        self.registry.mount_blob(cx, repository, digest, from).await
-    }
-
-    async fn delete_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.registry.delete_blob(cx, repository, digest).await
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Manifests for ReplicatedRegistry {
     async fn stat_manifest(
         &self,
         cx: &CallContext,
@@ -208,25 +187,6 @@ impl Manifests for ReplicatedRegistry {
         self.registry.put_manifest(cx, repository, push).await
     }
 
-    async fn delete_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-        collisions: ManifestCollisionPolicy,
-    ) -> Result<()> {
-        self.registry.delete_manifest(cx, repository, reference, collisions).await
-    }
-
-    async fn accept_image(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.registry.accept_image(cx, repository, digest).await
-    }
-
     async fn answer_site(
         &self,
         cx: &CallContext,
@@ -234,27 +194,6 @@ impl Manifests for ReplicatedRegistry {
         message: Bytes,
     ) -> Result<Option<Bytes>> {
         self.replicator.answer(&cx.subject, repository, &message).await.map(Some)
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Catalog for ReplicatedRegistry {
-    async fn list_repositories(
-        &self,
-        cx: &CallContext,
-        page: &PageRequest,
-    ) -> Result<ListPage<RepositoryName>> {
-        self.registry.list_repositories(cx, page).await
-    }
-
-    async fn list_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<Tag>> {
-        self.registry.list_tags(cx, repository, page).await
     }
 
     /// A signature that was pushed at another site counts at once too.
@@ -273,5 +212,3 @@ impl Catalog for ReplicatedRegistry {
         Ok(zot_sync::merged_referrers(here, there, page))
     }
 }
-
-zot_sync::local_roles!(ReplicatedRegistry);

@@ -1,19 +1,15 @@
 //! Several stores as one registry (`storage.subPaths`): the first component of a repository's name
 //! chooses the store.
 
-mod catalog;
 mod hidden;
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use zot_contract::{
-    BlobBody, BlobInfo, Blobs, CallContext, FetchedBlob, FoundUser, ListPage,
-    ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, PageRequest, PushedManifest,
-    Result, StoredManifest, UploadChunk, UploadId, UploadStatus, Uploads, UserName, UserRecord,
-    UserRevision, Users,
+    Blobs as _, CallContext, Catalog as _, ListPage, PageRequest, Registry, RegistryCall,
+    RegistryGate, Result,
 };
-use zot_oci::{ByteRange, Digest, DigestAlgorithm, ManifestReference, RepositoryName};
+use zot_oci::{Digest, RepositoryName};
 use zot_storage::Engine;
 
 /// A default store, and others by route.
@@ -58,35 +54,10 @@ pub(crate) fn route_of(repository: &RepositoryName) -> Option<String> {
     Some(format!("/{first}"))
 }
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Blobs for RoutedRegistry {
-    async fn stat_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<BlobInfo> {
-        self.store(repository).stat_blob(cx, repository, digest).await
-    }
-
-    async fn read_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        range: Option<ByteRange>,
-    ) -> Result<BlobBody> {
-        self.store(repository).read_blob(cx, repository, digest, range).await
-    }
-
-    async fn fetch_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<FetchedBlob> {
-        self.store(repository).fetch_blob(cx, repository, digest).await
+impl RegistryGate for RoutedRegistry {
+    /// User records belong to no repository, so the default store has them.
+    fn admit(&self, _: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
+        Ok(call.scope.repository().map_or(&self.default, |repository| self.store(repository)))
     }
 
     async fn mount_blob(
@@ -105,148 +76,30 @@ impl Blobs for RoutedRegistry {
         }
     }
 
-    async fn delete_blob(
+    async fn list_repositories(
         &self,
         cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.store(repository).delete_blob(cx, repository, digest).await
+        page: &PageRequest,
+    ) -> Result<ListPage<RepositoryName>> {
+        let mut pages = vec![self.default.list_repositories(cx, page).await?];
+        for store in self.routes.values() {
+            pages.push(store.list_repositories(cx, page).await?);
+        }
+        Ok(merge(pages, page.entries_max))
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Uploads for RoutedRegistry {
-    async fn open_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        algorithm: DigestAlgorithm,
-    ) -> Result<UploadId> {
-        self.store(repository).open_upload(cx, repository, algorithm).await
-    }
-
-    async fn upload_status(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<UploadStatus> {
-        self.store(repository).upload_status(cx, repository, upload).await
-    }
-
-    async fn append_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-    ) -> Result<UploadStatus> {
-        self.store(repository).append_upload(cx, repository, upload, chunk).await
-    }
-
-    async fn finish_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.store(repository).finish_upload(cx, repository, upload, chunk, digest).await
-    }
-
-    async fn cancel_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<()> {
-        self.store(repository).cancel_upload(cx, repository, upload).await
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Manifests for RoutedRegistry {
-    async fn stat_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-    ) -> Result<ManifestInfo> {
-        self.store(repository).stat_manifest(cx, repository, reference).await
-    }
-
-    async fn get_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-    ) -> Result<StoredManifest> {
-        self.store(repository).get_manifest(cx, repository, reference).await
-    }
-
-    async fn put_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        push: ManifestPush,
-    ) -> Result<PushedManifest> {
-        self.store(repository).put_manifest(cx, repository, push).await
-    }
-
-    async fn delete_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-        collisions: ManifestCollisionPolicy,
-    ) -> Result<()> {
-        self.store(repository).delete_manifest(cx, repository, reference, collisions).await
-    }
-
-    async fn answer_site(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        message: Bytes,
-    ) -> Result<Option<Bytes>> {
-        self.store(repository).answer_site(cx, repository, message).await
-    }
-
-    async fn accept_image(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.store(repository).accept_image(cx, repository, digest).await
-    }
-}
-
-/// User records belong to no repository, so the default store has them.
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Users for RoutedRegistry {
-    async fn find_user(&self, cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
-        self.default.find_user(cx, user).await
-    }
-
-    async fn list_users(&self, cx: &CallContext, page: &PageRequest) -> Result<ListPage<UserName>> {
-        self.default.list_users(cx, page).await
-    }
-
-    async fn save_user(
-        &self,
-        cx: &CallContext,
-        user: &UserName,
-        expected: Option<UserRevision>,
-        record: &UserRecord,
-    ) -> Result<()> {
-        self.default.save_user(cx, user, expected, record).await
-    }
+/// The first `entries_max` entries of all result pages. Each page has that many entries of its
+/// store, so none is missing.
+fn merge(pages: Vec<ListPage<RepositoryName>>, entries_max: usize) -> ListPage<RepositoryName> {
+    let more = pages.iter().any(|page| page.more);
+    let mut entries: Vec<RepositoryName> =
+        pages.into_iter().flat_map(|page| page.entries).collect();
+    entries.sort_unstable();
+    entries.dedup();
+    let more = more || entries.len() > entries_max;
+    entries.truncate(entries_max);
+    ListPage { entries, more }
 }
 
 #[cfg(test)]

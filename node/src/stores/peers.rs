@@ -11,7 +11,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use zot_cluster::{ClaimSealer, GrantedRights};
 use zot_config::Config;
 use zot_contract::{BoxError, CallContext, Catalog as _, PageRequest, SealedClaim};
-use zot_proto::RemoteRegistry;
+use zot_rpc::RemoteRegistry;
 
 use crate::plane::dialer;
 

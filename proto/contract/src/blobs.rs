@@ -1,77 +1,12 @@
-//! The role that reads and manages blobs.
+//! The types of the role [`Blobs`](crate::Blobs).
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use crate::{
-    BlobUrl, CallContext, RegistryError, Result,
+    BlobUrl, RegistryError, Result,
     piece::{BlobPiece, in_memory},
 };
-
-/// Reads, mounts and deletes blobs.
-///
-/// # Contract
-/// - A blob exists in a repository or not, even if repositories share its bytes. Only
-///   [`Blobs::mount_blob`] shows whether another repository has a blob.
-/// - Reading a digest returns exactly the bytes that had this digest when they were pushed. If they
-///   are damaged or incomplete, the stream ends with an error.
-/// - A manifest of the repository can also be read as a blob, by its digest.
-#[async_trait::async_trait]
-pub trait Blobs: Send + Sync {
-    /// Returns the size of a blob without reading it.
-    async fn stat_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<BlobInfo>;
-
-    /// Reads a blob, or a part of it.
-    ///
-    /// `range` must lie within the blob: resolve it against [`Blobs::stat_blob`] first.
-    async fn read_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        range: Option<ByteRange>,
-    ) -> Result<BlobBody>;
-
-    /// Reads a whole blob, or returns a URL from which the client can read it directly.
-    async fn fetch_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<FetchedBlob> {
-        self.read_blob(cx, repository, digest, None).await.map(FetchedBlob::Here)
-    }
-
-    /// Makes a blob of the repository `from` a blob of `repository` too. Without `from`, any
-    /// repository may be the source.
-    ///
-    /// Returns whether `repository` has the blob now. `false` only means that the client must
-    /// upload it: the source may lack the blob or be unreachable. The caller must have checked that
-    /// the subject may read `from`, or all repositories if there is no `from`, because the response
-    /// shows whether one of them has the blob.
-    async fn mount_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<bool>;
-
-    /// Removes a blob from the repository. Returns [`RegistryError::BlobReferenced`] while a
-    /// manifest of the repository needs it.
-    async fn delete_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()>;
-}
 
 /// The properties of a blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

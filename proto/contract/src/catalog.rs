@@ -1,10 +1,8 @@
-//! The role that lists repositories, tags and referrers.
+//! Result pages, for the role [`Catalog`](crate::Catalog) and other lists.
 
 use std::sync::Arc;
 
-use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
-
-use crate::{CallContext, Result};
+use zot_oci::Descriptor;
 
 /// The most entries on a result page, even if the request asks for more.
 pub const PAGE_ENTRIES_MAX: usize = 10_000;
@@ -12,41 +10,6 @@ pub const PAGE_ENTRIES_MAX: usize = 10_000;
 /// The largest page of referrers as JSON, in bytes. Only a result page with a single large entry
 /// may exceed it. An index with such a page stays within the 4 MiB that clients read of a manifest.
 pub const REFERRERS_BYTES_MAX: usize = (4 << 20) - 1024;
-
-/// Lists the content of a registry.
-///
-/// # Contract
-/// - Entries are in bytewise order, and each appears once. An entry that exists from the first page
-///   to the last appears on one of them.
-/// - The cost of a result page depends on its size, not on the number of entries that exist.
-#[async_trait::async_trait]
-pub trait Catalog: Send + Sync {
-    /// Lists the repositories that have ever had a manifest.
-    async fn list_repositories(
-        &self,
-        cx: &CallContext,
-        page: &PageRequest,
-    ) -> Result<ListPage<RepositoryName>>;
-
-    /// Lists the tags of a repository.
-    async fn list_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<Tag>>;
-
-    /// Lists the manifests of the repository whose subject is `subject`, ordered by digest. The
-    /// list is empty for an unknown repository or subject. A result page ends before it exceeds
-    /// [`REFERRERS_BYTES_MAX`], but has at least one entry if there is one and `page` asks for any.
-    async fn list_referrers(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        subject: &Digest,
-        page: &PageRequest<Digest>,
-    ) -> Result<ListPage<Descriptor>>;
-}
 
 /// The part of a list that a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]

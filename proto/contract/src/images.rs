@@ -1,10 +1,7 @@
-//! The role that describes images to the search index, in batches. It reads only what is stored,
-//! and never calls an upstream.
+//! The types of the role [`Images`](crate::Images).
 
 use bytes::Bytes;
-use zot_oci::{Descriptor, Digest, MediaType, RepositoryName, Tag};
-
-use crate::{CallContext, ListPage, PageRequest, Result};
+use zot_oci::{Descriptor, Digest, MediaType, Tag};
 
 /// The most earlier values of tags in one response.
 pub const PAST_TAGS_MAX: usize = 1000;
@@ -25,52 +22,6 @@ pub const DESCRIBED_REFERRERS_MAX: usize = 500;
 pub const DESCRIBED_INDEXES_MAX: usize = 100;
 /// The most bytes of a described referrer as JSON.
 const DESCRIBED_REFERRER_BYTES_MAX: usize = 4 << 10;
-
-/// Describes images to an index.
-#[async_trait::async_trait]
-pub trait Images: Send + Sync {
-    /// Lists the tags of a repository as [`Catalog::list_tags`](crate::Catalog::list_tags) does,
-    /// with what is known about each.
-    async fn list_images(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<TaggedImage>>;
-
-    /// Lists what a tag pointed to before, or what all tags did, as far as the registry remembers
-    /// it: the last change first, at most [`PAST_TAGS_MAX`].
-    async fn list_past_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        tag: Option<&Tag>,
-    ) -> Result<Vec<PastTag>>;
-
-    /// Returns the known vulnerabilities of manifests of a repository, in the order of `digests`
-    /// and packed by `zot_findings`: `whole`, or without texts. A manifest that was not scanned has
-    /// `None`. The response may end early, but it is empty only if `digests` is.
-    async fn find_scans(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digests: &[Digest],
-        whole: bool,
-    ) -> Result<Vec<Option<Bytes>>>;
-
-    /// Describes manifests of a repository, in the order of `digests`. A manifest is `None` if the
-    /// repository does not have it, or if it is too large.
-    ///
-    /// The response may end early, but it describes at least one manifest. It is empty only if
-    /// `digests` is. It ends before a manifest that cannot be read at the moment; if that is the
-    /// first one, the call fails.
-    async fn describe_images(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digests: &[Digest],
-    ) -> Result<Vec<Option<DescribedImage>>>;
-}
 
 /// A tag, with what is known about the image that it points to. Times are milliseconds since the
 /// Unix epoch, and zero if they are unknown.

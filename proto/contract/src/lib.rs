@@ -1,10 +1,12 @@
 //! The contract of a registry, for all implementations: a storage engine on this machine, a node
 //! across the network, a cluster, or memory.
 //!
-//! [`Registry`] combines six roles: [`Blobs`], [`Uploads`], [`Manifests`], [`Catalog`], [`Images`]
-//! and [`Users`]. The HTTP layer holds it as an `Arc<dyn Registry>` and does not depend on the
-//! implementation. The documentation of these traits is the contract. One [`suite`] tests it, and
-//! every implementation and decorator must pass. [`MemoryRegistry`] is the shortest implementation.
+//! [`Registry`] combines seven roles: [`Blobs`], [`Uploads`], [`Manifests`], [`Catalog`],
+//! [`Images`], [`Users`] and [`Administration`]. `calls/table.rs` declares them. The HTTP layer
+//! holds an `Arc<dyn Registry>` and does not depend on the implementation. The documentation of
+//! these traits is the contract. One [`suite`] tests it, and every implementation must pass.
+//! [`MemoryRegistry`] is the shortest implementation. A wrapper implements [`RegistryGate`] instead
+//! of the roles, and writes only the methods that it changes.
 //!
 //! # Rules for every method
 //! - **Three results.** A lookup finds something, finds nothing ([`RegistryError::BlobUnknown`] and
@@ -22,11 +24,11 @@
 
 mod blob_url;
 mod blobs;
+mod calls;
 mod catalog;
 mod changes;
 mod context;
 mod error;
-mod gate;
 mod images;
 mod manifests;
 #[cfg(any(test, feature = "testing"))]
@@ -37,27 +39,23 @@ pub mod suite;
 mod uploads;
 mod users;
 
-use std::fmt::Debug;
-
 pub use blob_url::{BlobUrl, InvalidBlobUrl};
-pub use blobs::{BlobBody, BlobInfo, BlobStream, Blobs, FetchedBlob};
-pub use catalog::{
-    Catalog, ListPage, PAGE_ENTRIES_MAX, PageRequest, REFERRERS_BYTES_MAX, ReferrersPage,
-};
+pub use blobs::{BlobBody, BlobInfo, BlobStream, FetchedBlob};
+pub use calls::*;
+pub use catalog::{ListPage, PAGE_ENTRIES_MAX, PageRequest, REFERRERS_BYTES_MAX, ReferrersPage};
 pub use changes::RegistryChanges;
 pub use context::{
     CallContext, CallRouting, CallSubject, ClientRequest, InvalidTraceParent, LastUploadWrite,
     OperationAttempt, OperationId, RequestId, SealedClaim, TraceParent,
 };
 pub use error::{BoxError, OutOfReach, RegistryError, Result};
-pub use gate::{RegistryCall, RegistryGate, RepositoryCall, Work};
 pub use images::{
     DESCRIBED_BYTES_MAX, DESCRIBED_INDEXES_MAX, DESCRIBED_MAX, DESCRIBED_REFERRERS_MAX,
-    DESCRIPTIONS_BYTES_MAX, DescribedImage, Images, PAST_TAGS_MAX, PastTag, TaggedImage,
+    DESCRIPTIONS_BYTES_MAX, DescribedImage, PAST_TAGS_MAX, PastTag, TaggedImage,
     described_referrer,
 };
 pub use manifests::{
-    ManifestCollisionPolicy, ManifestInfo, ManifestOrigin, ManifestPush, Manifests, PushedManifest,
+    ManifestCollisionPolicy, ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest,
     SITE_MESSAGE_BYTES_MAX, StoredManifest, TagPush, TagRule,
 };
 #[cfg(any(test, feature = "testing"))]
@@ -66,13 +64,8 @@ pub use piece::{
     BlobPiece, FilePart, GrowingFile, GrowingFileError, GrowingFileReader, HELD_BYTES_MAX,
     KernelBytes, PipePart, PipePool, in_memory,
 };
-pub use uploads::{UploadChunk, UploadId, UploadStatus, Uploads};
+pub use uploads::{UploadChunk, UploadId, UploadStatus};
 pub use users::{
     ApiKey, FoundUser, GatewayValue, InvalidUserName, SessionMark, TrustedKey, USER_NAME_BYTES_MAX,
-    USER_RECORD_BYTES_MAX, UserName, UserRecord, UserRevision, Users,
+    USER_RECORD_BYTES_MAX, UserName, UserRecord, UserRevision,
 };
-
-/// A whole registry.
-pub trait Registry: Blobs + Uploads + Manifests + Catalog + Images + Users + Debug {}
-
-impl<R: Blobs + Uploads + Manifests + Catalog + Images + Users + Debug + ?Sized> Registry for R {}

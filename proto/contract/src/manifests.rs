@@ -1,95 +1,12 @@
-//! The role that stores manifests.
+//! The types of the role [`Manifests`](crate::Manifests).
 
 use bytes::Bytes;
-use zot_oci::{Digest, Manifest, ManifestReference, MediaType, RepositoryName, Tag};
+use zot_oci::{Digest, Manifest, MediaType, Tag};
 
-use crate::{CallContext, RegistryError, Result};
+use crate::{RegistryError, Result};
 
 /// The longest message of another site, in bytes.
 pub const SITE_MESSAGE_BYTES_MAX: u64 = 64 << 10;
-
-/// Stores, returns and deletes manifests and the tags that point to them.
-///
-/// # Contract
-/// - A manifest, its tags and its entry in the list of referrers appear together or not at all.
-/// - When a manifest is accepted, its config and layers are in the repository. The children of an
-///   index may be absent.
-/// - A manifest is returned with exactly the bytes that were pushed.
-/// - A pushed manifest follows the specification and states the right size of each blob. One of an
-///   upstream need not: see [`ManifestOrigin`].
-/// - A tag is remembered as pushed by a client or copied from an upstream, according to
-///   [`CallContext::is_internal`]. A copy leaves tags that a client pushed as they are, also if the
-///   push comes while the copy is stored.
-/// - Pushes to one tag happen one after another. Of concurrent pushes, the last one stays.
-/// - The rule for a tag is checked in the same step that writes the tag. If concurrent pushes may
-///   create a tag but not move it, exactly one of them creates it.
-#[async_trait::async_trait]
-pub trait Manifests: Send + Sync {
-    /// Returns the properties of a manifest without its bytes.
-    async fn stat_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-    ) -> Result<ManifestInfo>;
-
-    /// Returns a manifest.
-    async fn get_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-    ) -> Result<StoredManifest>;
-
-    /// Stores a manifest and points its tags to it. If the rule of one tag forbids that, no tag is
-    /// written, and the response is [`crate::RegistryError::TagExists`] or
-    /// [`crate::RegistryError::TagUnknown`].
-    async fn put_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        push: ManifestPush,
-    ) -> Result<PushedManifest>;
-
-    /// Deletes a tag or a manifest. A tag as reference removes only this tag. A digest removes the
-    /// manifest with all its tags.
-    ///
-    /// Returns [`crate::RegistryError::ManifestReferenced`] while an index of the repository lists
-    /// the manifest. Returns [`crate::RegistryError::ManifestTagged`] if the manifest has more than
-    /// one tag and `collisions` is [`ManifestCollisionPolicy::Refused`].
-    async fn delete_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-        collisions: ManifestCollisionPolicy,
-    ) -> Result<()>;
-
-    /// Responds to a message of another site about the changes of a repository. Only the nodes of
-    /// sites read these messages. Returns nothing if this registry is not a site.
-    async fn answer_site(
-        &self,
-        _cx: &CallContext,
-        _repository: &RepositoryName,
-        _message: Bytes,
-    ) -> Result<Option<Bytes>> {
-        Ok(None)
-    }
-
-    /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of the
-    /// repository.
-    ///
-    /// Returns [`crate::RegistryError::NameUnknown`] if no upstream has the repository, which is
-    /// always so without a pull-through cache.
-    async fn accept_image(
-        &self,
-        _cx: &CallContext,
-        repository: &RepositoryName,
-        _digest: &Digest,
-    ) -> Result<()> {
-        Err(crate::RegistryError::NameUnknown { repository: repository.clone() })
-    }
-}
 
 /// A manifest that is being pushed.
 #[derive(Debug, Clone)]

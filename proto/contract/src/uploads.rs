@@ -1,78 +1,12 @@
-//! The role that accepts blobs from clients.
+//! The types of the role [`Uploads`](crate::Uploads).
 
 use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use uuid::Uuid;
-use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
-use crate::{BoxError, CallContext, Result};
-
-/// Accepts blobs, whole or in chunks.
-///
-/// # Contract
-/// - An upload belongs to one repository and one subject. For all others it does not exist.
-/// - A blob is visible as a whole or not at all, also after a crash.
-/// - Bytes that [`Uploads::append_upload`] acknowledged survive a crash of the process. An upload
-///   without any bytes may be lost.
-/// - If two requests write to one upload, one succeeds, and the other gets
-///   [`crate::RegistryError::UploadBusy`] or [`crate::RegistryError::UploadOffset`]. Their bytes
-///   never mix.
-/// - If a body ends early, the upload keeps the bytes that arrived. If they cannot be stored, the
-///   upload returns to its size before the call. If the finished content cannot be made durable,
-///   the upload ends.
-/// - Several attempts at one [change](crate::CallContext::operation) add a chunk once. Each attempt
-///   writes only the bytes that are still missing.
-/// - If the content does not have the given digest, it is discarded and the upload ends. The same
-///   happens if it does not fit into a [quota](crate::RegistryError::QuotaExceeded), as soon as
-///   that is known.
-#[async_trait::async_trait]
-pub trait Uploads: Send + Sync {
-    /// Opens an upload. Its content will be hashed with `algorithm` while it arrives.
-    async fn open_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        algorithm: DigestAlgorithm,
-    ) -> Result<UploadId>;
-
-    /// Returns the size of an upload so far.
-    async fn upload_status(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<UploadStatus>;
-
-    /// Appends a chunk. Returns the new status.
-    async fn append_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-    ) -> Result<UploadStatus>;
-
-    /// Appends the last chunk and makes the whole content a blob of the repository. The upload
-    /// ends.
-    async fn finish_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-        digest: &Digest,
-    ) -> Result<()>;
-
-    /// Ends an upload and discards its bytes.
-    async fn cancel_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<()>;
-}
+use crate::BoxError;
 
 /// Identifies an upload. It cannot be guessed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -100,7 +34,7 @@ impl From<UploadId> for Uuid {
 impl FromStr for UploadId {
     type Err = uuid::Error;
 
-    fn from_str(text: &str) -> std::result::Result<Self, uuid::Error> {
+    fn from_str(text: &str) -> Result<Self, uuid::Error> {
         Uuid::try_parse(text).map(Self)
     }
 }
@@ -132,7 +66,7 @@ pub struct UploadChunk {
     /// The length that the client announced, if it did. This is only a hint: the stream may differ.
     pub length: Option<u64>,
     /// The bytes.
-    pub stream: BoxStream<'static, std::result::Result<Bytes, BoxError>>,
+    pub stream: BoxStream<'static, Result<Bytes, BoxError>>,
 }
 
 impl UploadChunk {

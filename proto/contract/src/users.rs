@@ -1,5 +1,4 @@
-//! The role that stores user records: the registry's own data about its users. Passwords and
-//! identity providers are elsewhere.
+//! The types of the role [`Users`](crate::Users).
 
 use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
 
@@ -7,7 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 use zot_oci::RepositoryName;
 
-use crate::{CallContext, ListPage, PageRequest, RegistryError, Result};
+use crate::{RegistryError, Result};
 
 /// The longest name of a user, in bytes.
 pub const USER_NAME_BYTES_MAX: usize = 256;
@@ -21,33 +20,6 @@ const ENTRY_BYTES: usize = 128;
 
 /// The beginning of the names of records with values that gateways share.
 const GATEWAY_VALUES: &str = "(gateway values of";
-
-/// Stores the user records.
-///
-/// # Contract
-/// - A record is saved whole, and only if it has not changed since the caller read it. If several
-///   callers read the same revision, one of them can save.
-/// - A record has at most [`USER_RECORD_BYTES_MAX`] bytes.
-/// - If the response to a save is lost, the save may have been made. A caller that reads the record
-///   again and finds its change has made it.
-#[async_trait::async_trait]
-pub trait Users: Send + Sync {
-    /// Returns the record of a user, if there is one.
-    async fn find_user(&self, cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>>;
-
-    /// Lists the users that have a record, in bytewise order.
-    async fn list_users(&self, cx: &CallContext, page: &PageRequest) -> Result<ListPage<UserName>>;
-
-    /// Replaces the record of a user. `expected` is the revision that the caller read, or `None` if
-    /// there was no record. Returns [`RegistryError::UserChanged`] if the stored revision differs.
-    async fn save_user(
-        &self,
-        cx: &CallContext,
-        user: &UserName,
-        expected: Option<UserRevision>,
-        record: &UserRecord,
-    ) -> Result<()>;
-}
 
 /// The name of a user: 1 to [`USER_NAME_BYTES_MAX`] bytes without control characters. Cloning is
 /// cheap.

@@ -11,13 +11,13 @@ const CAUSES_MAX: usize = 6;
 pub(super) const TEXT_BYTES_MAX: usize = 1024;
 
 /// The texts of an error and of its causes, cut to what a header can hold.
-pub(crate) fn causes(outermost: &(dyn StdError + 'static)) -> Vec<String> {
+pub fn causes(outermost: &(dyn StdError + 'static)) -> Vec<String> {
     let chain = iter::successors(Some(outermost), |error| (**error).source());
     chain.take(CAUSES_MAX).map(|cause| cut(&cause.to_string())).collect()
 }
 
 /// The error that those texts stand for.
-pub(crate) fn rebuilt(causes: Vec<String>) -> BoxError {
+pub fn rebuilt(causes: Vec<String>) -> BoxError {
     let innermost_first = causes.into_iter().take(CAUSES_MAX).rev();
     let chain =
         innermost_first.fold(None, |source, text| Some(Box::new(RemoteCause { text, source })));

@@ -1,12 +1,10 @@
 //! Converts between messages and the contract's types. The content of messages is checked here and
 //! nowhere else.
 
-mod activity;
 mod blobs;
 mod catalog;
 mod cause;
 mod changes;
-mod cluster;
 mod context;
 mod error;
 mod images;
@@ -19,8 +17,8 @@ use std::{error::Error as StdError, str::FromStr};
 
 use zot_contract::RegistryError;
 
-pub(crate) use cause::{causes, rebuilt};
-pub(crate) use uploads::ChunkHeader;
+pub use cause::{causes, rebuilt};
+pub use uploads::ChunkHeader;
 
 /// A message that breaks the protocol.
 #[derive(Debug, thiserror::Error)]
@@ -56,8 +54,15 @@ impl From<MalformedMessage> for RegistryError {
     }
 }
 
+/// An invalid request is rejected with its causes as text.
+impl From<MalformedMessage> for tonic::Status {
+    fn from(malformed: MalformedMessage) -> Self {
+        Self::invalid_argument(causes(&malformed).join(": "))
+    }
+}
+
 /// Parses the text of a field.
-pub(crate) fn parse<T>(field: &'static str, text: &str) -> Result<T, MalformedMessage>
+pub fn parse<T>(field: &'static str, text: &str) -> Result<T, MalformedMessage>
 where
     T: FromStr<Err: StdError + Send + Sync + 'static>,
 {
@@ -65,7 +70,7 @@ where
 }
 
 /// Parses the text of a field that may be absent.
-pub(crate) fn parse_optional<T>(
+pub fn parse_optional<T>(
     field: &'static str,
     text: Option<&str>,
 ) -> Result<Option<T>, MalformedMessage>
@@ -76,7 +81,7 @@ where
 }
 
 /// Converts the message in a required field.
-pub(crate) fn required<W, T>(field: &'static str, message: Option<W>) -> Result<T, MalformedMessage>
+pub fn required<W, T>(field: &'static str, message: Option<W>) -> Result<T, MalformedMessage>
 where
     T: TryFrom<W>,
     MalformedMessage: From<T::Error>,

@@ -5,7 +5,6 @@ use proptest::prelude::*;
 use std::fmt::Debug;
 
 use prost::Message;
-use zot_cluster::{ClusterState, ClusterView};
 use zot_contract::{
     ApiKey, CallContext, FoundUser, ListPage, ManifestPush, PageRequest, PushedManifest,
     RegistryError, StoredManifest, UserRecord,
@@ -130,37 +129,6 @@ fn page(entries: [&str; 2]) -> v1::Page {
     v1::Page { entries: entries.map(str::to_owned).into(), more: true }
 }
 
-fn status() -> v1::ClusterStatus {
-    let member = v1::Member {
-        id: 2,
-        name: "n".to_owned(),
-        address: "n:9090".to_owned(),
-        state: v1::MemberState::Draining.into(),
-    };
-    let view = v1::View {
-        number: 3,
-        storage: v1::StorageKind::Local.into(),
-        members: vec![member],
-        cluster: Some(id()),
-    };
-    let job = v1::JobStatus {
-        name: "reap".to_owned(),
-        holder: Some(2),
-        epoch: 4,
-        last_run_unix_milliseconds: Some(5),
-        last_result: Some("done".to_owned()),
-    };
-    v1::ClusterStatus {
-        store_failures: Vec::new(),
-        node: 1,
-        leader: Some(2),
-        term: 6,
-        view: Some(view),
-        jobs: vec![job],
-        version: None,
-    }
-}
-
 fn found_user() -> v1::FoundUser {
     let key = v1::ApiKey {
         id: id(),
@@ -242,12 +210,6 @@ proptest! {
         let record = found_user().record.unwrap();
         survives(&record.api_keys[0], &edits, |key: &ApiKey| key.into())?;
         survives(&record, &edits, |record: &UserRecord| record.into())?;
-    }
-
-    #[test]
-    fn what_is_said_of_a_cluster_is_understood_or_refused(edits in any_edits()) {
-        survives(&status(), &edits, |status: &ClusterState| status.clone().into())?;
-        survives(&status().view.unwrap(), &edits, |view: &ClusterView| view.into())?;
     }
 
     #[test]

@@ -4,20 +4,25 @@ use zot_contract::{CallContext, UploadChunk, UploadId, UploadStatus};
 use zot_oci::RepositoryName;
 
 use super::{MalformedMessage, parse, required};
-use crate::v1;
+use crate::v1::{self, append_upload_request, body_part::Part, finish_upload_request};
 
 /// The header of a chunk: the caller, the upload, and the chunk's position in it.
-pub(crate) struct ChunkHeader {
-    pub(crate) cx: CallContext,
-    pub(crate) repository: RepositoryName,
-    pub(crate) upload: UploadId,
-    pub(crate) at: Option<u64>,
-    pub(crate) length: Option<u64>,
+pub struct ChunkHeader {
+    /// The context of the call.
+    pub cx: CallContext,
+    /// The repository of the upload.
+    pub repository: RepositoryName,
+    /// The upload.
+    pub upload: UploadId,
+    /// See [`UploadChunk::at`].
+    pub at: Option<u64>,
+    /// See [`UploadChunk::length`].
+    pub length: Option<u64>,
 }
 
 impl ChunkHeader {
     /// Returns the header of `chunk`.
-    pub(crate) fn of(
+    pub fn of(
         chunk: &UploadChunk,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -44,6 +49,24 @@ impl TryFrom<v1::ChunkHeader> for ChunkHeader {
             at: wire.at,
             length: wire.length,
         })
+    }
+}
+
+impl From<v1::AppendUploadRequest> for Option<Part> {
+    fn from(message: v1::AppendUploadRequest) -> Self {
+        match message.part? {
+            append_upload_request::Part::Body(body) => body.part,
+            append_upload_request::Part::Header(_) => None,
+        }
+    }
+}
+
+impl From<v1::FinishUploadRequest> for Option<Part> {
+    fn from(message: v1::FinishUploadRequest) -> Self {
+        match message.part? {
+            finish_upload_request::Part::Body(body) => body.part,
+            finish_upload_request::Part::Header(_) => None,
+        }
     }
 }
 

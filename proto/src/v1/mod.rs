@@ -1,9 +1,9 @@
-//! The messages and services of `zot/v1/*.proto`. Only this crate sees them.
+//! The messages and services of `zot/v1/*.proto`. Only `zot-rpc` uses them.
 //!
-//! `generated.rs` is part of the repository, so that nobody has to compile the generator. The test
-//! `generated` regenerates it after a change.
+//! `generated.rs` is part of the repository, so that nobody has to compile the generator. After a
+//! change, `cargo test -p zot-proto generated` regenerates it.
 #![expect(
-    unreachable_pub,
+    missing_docs,
     clippy::large_enum_variant,
     clippy::too_many_lines,
     reason = "the code is generated"
@@ -13,3 +13,6 @@
 mod generated;
 
 pub use generated::*;
+
+#[cfg(test)]
+mod tests;

@@ -20,7 +20,7 @@ use zot_contract::{
     suite::{SuiteClient, content::CONFIG, content::ManifestBuilder, content::describe},
 };
 use zot_oci::{Digest, ManifestReference};
-use zot_proto::{
+use zot_rpc::{
     NodeDialer, PlaneConnection, PlaneNetwork, PlaneServices, RemoteRegistry, serve_connections,
 };
 

@@ -12,7 +12,7 @@ use zot_cluster::{Claim, ClaimKey, GrantedActions, GrantedRights, HashKey};
 use zot_contract::{CallContext, RegistryError, SealedClaim, suite::content};
 use zot_gateway::cluster_registry::{ClusterOptions, ClusterRegistry};
 use zot_oci::RepositoryName;
-use zot_proto::NodeDialer;
+use zot_rpc::NodeDialer;
 use zot_runtime::tasks::BackgroundTasks;
 use zot_storage::WallClock;
 

@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use zot_consensus::{Consensus, ConsensusTransport, TransportError};
-use zot_proto::PlaneConnection;
+use zot_rpc::PlaneConnection;
 
 use zot_services::SeededRandom;
 
@@ -137,7 +137,7 @@ impl ConsensusTransport for End {
 }
 
 #[async_trait::async_trait]
-impl zot_proto::PlaneNetwork for End {
+impl zot_rpc::PlaneNetwork for End {
     async fn connect(&self, address: &str) -> io::Result<PlaneConnection> {
         let Self { network, address: own } = self;
         network.travel().await;

@@ -15,7 +15,7 @@ use zot_consensus::{ClusterParticipation, Consensus, ConsensusOptions, JobLease}
 use zot_contract::BoxError;
 use zot_node::{AuthorizedRegistry, ConsensusPlane, OwnedRegistry};
 use zot_oci::RepositoryName;
-use zot_proto::{PlaneServices, serve_connections, updates};
+use zot_rpc::{PlaneServices, serve_connections, updates};
 use zot_storage::{GarbageCollector, RetentionRules, UntaggedRules, WallClock};
 
 use crate::{

@@ -1,10 +1,13 @@
 //! The permitted dependencies between crates. A new dependency needs a changed line here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use serde_json::Value;
 
-use super::{assert_nothing, cargo};
+use super::{assert_nothing, cargo, root};
 
 /// Our crates, each with exactly those of our crates that it depends on.
 const ARROWS: &[(&str, &[&str])] = &[
@@ -20,7 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-node",
             "zot-oci",
             "zot-process",
-            "zot-proto",
+            "zot-rpc",
             "zot-runtime",
         ],
     ),
@@ -37,8 +40,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-oci",
             "zot-pages",
             "zot-process",
-            "zot-proto",
             "zot-redis",
+            "zot-rpc",
             "zot-runtime",
             "zot-search",
             "zot-traces",
@@ -74,9 +77,9 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-oci",
             "zot-postgresql",
             "zot-process",
-            "zot-proto",
             "zot-redis",
             "zot-redis-stores",
+            "zot-rpc",
             "zot-runtime",
             "zot-s3",
             "zot-scan",
@@ -151,7 +154,11 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-trust",
         ],
     ),
-    ("zot-proto", &["zot-cluster", "zot-contract", "zot-macros", "zot-oci", "zot-runtime"]),
+    (
+        "zot-rpc",
+        &["zot-cluster", "zot-contract", "zot-macros", "zot-oci", "zot-proto", "zot-runtime"],
+    ),
+    ("zot-proto", &["zot-contract", "zot-oci"]),
     (
         "zot-process",
         &["zot-cluster", "zot-config", "zot-macros", "zot-metrics", "zot-runtime", "zot-traces"],
@@ -193,22 +200,14 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("hyper", &["zot-bucket", "zot-gateway", "zot-process", "zot-tests"]),
     (
         "hyper-util",
-        &[
-            "zot-bucket",
-            "zot-gateway",
-            "zot-process",
-            "zot-proto",
-            "zot-s3",
-            "zot-sync",
-            "zot-tests",
-        ],
+        &["zot-bucket", "zot-gateway", "zot-process", "zot-rpc", "zot-s3", "zot-sync", "zot-tests"],
     ),
     ("indicatif", &["zot"]),
     ("opentelemetry", &["zot-process", "zot-traces"]),
     ("prometheus", &["zot-metrics"]),
     ("redb", &["zot-consensus", "zot-storage"]),
     ("serde-saphyr", &["zot-config"]),
-    ("tonic", &["zot-proto"]),
+    ("tonic", &["zot-proto", "zot-rpc"]),
     ("tracing-subscriber", &["zot-runtime"]),
     ("anyhow", &["zot", "zot-gateway", "zot-node", "zot-process", "zot-tests"]),
 ];
@@ -232,13 +231,18 @@ const BANNED: [&str; 9] = [
 const SINGLE: [&str; 9] =
     ["aws-lc-rs", "bytes", "h2", "http", "hyper", "rustls", "serde_json", "tokio", "tracing"];
 
-/// Returns the direct dependencies with which the library or binary of each of our crates is built.
-fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+/// Returns the metadata of our crates.
+fn packages() -> Vec<Value> {
     let metadata: Value =
         serde_json::from_str(&cargo(&["metadata", "--no-deps", "--offline", "--format-version=1"]))
             .unwrap();
+    metadata["packages"].as_array().unwrap().clone()
+}
+
+/// Returns the direct dependencies with which the library or binary of each of our crates is built.
+fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let mut all = BTreeMap::new();
-    for package in metadata["packages"].as_array().unwrap() {
+    for package in packages() {
         let dependencies = package["dependencies"]
             .as_array()
             .unwrap()
@@ -288,6 +292,24 @@ fn arrows_between_our_crates_are_those_of_the_table() {
         }
     }
     assert_nothing("arrows", &wrong);
+}
+
+/// Dependencies of tests and build scripts count too.
+#[test]
+fn proto_depends_on_nothing_else_in_the_tree() {
+    let is_in_proto = |path: &str| Path::new(path).starts_with(root().join("proto"));
+    let mut packages = packages();
+    packages.retain(|package| is_in_proto(package["manifest_path"].as_str().unwrap()));
+    assert!(packages.iter().any(|package| package["name"] == "zot-proto"));
+    let mut wrong = Vec::new();
+    for package in packages {
+        for dependency in package["dependencies"].as_array().unwrap() {
+            if dependency["path"].as_str().is_some_and(|path| !is_in_proto(path)) {
+                wrong.push(format!("{} → {}", package["name"], dependency["name"]));
+            }
+        }
+    }
+    assert_nothing("dependencies that lead out of proto/", &wrong);
 }
 
 #[test]

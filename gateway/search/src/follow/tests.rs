@@ -6,7 +6,7 @@ use futures::{FutureExt as _, stream};
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, time::timeout};
 use zot_contract::{
-    CallContext, MemoryRegistry, Registry, RegistryCall, RegistryGate, RepositoryCall, Result,
+    CallContext, MemoryRegistry, Registry, RegistryCall, RegistryGate, RegistryMethod, Result,
     UserRecord, suite::SuiteClient,
 };
 
@@ -24,8 +24,8 @@ struct Faulty {
 impl RegistryGate for Faulty {
     fn admit(&self, _: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
         let mut refusals = self.refusals.lock();
-        match call {
-            RegistryCall::Repository(name, RepositoryCall::DescribeImages)
+        match (call.method, call.scope.repository()) {
+            (RegistryMethod::DescribeImages | RegistryMethod::FindScans, Some(name))
                 if name.as_str() == "broken" && *refusals > 0 =>
             {
                 *refusals -= 1;

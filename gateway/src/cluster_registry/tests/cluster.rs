@@ -25,7 +25,7 @@ use zot_cluster::{
 use zot_contract::{MemoryRegistry, Registry, RegistryChanges};
 use zot_node::OwnedRegistry;
 use zot_oci::RepositoryName;
-use zot_proto::{ClusterPlane, NodeDialer, PlaneError, PlaneServices, serve, updates};
+use zot_rpc::{ClusterPlane, NodeDialer, PlaneError, PlaneServices, serve, updates};
 use zot_runtime::tasks::BackgroundTasks;
 
 use super::super::{ClusterOptions, ClusterRegistry, OwnNode, ViewMemory};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use zot_cluster::{ClusterId, ClusterView, MemberStorage};
-use zot_proto::NodeDialer;
+use zot_rpc::NodeDialer;
 
 use super::{
     super::{ClusterRegistry, ViewMemory},

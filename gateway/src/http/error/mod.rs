@@ -13,7 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use zot_contract::{RegistryError, UploadId};
 use zot_oci::{Digest, ErrorCode, ManifestReference};
-use zot_proto::StartingNode;
+use zot_rpc::StartingNode;
 use zot_runtime::progress::{SlowTransfer, StalledTransfer};
 
 use super::header::value;

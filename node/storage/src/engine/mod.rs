@@ -1,5 +1,6 @@
 //! The engine: a [`zot_contract::Registry`] over the ports. It has every rule about images, once.
 
+mod admin;
 mod blobs;
 mod catalog;
 mod findings;

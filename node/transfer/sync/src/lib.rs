@@ -20,7 +20,6 @@ mod deleted_images;
 mod download;
 mod failure;
 mod images;
-mod local_roles;
 mod manifest_cache;
 mod metrics;
 mod pull_through;

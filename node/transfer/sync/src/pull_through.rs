@@ -2,14 +2,14 @@
 
 use std::{fmt, io, path::Path, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use zot_config::extensions::{SyncConfig as Section, SyncRegistry};
 use zot_contract::{
-    CallContext, Catalog, ListPage, ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests,
-    PageRequest, PushedManifest, Registry, RegistryError, Result, StoredManifest,
+    BlobBody, BlobInfo, CallContext, FetchedBlob, ListPage, ManifestInfo, ManifestPush,
+    PageRequest, PushedManifest, Registry, RegistryCall, RegistryError, RegistryGate,
+    RegistryMethod, Result, StoredManifest,
 };
 use zot_metrics::MeasuredCache;
-use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName, Tag};
+use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
@@ -275,9 +275,50 @@ pub fn is_absence(error: &RegistryError) -> bool {
     )
 }
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Manifests for PullThrough {
+impl RegistryGate for PullThrough {
+    fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
+        if matches!(call.method, RegistryMethod::ListRepositories | RegistryMethod::ListTags) {
+            note_own_request(cx);
+        }
+        Ok(&*self.registry)
+    }
+
+    async fn stat_blob(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<BlobInfo> {
+        self.stat_or_fetch(cx, repository, digest).await
+    }
+
+    async fn read_blob(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+        range: Option<ByteRange>,
+    ) -> Result<BlobBody> {
+        match self.registry.read_blob(cx, repository, digest, range).await {
+            Err(error) => self.coming(cx, repository, digest, range, error).await,
+            here => here,
+        }
+    }
+
+    async fn fetch_blob(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<FetchedBlob> {
+        match self.registry.fetch_blob(cx, repository, digest).await {
+            Err(error) => {
+                self.coming(cx, repository, digest, None, error).await.map(FetchedBlob::Here)
+            }
+            here => here,
+        }
+    }
+
     async fn stat_manifest(
         &self,
         cx: &CallContext,
@@ -313,25 +354,6 @@ impl Manifests for PullThrough {
         Ok(PushedManifest { warning: warning.or(pushed.warning), ..pushed })
     }
 
-    async fn delete_manifest(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-        collisions: ManifestCollisionPolicy,
-    ) -> Result<()> {
-        self.registry.delete_manifest(cx, repository, reference, collisions).await
-    }
-
-    async fn answer_site(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        message: Bytes,
-    ) -> Result<Option<Bytes>> {
-        self.registry.answer_site(cx, repository, message).await
-    }
-
     async fn accept_image(
         &self,
         cx: &CallContext,
@@ -344,29 +366,6 @@ impl Manifests for PullThrough {
             }
         }
         self.registry.accept_image(cx, repository, digest).await
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Catalog for PullThrough {
-    async fn list_repositories(
-        &self,
-        cx: &CallContext,
-        page: &PageRequest,
-    ) -> Result<ListPage<RepositoryName>> {
-        note_own_request(cx);
-        self.registry.list_repositories(cx, page).await
-    }
-
-    async fn list_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<Tag>> {
-        note_own_request(cx);
-        self.registry.list_tags(cx, repository, page).await
     }
 
     /// Lists the referrers here and upstream. An upstream registry that fails is left out, unless

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zot_contract::{BlobBody, BlobInfo, Blobs, CallContext, FetchedBlob, RegistryError, Result};
+use zot_contract::{BlobBody, BlobInfo, CallContext, RegistryError, Result};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use crate::{PullThrough, pull_through::is_absence};
@@ -12,9 +12,33 @@ use crate::{PullThrough, pull_through::is_absence};
 const SIZE_PATIENCE: Duration = Duration::from_secs(10);
 
 impl PullThrough {
+    /// Starts to fetch a blob that is upstream: the client reads it next, or refers to it in a
+    /// push.
+    ///
+    /// While upstream registries fail, the response is whether the blob is here. Clients also ask
+    /// before they push, and give up after an error.
+    pub(crate) async fn stat_or_fetch(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<BlobInfo> {
+        let refusal = match self.registry.stat_blob(cx, repository, digest).await {
+            Err(error) => error,
+            here => return here,
+        };
+        let Some(sources) = self.sources(cx, repository) else { return Err(refusal) };
+        let flight = self.images.flights.begin(repository, digest, &sources);
+        match timeout(SIZE_PATIENCE, flight.size()).await {
+            Ok(Ok(Some(size))) => Ok(BlobInfo { size }),
+            Ok(Ok(None)) => self.registry.stat_blob(cx, repository, digest).await,
+            Ok(Err(_)) | Err(_) => Err(refusal),
+        }
+    }
+
     /// Reads a blob while it is fetched from upstream. If no upstream registry has it, returns
     /// `refusal`, the error from here.
-    async fn coming(
+    pub(crate) async fn coming(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -34,79 +58,5 @@ impl PullThrough {
             Ok(None) => self.registry.read_blob(cx, repository, digest, range).await,
             Err(failure) => Err(failure.into_error(|| refusal)),
         }
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl Blobs for PullThrough {
-    /// Starts to fetch a blob that is upstream: the client reads it next, or refers to it in a
-    /// push.
-    ///
-    /// While upstream registries fail, the response is whether the blob is here. Clients also ask
-    /// before they push, and give up after an error.
-    async fn stat_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<BlobInfo> {
-        let refusal = match self.registry.stat_blob(cx, repository, digest).await {
-            Err(error) => error,
-            here => return here,
-        };
-        let Some(sources) = self.sources(cx, repository) else { return Err(refusal) };
-        let flight = self.images.flights.begin(repository, digest, &sources);
-        match timeout(SIZE_PATIENCE, flight.size()).await {
-            Ok(Ok(Some(size))) => Ok(BlobInfo { size }),
-            Ok(Ok(None)) => self.registry.stat_blob(cx, repository, digest).await,
-            Ok(Err(_)) | Err(_) => Err(refusal),
-        }
-    }
-
-    async fn read_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        range: Option<ByteRange>,
-    ) -> Result<BlobBody> {
-        match self.registry.read_blob(cx, repository, digest, range).await {
-            Err(error) => self.coming(cx, repository, digest, range, error).await,
-            here => here,
-        }
-    }
-
-    async fn fetch_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<FetchedBlob> {
-        match self.registry.fetch_blob(cx, repository, digest).await {
-            Err(error) => {
-                self.coming(cx, repository, digest, None, error).await.map(FetchedBlob::Here)
-            }
-            here => here,
-        }
-    }
-
-    async fn mount_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<bool> {
-        self.registry.mount_blob(cx, repository, digest, from).await
-    }
-
-    async fn delete_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        self.registry.delete_blob(cx, repository, digest).await
     }
 }

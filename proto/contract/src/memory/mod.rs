@@ -1,5 +1,6 @@
 //! The shortest implementation of the contract: maps behind one mutex. Rare lookups scan them.
 
+mod admin;
 mod blobs;
 mod catalog;
 mod images;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use parking_lot::Mutex;
 use zot_contract::{
     CallContext, DESCRIBED_REFERRERS_MAX, MemoryRegistry, Registry, RegistryCall, RegistryError,
-    RegistryGate, RepositoryCall, Result,
+    RegistryGate, RegistryMethod, Result,
     suite::{
         SuiteClient,
         content::{CONFIG, ManifestBuilder, describe},
@@ -28,22 +28,15 @@ struct Faulty {
 
 impl RegistryGate for Faulty {
     fn admit(&self, _: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
-        if *self.has_no_tags.lock()
-            && matches!(call, RegistryCall::Repository(_, RepositoryCall::StatManifest))
-        {
+        if *self.has_no_tags.lock() && call.method == RegistryMethod::StatManifest {
             return Err(NO_ANSWER());
         }
-        let reads_stored = matches!(
-            call,
-            RegistryCall::Repository(
-                _,
-                RepositoryCall::DescribeImages | RepositoryCall::ListImages
-            )
-        );
+        let reads_stored =
+            matches!(call.method, RegistryMethod::DescribeImages | RegistryMethod::ListImages);
         if reads_stored && *self.is_elsewhere.lock() {
             return Ok(&self.nothing);
         }
-        let is_read = matches!(call, RegistryCall::Repository(_, RepositoryCall::ReadBlob));
+        let is_read = call.method == RegistryMethod::ReadBlob;
         match *self.fault.lock() {
             Some(fault) if is_read => Err(fault()),
             _ => Ok(&self.memory),

@@ -1,0 +1,43 @@
+//! The client for administration.
+
+use bytes::Bytes;
+use zot_contract::{Administration, CallContext, Result};
+use zot_oci::{Digest, RepositoryName};
+use zot_proto::v1;
+
+use super::RemoteRegistry;
+use crate::legacy_paths::{AdminClient, with_fallback};
+
+#[async_trait::async_trait]
+impl Administration for RemoteRegistry {
+    async fn answer_site(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        message: Bytes,
+    ) -> Result<Option<Bytes>> {
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let message = &v1::SiteMessage { context, repository, message };
+        let call = |mut client: AdminClient| async move {
+            client.answer_site(self.request(message.clone())).await
+        };
+        Ok(self.answer(with_fallback(&self.calls, call)).await?.answer)
+    }
+
+    async fn accept_image(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<()> {
+        let message = &v1::AcceptImageRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            digest: digest.to_string(),
+        };
+        let call = |mut client: AdminClient| async move {
+            client.accept_image(self.request(message.clone())).await
+        };
+        self.answer(with_fallback(&self.calls, call)).await.map(|v1::AcceptImageResponse {}| ())
+    }
+}

@@ -1,0 +1,91 @@
+//! The client for manifests.
+
+use zot_contract::{
+    CallContext, ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, PushedManifest,
+    RegistryError, Result, StoredManifest,
+};
+use zot_oci::{InvalidManifest, ManifestReference, RepositoryName};
+use zot_proto::v1::{self, lane_request::Kind as Question};
+
+use super::RemoteRegistry;
+use crate::MANIFEST_BYTES_MAX;
+
+#[async_trait::async_trait]
+impl Manifests for RemoteRegistry {
+    async fn stat_manifest(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+    ) -> Result<ManifestInfo> {
+        let message = v1::StatManifestRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            reference: reference.to_string(),
+        };
+        let call = async |request| self.manifests().stat_manifest(request).await;
+        Ok(self.often(message, Question::StatManifest, call).await?.try_into()?)
+    }
+
+    async fn get_manifest(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+    ) -> Result<StoredManifest> {
+        let message = v1::GetManifestRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            reference: reference.to_string(),
+            is_internal: cx.is_internal,
+        };
+        let call = async |request| self.manifests().get_manifest(request).await;
+        Ok(self.often(message, Question::GetManifest, call).await?.try_into()?)
+    }
+
+    async fn put_manifest(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        push: ManifestPush,
+    ) -> Result<PushedManifest> {
+        if push.bytes.len() > MANIFEST_BYTES_MAX {
+            return Err(too_large(push.bytes.len()));
+        }
+        let message = v1::PutManifestRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            push: Some(push.into()),
+        };
+        let patient = self.patient();
+        Ok(patient
+            .answer(patient.manifests().put_manifest(patient.request(message)))
+            .await?
+            .try_into()?)
+    }
+
+    async fn delete_manifest(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        collisions: ManifestCollisionPolicy,
+    ) -> Result<()> {
+        let message = v1::DeleteManifestRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            reference: reference.to_string(),
+            refuse_collisions: collisions == ManifestCollisionPolicy::Refused,
+        };
+        self.answer(self.manifests().delete_manifest(self.request(message)))
+            .await
+            .map(|v1::DeleteManifestResponse {}| ())
+    }
+}
+
+/// The configuration of a cluster allows no manifests of this size. The error is for callers
+/// without a configuration.
+fn too_large(bytes: usize) -> RegistryError {
+    let reason = format!("it has {bytes} bytes, and nodes accept at most {MANIFEST_BYTES_MAX}");
+    RegistryError::ManifestInvalid { reason: InvalidManifest::Schema { reason } }
+}

@@ -1,0 +1,34 @@
+//! The server for administration.
+
+use tonic::{Request, Response};
+use zot_proto::{
+    convert::{parse, required},
+    v1::{self, admin_service_server::AdminService},
+};
+
+use super::GrpcRegistry;
+use crate::status::{Answer, refusal};
+
+#[tonic::async_trait]
+impl AdminService for GrpcRegistry {
+    async fn answer_site(&self, request: Request<v1::SiteMessage>) -> Answer<v1::SiteAnswer> {
+        let asked = request.into_inner();
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let answer = self.registry.answer_site(&cx, &repository, asked.message).await;
+        Ok(Response::new(v1::SiteAnswer { answer: answer.map_err(|error| refusal(&error))? }))
+    }
+
+    async fn accept_image(
+        &self,
+        request: Request<v1::AcceptImageRequest>,
+    ) -> Answer<v1::AcceptImageResponse> {
+        let asked = request.into_inner();
+        let (repository, digest) =
+            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
+        let cx = required("context", asked.context)?;
+        let accepted = self.registry.accept_image(&cx, &repository, &digest).await;
+        accepted.map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::AcceptImageResponse {}))
+    }
+}

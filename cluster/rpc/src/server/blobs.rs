@@ -1,0 +1,126 @@
+//! The server for blobs.
+
+use bytes::Bytes;
+use futures::{StreamExt as _, future, stream};
+use tonic::{Request, Response};
+use zot_contract::{BlobBody, BlobUrl, FetchedBlob, RegistryError};
+use zot_oci::ByteRange;
+use zot_proto::{
+    convert::{parse, parse_optional, required},
+    v1::{self, blob_service_server::BlobService, read_blob_response::Part},
+};
+
+use super::{Answers, GrpcRegistry};
+use crate::{
+    PIECE_BYTES_MAX,
+    status::{Answer, Refusal, refusal},
+};
+
+#[tonic::async_trait]
+impl BlobService for GrpcRegistry {
+    type ReadBlobStream = Answers<v1::ReadBlobResponse>;
+
+    async fn stat_blob(
+        &self,
+        request: Request<v1::StatBlobRequest>,
+    ) -> Answer<v1::StatBlobResponse> {
+        let asked = request.into_inner();
+        let (repository, digest) =
+            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
+        let cx = required("context", asked.context)?;
+        let info = self
+            .registry
+            .stat_blob(&cx, &repository, &digest)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(info.into()))
+    }
+
+    async fn read_blob(
+        &self,
+        request: Request<v1::ReadBlobRequest>,
+    ) -> Answer<Self::ReadBlobStream> {
+        match self.fetch(request.into_inner()).await?.0 {
+            FetchedBlob::Here(body) => Ok(Response::new(messages(body))),
+            FetchedBlob::Elsewhere(url) => Ok(Response::new(elsewhere(&url))),
+        }
+    }
+
+    async fn mount_blob(
+        &self,
+        request: Request<v1::MountBlobRequest>,
+    ) -> Answer<v1::MountBlobResponse> {
+        let asked = request.into_inner();
+        let (repository, digest) =
+            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
+        let from = parse_optional("source of the mount", asked.from.as_deref())?;
+        let cx = required("context", asked.context)?;
+        let mounted = self
+            .registry
+            .mount_blob(&cx, &repository, &digest, from.as_ref())
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::MountBlobResponse { mounted }))
+    }
+
+    async fn delete_blob(
+        &self,
+        request: Request<v1::DeleteBlobRequest>,
+    ) -> Answer<v1::DeleteBlobResponse> {
+        let asked = request.into_inner();
+        let (repository, digest) =
+            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
+        let cx = required("context", asked.context)?;
+        self.registry
+            .delete_blob(&cx, &repository, &digest)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::DeleteBlobResponse {}))
+    }
+}
+
+impl GrpcRegistry {
+    /// Returns the requested blob or its URL, and the range to send.
+    pub(crate) async fn fetch(
+        &self,
+        asked: v1::ReadBlobRequest,
+    ) -> Result<(FetchedBlob, Option<ByteRange>), Refusal> {
+        let (repository, digest) =
+            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
+        let cx = required("context", asked.context)?;
+        let range = asked.range.map(TryInto::try_into).transpose()?;
+        let fetched = if asked.elsewhere && range.is_none() {
+            self.registry.fetch_blob(&cx, &repository, &digest).await
+        } else {
+            self.registry.read_blob(&cx, &repository, &digest, range).await.map(FetchedBlob::Here)
+        };
+        Ok((fetched.map_err(|error| refusal(&error))?, range))
+    }
+}
+
+/// Responds with the header of a blob, then with its bytes in pieces that fit a message.
+fn messages(body: BlobBody) -> Answers<v1::ReadBlobResponse> {
+    let header = Part::Header(v1::ReadBlobHeader { size: body.size });
+    let data = body.in_memory().flat_map(|bytes| stream::iter(pieces(bytes)));
+    let parts = stream::once(future::ready(Ok(header))).chain(data);
+    parts.map(|part| part.map(|part| v1::ReadBlobResponse { part: Some(part) })).boxed()
+}
+
+/// Responds with the URL of a blob.
+fn elsewhere(url: &BlobUrl) -> Answers<v1::ReadBlobResponse> {
+    let part = Part::Elsewhere(v1::BlobElsewhere { url: url.as_str().to_owned() });
+    stream::once(future::ready(Ok(v1::ReadBlobResponse { part: Some(part) }))).boxed()
+}
+
+fn pieces(bytes: Result<Bytes, RegistryError>) -> Vec<Result<Part, Refusal>> {
+    match bytes {
+        Ok(mut rest) => {
+            let mut pieces = Vec::with_capacity(rest.len().div_ceil(PIECE_BYTES_MAX));
+            while !rest.is_empty() {
+                pieces.push(Ok(Part::Data(rest.split_to(rest.len().min(PIECE_BYTES_MAX)))));
+            }
+            pieces
+        }
+        Err(error) => vec![Err(refusal(&error))],
+    }
+}

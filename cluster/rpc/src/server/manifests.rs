@@ -1,0 +1,82 @@
+//! The server for manifests.
+
+use tonic::{Request, Response};
+use zot_contract::{CallContext, ManifestCollisionPolicy};
+use zot_proto::{
+    convert::{parse, required},
+    v1::{self, manifest_service_server::ManifestService},
+};
+
+use super::GrpcRegistry;
+use crate::status::{Answer, refusal};
+
+#[tonic::async_trait]
+impl ManifestService for GrpcRegistry {
+    async fn stat_manifest(
+        &self,
+        request: Request<v1::StatManifestRequest>,
+    ) -> Answer<v1::ManifestInfo> {
+        let asked = request.into_inner();
+        let (repository, reference) =
+            (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
+        let cx = required("context", asked.context)?;
+        let info = self
+            .registry
+            .stat_manifest(&cx, &repository, &reference)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(info.into()))
+    }
+
+    async fn get_manifest(
+        &self,
+        request: Request<v1::GetManifestRequest>,
+    ) -> Answer<v1::StoredManifest> {
+        let asked = request.into_inner();
+        let (repository, reference) =
+            (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
+        let cx: CallContext = required("context", asked.context)?;
+        let cx = CallContext { is_internal: asked.is_internal, ..cx };
+        let manifest = self
+            .registry
+            .get_manifest(&cx, &repository, &reference)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(manifest.into()))
+    }
+
+    async fn put_manifest(
+        &self,
+        request: Request<v1::PutManifestRequest>,
+    ) -> Answer<v1::PushedManifest> {
+        let asked = request.into_inner();
+        let repository = parse("repository", &asked.repository)?;
+        let (cx, push) = (required("context", asked.context)?, required("manifest", asked.push)?);
+        let pushed = self
+            .registry
+            .put_manifest(&cx, &repository, push)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(pushed.into()))
+    }
+
+    async fn delete_manifest(
+        &self,
+        request: Request<v1::DeleteManifestRequest>,
+    ) -> Answer<v1::DeleteManifestResponse> {
+        let asked = request.into_inner();
+        let (repository, reference) =
+            (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
+        let cx = required("context", asked.context)?;
+        let collisions = if asked.refuse_collisions {
+            ManifestCollisionPolicy::Refused
+        } else {
+            ManifestCollisionPolicy::Accepted
+        };
+        self.registry
+            .delete_manifest(&cx, &repository, &reference, collisions)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::DeleteManifestResponse {}))
+    }
+}
