@@ -23,7 +23,11 @@ pub(crate) fn size(bytes: u64) -> String {
 
 /// A number of things, like `1 blob` or `2 blobs`.
 pub(crate) fn count(number: usize, thing: &str) -> String {
-    if number == 1 { format!("1 {thing}") } else { format!("{number} {thing}s") }
+    match thing.strip_suffix("ry") {
+        _ if number == 1 => format!("1 {thing}"),
+        Some(stem) => format!("{number} {stem}ries"),
+        None => format!("{number} {thing}s"),
+    }
 }
 
 /// How long ago a time was, in its largest unit.
@@ -54,6 +58,15 @@ pub(crate) fn duration(duration: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_thing_is_singular() {
+        assert_eq!(
+            [count(1, "repository"), count(0, "repository")],
+            ["1 repository", "0 repositories"]
+        );
+        assert_eq!(count(2, "key"), "2 keys");
+    }
 
     #[test]
     fn sizes_have_two_or_three_digits() {

@@ -139,7 +139,8 @@ fn draw(finished: &FinishedBackup) -> String {
         removed,
     } = finished;
     let mut text = format!(
-        "backup {backup} has {repositories} repositories with {} and {}\n",
+        "backup {backup} has {} with {} and {}\n",
+        count(*repositories, "repository"),
         count(*tags, "tag"),
         size(*bytes)
     );

@@ -148,11 +148,11 @@ fn part_size(text: &str) -> Result<NonZeroU64, &'static str> {
 fn draw(finished: &FinishedExport, is_dry_run: bool) -> String {
     let FinishedExport { repositories, unchanged_tags, sparse_indexes, files, .. } = finished;
     let mut text = format!(
-        "{} {} and {} of {repositories} {}: {}\n",
+        "{} {} and {} of {}: {}\n",
         if is_dry_run { "would export" } else { "exported" },
         count(finished.tags, "tag"),
         count(finished.referrers, "referrer"),
-        if *repositories == 1 { "repository" } else { "repositories" },
+        count(*repositories, "repository"),
         size(finished.bytes),
     );
     if let [first, .., last] = files.as_slice() {

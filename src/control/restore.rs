@@ -97,10 +97,10 @@ fn draw(mut restored: Vec<RestoredRepository>, is_dry_run: bool) -> String {
     let some = numbers.into_iter().filter(|(number, _)| *number > 0);
     let some: Vec<String> = some.map(|(number, thing)| count(number, thing)).collect();
     let what = if some.is_empty() { "nothing".to_owned() } else { some.join(", ") };
-    let all = restored.len();
+    let all = count(restored.len(), "repository");
     let changed = restored.iter().filter(is_changed).count();
     text += &format!(
-        "{} {what} in {changed} of {all} repositories\n",
+        "{} {what} in {changed} of {all}\n",
         if is_dry_run { "would restore" } else { "restored" }
     );
     if let repaired @ 1.. = sum(|it| it.repaired) {

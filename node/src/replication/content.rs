@@ -62,7 +62,14 @@ impl<'a> ChangeFetch<'a> {
         Box::pin(async move {
             let bytes = self.replicator.manifest_bytes(self.site, self.repository, &digest).await?;
             let origin = ManifestOrigin::Registry;
-            let push = ManifestPush { digest, tags: Vec::new(), media_type, bytes, origin };
+            let push = ManifestPush {
+                digest,
+                tags: Vec::new(),
+                media_type,
+                bytes,
+                origin,
+                original: None,
+            };
             let manifest = push.parse().map_err(PeerError::failed)?;
             let blobs = manifest.blobs.iter().map(|blob| self.blob(blob.clone()).boxed());
             let children =

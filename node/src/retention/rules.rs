@@ -72,19 +72,19 @@ impl KeepRules {
             images
                 .iter()
                 .enumerate()
-                .map(|(place, image)| last_pull(place, image, known))
+                .map(|(place, image)| last_pull(place, image, &known.of(image)))
                 .collect(),
         );
         let pushed = later(
             images
                 .iter()
                 .enumerate()
-                .map(|(place, image)| last_push(place, image, known))
+                .map(|(place, image)| last_push(place, image, &known.of(image)))
                 .collect(),
         );
         let judged = images.iter().zip(pulled.into_iter().zip(pushed));
-        let rules =
-            judged.map(|(image, (pulled, pushed))| self.keeping(image, known, pulled, pushed));
+        let rules = judged
+            .map(|(image, (pulled, pushed))| self.keeping(image, &known.of(image), pulled, pushed));
         rules
             .map(|rule| {
                 rule.map_or_else(

@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use proptest::prelude::*;
 use zot_config::Config;
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{ImageTimes, KnownTimes, RetentionDecision, RetentionRules as _};
+use zot_storage::{ImageArrival, ImageTimes, KnownTimes, RetentionDecision, RetentionRules as _};
 
 use super::{RetentionPolicies, rules::KeepRules};
 
@@ -29,6 +29,7 @@ fn image(tag: &str, pushed: u64, pulled: Option<u64>) -> ImageTimes {
         digest: Digest::sha256(tag.as_bytes()),
         pushed_unix_ms: NOW - pushed * HOUR,
         pulled_unix_ms: pulled.map(|pulled| NOW - pulled * HOUR),
+        arrival: None,
     }
 }
 
@@ -124,6 +125,29 @@ fn the_reason_says_when_a_time_is_unknown() {
     let rule = "retained by mostRecentlyPushedCount:2 policy";
     let assumed = format!("{rule} (push time unknown)");
     assert_eq!(reasons, [&assumed, &assumed, rule]);
+}
+
+#[test]
+fn an_image_of_another_registry_has_its_push_time_and_no_earlier_pulls() {
+    // The store is newer than the pushes.
+    let since = NOW - 5 * HOUR;
+    let known = KnownTimes { tags_since_unix_ms: since, pulls_since_unix_ms: since, ..KNOWN };
+    let kept = |rule: &str, is_push_time_exact| {
+        let rules = policies(&format!(
+            r#"{{"policies": [{{"repositories": ["**"], "keepTags": [{{{rule}}}]}}]}}"#
+        ));
+        let arrival = Some(ImageArrival { unix_ms: NOW - HOUR, is_push_time_exact });
+        let tags = [("1.10", 10), ("1.8", 30), ("1.9", 20)];
+        let tags = tags.map(|(tag, pushed)| ImageTimes { arrival, ..image(tag, pushed, None) });
+        let verdicts = rules.judge_tags(&name("app"), &tags, &known);
+        verdicts.iter().map(|verdict| verdict.keeps).collect::<Vec<_>>()
+    };
+    for rule in [r#""mostRecentlyPushedCount": 2"#, r#""pushedWithin": "25h""#] {
+        assert_eq!((kept(rule, true), kept(rule, false)), (vec![true, false, true], vec![true; 3]));
+    }
+    assert_eq!(kept(r#""mostRecentlyPulledCount": 1"#, true), [true; 3]);
+    assert_eq!(kept(r#""pulledWithin": "2h""#, true), [true; 3]);
+    assert_eq!(kept(r#""pulledWithin": "1h""#, true), [false; 3]);
 }
 
 #[test]

@@ -287,6 +287,7 @@ impl ImageScanner {
             media_type: media_types::OCI_MANIFEST,
             bytes: bytes.into(),
             origin: ManifestOrigin::Client,
+            original: None,
         };
         engine.put_manifest(&cx, image.repository, push).await?;
         Ok(())

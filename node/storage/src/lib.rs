@@ -70,7 +70,7 @@ pub use identity::{StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_im
 pub use layout::{BlobAddress, BlobKey};
 pub use local::{LocalEngine, LocalOptions};
 pub use lock::DirectoryLock;
-pub use metadata::{FORMAT, FormatCheck};
+pub use metadata::{FORMAT, FormatCheck, rows::ImageArrival};
 pub use projection::Mine;
 pub use quota::{QuotaCounters, QuotaUsage, RepositoryLimit, SpaceQuota};
 pub use rebuild::{Progress, RebuildResult, show_all};

@@ -18,19 +18,22 @@ pub struct PageRequest<T = Arc<str>> {
     pub after: Option<T>,
     /// The most entries on the result page; at most [`PAGE_ENTRIES_MAX`].
     pub entries_max: usize,
+    /// Whether [`Images::list_images`](crate::Images::list_images) lists manifests instead of tags.
+    /// Other lists ignore it.
+    pub by_digest: bool,
 }
 
 impl<T> PageRequest<T> {
     /// Requests the first `entries_max` entries.
     pub fn first(entries_max: usize) -> Self {
-        Self { after: None, entries_max }
+        Self { after: None, entries_max, by_digest: false }
     }
 }
 
 impl PageRequest {
     /// Requests the `entries_max` entries after `entry`.
     pub fn after(entry: &str, entries_max: usize) -> Self {
-        Self { after: Some(entry.into()), entries_max }
+        Self { after: Some(entry.into()), ..Self::first(entries_max) }
     }
 }
 

@@ -41,6 +41,30 @@ pub struct TaggedImage {
     pub pulled_unix_ms: u64,
     /// The user who did it; empty if unknown.
     pub pulled_by: String,
+    /// Whether the push time is known, instead of estimated as after a rebuild.
+    pub is_push_time_exact: bool,
+    /// When an import, a restore or replication stored it here; zero if it was pushed here.
+    pub arrived_unix_ms: u64,
+    /// Whether the manifest stays without a tag. Only a list of manifests says so.
+    pub is_pinned: bool,
+}
+
+impl TaggedImage {
+    /// Describes a tag of which nothing else is known.
+    pub fn new(tag: Tag, digest: Digest) -> Self {
+        Self {
+            tag,
+            digest,
+            pushed_unix_ms: 0,
+            pushed_by: String::new(),
+            pulls: 0,
+            pulled_unix_ms: 0,
+            pulled_by: String::new(),
+            is_push_time_exact: false,
+            arrived_unix_ms: 0,
+            is_pinned: false,
+        }
+    }
 }
 
 /// An earlier value of a tag.

@@ -55,8 +55,8 @@ pub use images::{
     described_referrer,
 };
 pub use manifests::{
-    ManifestCollisionPolicy, ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest,
-    SITE_MESSAGE_BYTES_MAX, StoredManifest, TagPush, TagRule,
+    ManifestCollisionPolicy, ManifestInfo, ManifestOrigin, ManifestPush, OriginalPush,
+    PushedManifest, SITE_MESSAGE_BYTES_MAX, StoredManifest, TagPush, TagRule,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use memory::MemoryRegistry;

@@ -22,6 +22,20 @@ pub struct ManifestPush {
     pub bytes: Bytes,
     /// Its origin. This decides which rules it has to follow.
     pub origin: ManifestOrigin,
+    /// Its push at the registry that it comes from, in an import or a restore. No request of a
+    /// client has one.
+    pub original: Option<OriginalPush>,
+}
+
+/// The push of an image at the registry that it comes from. Retention goes by its time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OriginalPush {
+    /// Its time, in milliseconds since the Unix epoch. A time in the future is unknown.
+    pub unix_ms: u64,
+    /// Whether that registry knew the time, instead of estimating it.
+    pub is_exact: bool,
+    /// Whether clients pin the image by its digest, so that it stays without a tag.
+    pub is_pinned: bool,
 }
 
 impl ManifestPush {

@@ -31,6 +31,11 @@ impl Tag {
         &self.0
     }
 
+    /// Writes a digest as a tag, as the referrers tag schema does: with at most 64 digits.
+    pub fn of_digest(digest: &Digest) -> Self {
+        Self(format!("{}-{:.64}", digest.algorithm(), digest.hex()).into())
+    }
+
     /// Returns the digest that the tag names, if it has the form `sha256-HEX` or `blake3-HEX`, with
     /// or without one of cosign's endings. Other digests are longer, and tags have only a part.
     ///

@@ -13,6 +13,7 @@ impl<T: ToString> From<&PageRequest<T>> for v1::PageRequest {
         Self {
             after: page.after.as_ref().map(T::to_string),
             entries_max: u64::try_from(page.entries_max).unwrap_or(u64::MAX),
+            by_digest: page.by_digest,
         }
     }
 }
@@ -22,6 +23,7 @@ impl From<v1::PageRequest> for PageRequest {
         Self {
             after: wire.after.map(Into::into),
             entries_max: usize::try_from(wire.entries_max).unwrap_or(usize::MAX),
+            by_digest: wire.by_digest,
         }
     }
 }
@@ -30,8 +32,8 @@ impl TryFrom<v1::PageRequest> for PageRequest<Digest> {
     type Error = MalformedMessage;
 
     fn try_from(wire: v1::PageRequest) -> Result<Self, MalformedMessage> {
-        let PageRequest { after, entries_max } = wire.into();
-        Ok(Self { after: parse_optional("after", after.as_deref())?, entries_max })
+        let PageRequest { after, entries_max, by_digest } = wire.into();
+        Ok(Self { after: parse_optional("after", after.as_deref())?, entries_max, by_digest })
     }
 }
 

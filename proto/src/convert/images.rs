@@ -15,6 +15,9 @@ impl From<TaggedImage> for v1::TaggedImage {
             pulls,
             pulled_unix_ms,
             pulled_by,
+            is_push_time_exact,
+            arrived_unix_ms,
+            is_pinned,
         } = image;
         Self {
             tag: tag.to_string(),
@@ -24,6 +27,9 @@ impl From<TaggedImage> for v1::TaggedImage {
             pulls,
             pulled_unix_ms,
             pulled_by,
+            is_push_time_exact,
+            arrived_unix_ms,
+            is_pinned,
         }
     }
 }
@@ -40,6 +46,9 @@ impl TryFrom<v1::TaggedImage> for TaggedImage {
             pulls,
             pulled_unix_ms,
             pulled_by,
+            is_push_time_exact,
+            arrived_unix_ms,
+            is_pinned,
         } = wire;
         Ok(Self {
             tag: parse("tag", &tag)?,
@@ -49,6 +58,9 @@ impl TryFrom<v1::TaggedImage> for TaggedImage {
             pulls,
             pulled_unix_ms,
             pulled_by,
+            is_push_time_exact,
+            arrived_unix_ms,
+            is_pinned,
         })
     }
 }

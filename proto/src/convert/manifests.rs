@@ -1,7 +1,8 @@
 //! Manifests, on the wire.
 
 use zot_contract::{
-    ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest, StoredManifest, TagPush, TagRule,
+    ManifestInfo, ManifestOrigin, ManifestPush, OriginalPush, PushedManifest, StoredManifest,
+    TagPush, TagRule,
 };
 
 use super::{MalformedMessage, parse, parse_optional, required};
@@ -24,6 +25,9 @@ impl From<ManifestPush> for v1::ManifestPush {
             media_type: push.media_type.to_string(),
             content: push.bytes,
             from_registry: push.origin == ManifestOrigin::Registry,
+            original: push.original.map(|OriginalPush { unix_ms, is_exact, is_pinned }| {
+                v1::OriginalPush { unix_ms, is_exact, is_pinned }
+            }),
         }
     }
 }
@@ -51,6 +55,9 @@ impl TryFrom<v1::ManifestPush> for ManifestPush {
             } else {
                 ManifestOrigin::Client
             },
+            original: wire.original.map(|v1::OriginalPush { unix_ms, is_exact, is_pinned }| {
+                OriginalPush { unix_ms, is_exact, is_pinned }
+            }),
         })
     }
 }

@@ -97,6 +97,7 @@ fn manifest_push() -> v1::ManifestPush {
         media_type: "a/b".to_owned(),
         content: "{}".into(),
         from_registry: true,
+        original: Some(v1::OriginalPush { unix_ms: 1, is_exact: true, is_pinned: true }),
     }
 }
 
@@ -191,7 +192,7 @@ proptest! {
         survives(&context(), &edits, |cx: &CallContext| cx.into())?;
         survives(&manifest_push(), &edits, |push: &ManifestPush| push.clone().into())?;
         survives(&v1::ByteRange { first: 3, last: 300 }, &edits, |range: &ByteRange| (*range).into())?;
-        let page = v1::PageRequest { after: Some(digest()), entries_max: 100 };
+        let page = v1::PageRequest { after: Some(digest()), entries_max: 100, by_digest: true };
         survives(&page, &edits, |page: &PageRequest| page.into())?;
         survives(&page, &edits, |page: &PageRequest<Digest>| page.into())?;
         let header = v1::ChunkHeader { context: Some(context()), repository: "a".to_owned(), upload: id(), at: Some(7), length: Some(9) };

@@ -1094,6 +1094,9 @@ pub struct PageRequest {
     pub after: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, tag = "2")]
     pub entries_max: u64,
+    /// Whether ListImages lists manifests instead of tags.
+    #[prost(bool, tag = "3")]
+    pub by_digest: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRepositoriesRequest {
@@ -3272,6 +3275,13 @@ pub struct TaggedImage {
     /// Empty if unknown.
     #[prost(string, tag = "7")]
     pub pulled_by: ::prost::alloc::string::String,
+    #[prost(bool, tag = "8")]
+    pub is_push_time_exact: bool,
+    /// Zero if it was pushed to this registry.
+    #[prost(uint64, tag = "9")]
+    pub arrived_unix_ms: u64,
+    #[prost(bool, tag = "10")]
+    pub is_pinned: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPastTagsRequest {
@@ -3954,6 +3964,21 @@ pub struct ManifestPush {
     /// Whether an upstream serves it, so that the rules for pushes do not apply.
     #[prost(bool, tag = "7")]
     pub from_registry: bool,
+    /// Only in an import.
+    #[prost(message, optional, tag = "8")]
+    pub original: ::core::option::Option<OriginalPush>,
+}
+/// The push of an image at the registry that it comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OriginalPush {
+    #[prost(uint64, tag = "1")]
+    pub unix_ms: u64,
+    /// Whether that registry knew the time.
+    #[prost(bool, tag = "2")]
+    pub is_exact: bool,
+    /// Whether the image stays without a tag.
+    #[prost(bool, tag = "3")]
+    pub is_pinned: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PushedManifest {

@@ -68,7 +68,7 @@ pub async fn with_all_signatures(
     for _ in 0..PAGES_MAX {
         let room = (DESCRIBED_REFERRERS_MAX + ADDED_MAX).saturating_sub(referrers.len());
         let Some(after) = last.filter(|_| room > 0) else { break };
-        let request = PageRequest { after: Some(after), entries_max: PAGE_ENTRIES_MAX };
+        let request = PageRequest { after: Some(after), ..PageRequest::first(PAGE_ENTRIES_MAX) };
         let page = registry.list_referrers(cx, repository, image, &request).await?;
         last = page.entries.last().filter(|_| page.more).map(|last| last.digest);
         let signatures =

@@ -122,6 +122,7 @@ async fn a_manifest_that_fits_no_message_is_refused_before_it_is_sent() {
         media_type,
         bytes,
         origin: ManifestOrigin::Client,
+        original: None,
     };
     let refused =
         wire.remote.put_manifest(&CallContext::internal(), &"a".parse().unwrap(), push).await;

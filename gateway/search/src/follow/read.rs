@@ -282,15 +282,7 @@ impl ImageSearch {
             .await?;
         self.verify(name, &signature_tags(&next.entries), &mut manifests, &mut flaws).await?;
         let tag = "untagged".parse().map_err(RegistryError::internal)?;
-        let image = TaggedImage {
-            tag,
-            digest,
-            pushed_unix_ms: 0,
-            pushed_by: String::new(),
-            pulls: 0,
-            pulled_unix_ms: 0,
-            pulled_by: String::new(),
-        };
+        let image = TaggedImage::new(tag, digest);
         let mut repository = IndexedRepository::new(vec![image], manifests);
         repository.is_of_untagged = true;
         repository.link_manifests();

@@ -41,13 +41,10 @@ fn repository_on(base: fn(u64) -> u64, numbers: &[u64]) -> IndexedRepository {
         )
     };
     let image = |(at, number): (usize, &u64)| TaggedImage {
-        tag: format!("v{at}").parse().unwrap(),
-        digest: digest(*number),
         pushed_unix_ms: 1,
-        pushed_by: String::new(),
         pulls: 1,
         pulled_unix_ms: 1,
-        pulled_by: String::new(),
+        ..TaggedImage::new(format!("v{at}").parse().unwrap(), digest(*number))
     };
     let manifests: HashMap<_, _> = numbers.iter().copied().map(found).collect();
     IndexedRepository::new(numbers.iter().enumerate().map(image).collect(), manifests)

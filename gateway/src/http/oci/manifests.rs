@@ -92,7 +92,14 @@ pub(crate) async fn put(
         ManifestReference::Tag(_) => digest_of(bytes.clone()).await?,
         ManifestReference::Digest(digest) => *digest,
     };
-    let push = ManifestPush { digest, tags, media_type, bytes, origin: ManifestOrigin::Client };
+    let push = ManifestPush {
+        digest,
+        tags,
+        media_type,
+        bytes,
+        origin: ManifestOrigin::Client,
+        original: None,
+    };
     let pushed =
         call.registry.put_manifest(call.cx, repository, push).await.map_err(
             |error| match error {

@@ -41,8 +41,12 @@ pub(crate) async fn list(
     let query = call.query()?;
     let wanted: Vec<&str> = query.all(FILTER).filter(|wanted| !wanted.is_empty()).collect();
     let paging = ListPaging::of(call)?.filtered(FILTER, &wanted);
-    let PageRequest { after, entries_max } = paging.request();
-    let request = PageRequest { after: after.map(|after| after.parse()).transpose()?, entries_max };
+    let PageRequest { after, entries_max, by_digest } = paging.request();
+    let request = PageRequest {
+        after: after.map(|after| after.parse()).transpose()?,
+        entries_max,
+        by_digest,
+    };
     let listed = match wanted.is_empty() {
         true => all(call, repository, subject, &request).await?,
         false => of_types(call, repository, subject, request, &wanted).await?,

@@ -179,7 +179,8 @@ impl ControlExecutor {
         {
             let users =
                 default.engine.restore_users(files.as_ref(), &backup, request.options()).await?;
-            answers.remark(format!("{changes} {users} users of the backup {name}")).await?;
+            let noun = if users == 1 { "user" } else { "users" };
+            answers.remark(format!("{changes} {users} {noun} of the backup {name}")).await?;
         }
         Ok(())
     }

@@ -26,7 +26,10 @@ use crate::{
     ContentStore, Error, Result,
     metadata::{
         MetadataStore, Row, RowKey, RowRange,
-        rows::{BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, TagRow},
+        rows::{
+            BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, SchemaRow, TagRow,
+            is_push_time_exact,
+        },
     },
 };
 
@@ -39,6 +42,8 @@ struct RepositoryListing<'a> {
     rows: &'a dyn MetadataStore,
     name: &'a RepositoryName,
     parts: &'a Sender<ContentPart>,
+    /// The time from which on the store knows when images were pushed to it.
+    tags_since_unix_ms: u64,
     /// The manifests that were listed.
     manifests: HashSet<Digest>,
     /// Content that listed indexes name.
@@ -58,6 +63,8 @@ impl ContentStore {
     ) -> Result<()> {
         let snapshot = self.metadata.snapshot().await?;
         let rows = snapshot.as_deref().unwrap_or(self.metadata.as_ref());
+        let schema = rows.get(&RowKey::Schema).await?.map(|row| row.read(&RowKey::Schema));
+        let SchemaRow { tags_since_unix_ms, .. } = schema.transpose()?.unwrap_or_default();
         let mut after = None;
         loop {
             let users = rows.scan(&RowRange::Users(after.take()), PAGE).await?;
@@ -87,6 +94,7 @@ impl ContentStore {
                         rows,
                         name: &name,
                         parts,
+                        tags_since_unix_ms,
                         manifests: HashSet::new(),
                         children: HashSet::new(),
                     };
@@ -176,6 +184,8 @@ impl RepositoryListing<'_> {
             unix_ms: row.pushed_unix_ms,
             user: row.pushed_by.clone(),
             is_copied: row.provenance() == ImageOrigin::Copied,
+            is_exact: is_push_time_exact(row.pushed_unix_ms, row.arrival, self.tags_since_unix_ms),
+            is_pinned: row.is_pinned,
         };
         let bytes = KeptBytes::of(row.location(), &row.inline, &row.place);
         send(self.parts, ContentPart::Manifest { content, pushed, bytes }).await
@@ -202,6 +212,12 @@ impl RepositoryListing<'_> {
                     unix_ms: tagged.pushed_unix_ms,
                     user: tagged.pushed_by,
                     is_copied,
+                    is_exact: is_push_time_exact(
+                        tagged.pushed_unix_ms,
+                        tagged.arrival,
+                        self.tags_since_unix_ms,
+                    ),
+                    is_pinned: false,
                 };
                 return send(self.parts, ContentPart::Tag { tag, manifest, pushed }).await;
             }

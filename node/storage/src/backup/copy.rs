@@ -409,9 +409,10 @@ impl GatheredRepository {
             if tags.is_empty() {
                 entries.push(pushed.annotate(&content, None));
             }
-            entries.extend(
-                tags.into_iter().map(|(tag, pushed)| pushed.annotate(&content, Some(tag.as_str()))),
-            );
+            entries.extend(tags.into_iter().map(|(tag, of_tag)| {
+                PushOrigin { is_pinned: pushed.is_pinned, ..of_tag }
+                    .annotate(&content, Some(tag.as_str()))
+            }));
         }
         (self.name, RepositoryRecord::new(entries, self.blobs.into_values().collect()))
     }

@@ -30,6 +30,11 @@ const PUSHED: &str = "dev.zotregistry.backup.pushed";
 const PUSHED_BY: &str = "dev.zotregistry.backup.pushed-by";
 const COPIED: &str = "dev.zotregistry.backup.copied";
 
+/// The annotations that say that the push time is no estimate, and that the manifest stays without a
+/// tag.
+const EXACT: &str = "dev.zotregistry.backup.pushed-exact";
+const PINNED: &str = "dev.zotregistry.backup.pinned";
+
 /// The media type of content whose type does not matter.
 pub(super) const BYTES: &str = "application/octet-stream";
 
@@ -182,6 +187,12 @@ pub struct PushOrigin {
     pub user: String,
     /// Whether it was copied from an upstream.
     pub is_copied: bool,
+    /// Whether the time is known, instead of estimated. Earlier releases do not say.
+    #[serde(default)]
+    pub is_exact: bool,
+    /// Whether the manifest stays without a tag.
+    #[serde(default)]
+    pub is_pinned: bool,
 }
 
 impl PushOrigin {
@@ -197,8 +208,9 @@ impl PushOrigin {
         if !self.user.is_empty() {
             add(PUSHED_BY, self.user.clone());
         }
-        if self.is_copied {
-            add(COPIED, true.to_string());
+        let flags = [(COPIED, self.is_copied), (EXACT, self.is_exact), (PINNED, self.is_pinned)];
+        for (name, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+            add(name, true.to_string());
         }
         entry
     }
@@ -212,6 +224,8 @@ impl PushOrigin {
             unix_ms: crate::wall::unix_ms(time),
             user: annotation(PUSHED_BY).to_owned(),
             is_copied: annotation(COPIED) == "true",
+            is_exact: annotation(EXACT) == "true",
+            is_pinned: annotation(PINNED) == "true",
         }
     }
 }

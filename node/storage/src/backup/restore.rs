@@ -17,7 +17,7 @@ use zot_contract::{
     Blobs as _, CallContext, CallSubject, RequestId, UploadChunk, Uploads as _, UserName,
 };
 use zot_macros::boxed;
-use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
+use zot_oci::{Descriptor, Digest, Manifest, RepositoryName, Tag};
 
 use super::{
     BackupFiles, BackupRecord, PushOrigin, RepositoryRecord,
@@ -32,10 +32,7 @@ use crate::{
     error::chain,
     metadata::{
         CommitOutcome, RowCondition, RowKey, Transaction,
-        rows::{
-            PullsRow,
-            user::{UserRow, record},
-        },
+        rows::user::{UserRow, record},
     },
     scrub::ContentPresence,
 };
@@ -332,18 +329,6 @@ impl RepositoryRestore<'_> {
             .await?;
         if let Some(tag) = tag.filter(|_| is_pushed) {
             tracing::info!(target: AUDITED, repository = %self.name, %tag, digest = %manifest.digest, "restored a tag from a backup");
-            // Otherwise a policy that keeps what is pulled would take it for unused.
-            let mut pulled = Transaction::new();
-            let row = PullsRow {
-                last_unix_ms: self.engine.content.wall.unix_ms(),
-                ..PullsRow::default()
-            };
-            pulled.put(
-                RowKey::Pulls(self.name.clone(), ManifestReference::Tag(tag.clone())),
-                RowCondition::Absent,
-                row.encode_to_vec(),
-            );
-            self.engine.content.metadata.commit(pulled).await?;
         }
         Ok(is_pushed)
     }

@@ -166,7 +166,7 @@ impl GarbageCollector {
         let used: HashMap<Digest, u64> = tags
             .iter()
             .flat_map(|(.., tagged, pulled, all, _)| {
-                all.iter().map(|digest| (*digest, tagged.pushed_unix_ms.max(pulled.unwrap_or(0))))
+                all.iter().map(|digest| (*digest, tagged.stored_unix_ms().max(pulled.unwrap_or(0))))
             })
             .collect();
         let former = self.content.former_tags(name).await?;
@@ -181,7 +181,7 @@ impl GarbageCollector {
                 inventory.hold(&blobs);
                 continue;
             }
-            let own = used.get(&digest).copied().unwrap_or(tagged.pushed_unix_ms);
+            let own = used.get(&digest).copied().unwrap_or(tagged.stored_unix_ms());
             let is_attachment = manifests.get(&digest).is_some_and(|needs| needs.is_attachment);
             let subject =
                 tag.digest_in_name().filter(|subject| is_attachment && *subject != digest);

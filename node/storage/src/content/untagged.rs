@@ -45,6 +45,7 @@ impl ContentStore {
                         digest: *digest,
                         pushed_unix_ms: row.pushed_unix_ms,
                         pulled_unix_ms: None,
+                        arrival: row.arrival,
                     }),
                     // No client can pull a damaged manifest.
                     Ok(_) | Err(Error::Damaged { .. }) => {}

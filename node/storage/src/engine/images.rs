@@ -7,7 +7,7 @@ use zot_contract::{
     DESCRIBED_REFERRERS_MAX, DESCRIPTIONS_BYTES_MAX, DescribedImage, Images, ListPage,
     PAST_TAGS_MAX, PageRequest, PastTag, RegistryError, Result, TaggedImage, described_referrer,
 };
-use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName, Tag};
+use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
 use super::Engine;
 use crate::{
@@ -15,13 +15,19 @@ use crate::{
     content::referring_manifest,
     metadata::{
         Row, RowKey, RowRange,
-        rows::{BlobRow, BytesLocation, FindingsRow, LinkRow, ManifestRow, PullsRow, TagRow},
+        rows::{
+            BlobRow, BytesLocation, FindingsRow, ImageArrival, LinkRow, ManifestRow, PullsRow,
+            SchemaRow, TagRow, is_push_time_exact,
+        },
     },
 };
 
 /// The most result pages of earlier values of tags that one request reads. The newest may be
 /// missing in a repository with more.
 const PAST_PAGES_MAX: usize = 16;
+
+/// The most manifests on a result page. A row may have 16 KiB.
+const MANIFESTS_MAX: usize = 500;
 
 /// Images described at a time. Each may read its content from a remote store.
 const AT_A_TIME: usize = 16;
@@ -34,47 +40,38 @@ impl Images for Engine {
         repository: &RepositoryName,
         page: &PageRequest,
     ) -> Result<ListPage<TaggedImage>> {
-        let scan = RowRange::Tags(repository.clone(), page.after.as_deref().map(str::to_owned));
-        let mut rows =
-            self.content.metadata.scan(&scan, page.entries_max.saturating_add(1)).await?;
+        let (after, name) = (page.after.as_deref(), repository.clone());
+        let (scan, entries_max) = if page.by_digest {
+            let after = after.map(str::parse).transpose().map_err(RegistryError::internal)?;
+            (RowRange::Manifests(name, after), page.entries_max.min(MANIFESTS_MAX))
+        } else {
+            (RowRange::Tags(name, after.map(str::to_owned)), page.entries_max)
+        };
+        let mut rows = self.content.metadata.scan(&scan, entries_max.saturating_add(1)).await?;
         if rows.is_empty() && !self.repository_exists(repository).await? {
             return Err(RegistryError::NameUnknown { repository: repository.clone() });
         }
-        let more = rows.len() > page.entries_max;
-        rows.truncate(page.entries_max);
-        let tags = rows
-            .iter()
-            .map(|(key, row)| row.read::<TagRow>(key))
-            .collect::<crate::Result<Vec<_>>>()?;
-        let digests = tags
-            .iter()
-            .map(|tag| Digest::try_from(&tag.digest))
-            .collect::<crate::Result<Vec<_>>>()?;
-        let pulls: Vec<RowKey> = digests
-            .iter()
-            .map(|digest| RowKey::Pulls(repository.clone(), ManifestReference::Digest(*digest)))
-            .collect();
-        let pulls = pulls
-            .iter()
-            .zip(self.content.metadata.get_many(&pulls).await?)
-            .map(|(key, row)| row.map(|row| row.read::<PullsRow>(key)));
-        let mut entries = Vec::with_capacity(tags.len());
-        for (((key, _), tag), (digest, pulls)) in
-            rows.into_iter().zip(tags).zip(digests.into_iter().zip(pulls))
-        {
-            let pulls = pulls.transpose()?.unwrap_or_default();
-            if let RowKey::Tag(_, name) = key {
-                let (pushed_unix_ms, pushed_by) = (tag.pushed_unix_ms, tag.pushed_by);
-                entries.push(TaggedImage {
-                    tag: name,
-                    digest,
-                    pushed_unix_ms,
-                    pushed_by,
-                    pulls: pulls.count,
-                    pulled_unix_ms: pulls.last_unix_ms,
-                    pulled_by: pulls.last_by,
-                });
-            }
+        let more = rows.len() > entries_max;
+        rows.truncate(entries_max);
+        let listed = rows.into_iter().filter_map(|(key, row)| listed_image(&key, &row).transpose());
+        let listed = listed.collect::<crate::Result<Vec<_>>>()?;
+        let keys =
+            listed.iter().map(|(image, _)| RowKey::Pulls(repository.clone(), image.digest.into()));
+        let keys: Vec<RowKey> = keys.chain([RowKey::Schema]).collect();
+        let mut rows = self.content.metadata.get_many(&keys).await?;
+        let schema = rows.pop().flatten().map(|row| row.read::<SchemaRow>(&RowKey::Schema));
+        let since = schema.transpose()?.unwrap_or_default().tags_since_unix_ms;
+        let mut entries = Vec::with_capacity(listed.len());
+        for (((image, arrival), key), row) in listed.into_iter().zip(&keys).zip(rows) {
+            let pulls: PullsRow = row.map(|row| row.read(key)).transpose()?.unwrap_or_default();
+            entries.push(TaggedImage {
+                pulls: pulls.count,
+                pulled_unix_ms: pulls.last_unix_ms,
+                pulled_by: pulls.last_by,
+                is_push_time_exact: is_push_time_exact(image.pushed_unix_ms, arrival, since),
+                arrived_unix_ms: arrival.map_or(0, |arrival| arrival.unix_ms),
+                ..image
+            });
         }
         Ok(ListPage { entries, more })
     }
@@ -169,6 +166,27 @@ impl Images for Engine {
         }
         Ok(images)
     }
+}
+
+/// Reads the row of a tag or a manifest.
+fn listed_image(
+    key: &RowKey,
+    row: &Row,
+) -> crate::Result<Option<(TaggedImage, Option<ImageArrival>)>> {
+    Ok(Some(match key {
+        RowKey::Tag(_, tag) => {
+            let TagRow { digest, pushed_unix_ms, pushed_by, arrival, .. } = row.read(key)?;
+            let image = TaggedImage::new(tag.clone(), Digest::try_from(&digest)?);
+            (TaggedImage { pushed_unix_ms, pushed_by, ..image }, arrival)
+        }
+        RowKey::Manifest(_, digest) => {
+            let ManifestRow { pushed_unix_ms, pushed_by, arrival, is_pinned, .. } =
+                row.read(key)?;
+            let image = TaggedImage::new(Tag::of_digest(digest), *digest);
+            (TaggedImage { pushed_unix_ms, pushed_by, is_pinned, ..image }, arrival)
+        }
+        _ => return Ok(None),
+    }))
 }
 
 impl Engine {

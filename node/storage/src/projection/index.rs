@@ -31,6 +31,9 @@ const SEAL: &str = "dev.zotregistry.layout.seal";
 /// than the row is newer than the rows.
 const AS_OF: &str = "dev.zotregistry.layout.as-of";
 
+/// The annotation of entries whose manifest stays without a tag, so that it does after a rebuild.
+pub(crate) const PINNED: &str = "dev.zotregistry.layout.pinned";
+
 /// Rows read at a time.
 const ROWS_AT_A_TIME: usize = 1000;
 
@@ -155,7 +158,7 @@ impl LayoutIndex {
                 let row: ManifestRow = row.read(&key)?;
                 manifests.extend(descriptors(
                     digest,
-                    row,
+                    &row,
                     tags.remove(&digest).unwrap_or_default(),
                 ));
             }
@@ -167,22 +170,23 @@ impl LayoutIndex {
 }
 
 /// One descriptor for each tag, or one without a tag.
-fn descriptors(digest: Digest, row: ManifestRow, tags: Vec<String>) -> Vec<Descriptor> {
-    let untagged = Descriptor {
-        media_type: row.media_type,
-        digest,
-        size: row.size,
-        artifact_type: None,
-        annotations: Annotations::new(),
+pub(super) fn descriptors(digest: Digest, row: &ManifestRow, tags: Vec<String>) -> Vec<Descriptor> {
+    let entry = |tag: Option<String>| {
+        let tag = tag.map(|tag| (REFERENCE_NAME.to_owned(), tag));
+        let pin = row.is_pinned.then(|| (PINNED.to_owned(), true.to_string()));
+        Descriptor {
+            media_type: row.media_type.clone(),
+            digest,
+            size: row.size,
+            artifact_type: None,
+            annotations: tag.into_iter().chain(pin).collect(),
+        }
     };
     if tags.is_empty() {
-        return vec![untagged];
+        vec![entry(None)]
+    } else {
+        tags.into_iter().map(Some).map(entry).collect()
     }
-    let tagged = tags.into_iter().map(|tag| Descriptor {
-        annotations: [(REFERENCE_NAME.to_owned(), tag)].into(),
-        ..untagged.clone()
-    });
-    tagged.collect()
 }
 
 async fn tags(

@@ -18,9 +18,9 @@ use std::{
 
 use parking_lot::Mutex;
 use zot_contract::ManifestPush;
-use zot_oci::{Descriptor, Digest, Manifest, RepositoryName};
+use zot_oci::{Digest, Manifest, RepositoryName};
 
-use super::{Projector, REFERENCE_NAME};
+use super::{Projector, index::descriptors};
 use crate::{
     ContentStore, Result,
     layouts::LayoutContent,
@@ -213,10 +213,12 @@ impl ContentStore {
         let key = RowKey::Repository(name.clone());
         let home = found(&key).map(|row| row.read::<RepositoryRow>(&key)).transpose()?;
         let pushed_unix_ms = self.wall.unix_ms();
+        let tags = push.tags.iter().map(|pushed| pushed.tag.to_string()).collect();
+        let entries = descriptors(push.digest, row, tags);
         let kept_ms = self.kept_for.map_or(u64::MAX, |kept_for| kept_for.as_millis() as u64);
         let push = JournaledPush {
             digest,
-            image: JournaledImage { entries: index_entries(push), contents, pushed_unix_ms },
+            image: JournaledImage { entries, contents, pushed_unix_ms },
             bytes: size,
             state: JournaledPushState::Committing,
             index_unix_ms: home.and_then(|home| home.index).map_or(0, |index| index.as_of_unix_ms),
@@ -231,21 +233,6 @@ impl ContentStore {
         journal.pushes.entry(name.clone()).or_default().insert(number, push);
         Ok(Some(PendingPush { journal: &projector.journal, name, number }))
     }
-}
-
-/// Returns the entries that a push adds to an `index.json`.
-fn index_entries(push: &ManifestPush) -> Vec<Descriptor> {
-    let entry = |tag: Option<String>| Descriptor {
-        media_type: push.media_type.to_string(),
-        digest: push.digest,
-        size: push.bytes.len() as u64,
-        artifact_type: None,
-        annotations: tag.map(|tag| (REFERENCE_NAME.to_owned(), tag)).into_iter().collect(),
-    };
-    if push.tags.is_empty() {
-        return vec![entry(None)];
-    }
-    push.tags.iter().map(|pushed| entry(Some(pushed.tag.to_string()))).collect()
 }
 
 impl Projector {

@@ -48,7 +48,7 @@ use crate::{
     rebuild::{IndexComparisonDepth, LayoutImporter, RepositoryLocks},
 };
 use comparison::LayoutComparison;
-pub(crate) use index::{FoundIndex, LayoutIndex, REFERENCE_NAME, seal};
+pub(crate) use index::{FoundIndex, LayoutIndex, PINNED, REFERENCE_NAME, seal};
 use journal::PushJournal;
 use round::{ProjectionRound, RemainingMarks};
 

@@ -177,7 +177,7 @@ impl RecordedContent {
         let RowKey::Tag(_, tag) = key else { return Ok(None) };
         let found: TagRow = row.read(key)?;
         self.tags.insert(tag.clone(), (Digest::try_from(&found.digest)?, row.version));
-        self.pushed_unix_ms.insert(tag.clone(), found.pushed_unix_ms);
+        self.pushed_unix_ms.insert(tag.clone(), found.stored_unix_ms());
         Ok(Some(tag.to_string()))
     }
 

@@ -22,7 +22,7 @@ use crate::{
         RowChange, RowKey, Transaction,
         rows::{AgreedIndex, BlobRow, BytesLocation, LinkRow, ManifestRow, RepositoryRow},
     },
-    projection::{FoundIndex, REFERENCE_NAME},
+    projection::{FoundIndex, PINNED, REFERENCE_NAME},
     wall::unix_ms,
 };
 
@@ -252,12 +252,10 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
             return Ok(Vec::new());
         };
         let tags = self.tags(&digest, descriptors).into_iter().map(Into::into).collect();
-        self.put_manifest(
-            &manifest,
-            ManifestPush { digest, tags, media_type, bytes, origin: ManifestOrigin::Registry },
-            found,
-        )
-        .await?;
+        let origin = ManifestOrigin::Registry;
+        let push = ManifestPush { digest, tags, media_type, bytes, origin, original: None };
+        let is_pinned = descriptors.iter().any(|entry| entry.annotations.contains_key(PINNED));
+        self.put_manifest(&manifest, push, found, is_pinned).await?;
         Ok(manifest.children.into_iter().filter(is_manifest).collect())
     }
 
@@ -279,12 +277,14 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
         manifest: &Manifest,
         push: ManifestPush,
         found: Option<LayoutBlob>,
+        is_pinned: bool,
     ) -> Result<()> {
         let mut row = ManifestRow {
             media_type: push.media_type.to_string(),
             size: push.bytes.len() as u64,
             pushed_unix_ms: found.map(|found| unix_ms(found.modified)).unwrap_or_default(),
             subject: manifest.subject.as_ref().map(|subject| (&subject.digest).into()),
+            is_pinned,
             ..Default::default()
         };
         if push.bytes.len() <= INLINE_BYTES_MAX {

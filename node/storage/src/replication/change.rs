@@ -32,7 +32,8 @@ pub struct StampedChange {
     pub replaced: BTreeMap<String, u64>,
     /// The user who made it; empty if unknown.
     pub user: String,
-    /// When it was made by the clock of that machine, in milliseconds since the Unix epoch.
+    /// When it was made by the clock of that machine, in milliseconds since the Unix epoch; zero if
+    /// unknown.
     pub made_unix_ms: u64,
     /// The subject of the manifest, if the reference is a digest and the manifest has one.
     pub subject: Option<Digest>,

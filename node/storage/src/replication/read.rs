@@ -275,21 +275,28 @@ fn estimated(
     key: &RowKey,
     row: &Row,
 ) -> Result<Option<StampedChange>> {
-    let (origin, digest, made_unix_ms, user, subject) = match reference {
+    let (origin, digest, made_unix_ms, user, subject, arrival) = match reference {
         ManifestReference::Tag(_) => {
             let row: TagRow = row.read(key)?;
-            (row.provenance(), (&row.digest).try_into()?, row.pushed_unix_ms, row.pushed_by, None)
+            (
+                row.provenance(),
+                (&row.digest).try_into()?,
+                row.pushed_unix_ms,
+                row.pushed_by,
+                None,
+                row.arrival,
+            )
         }
         ManifestReference::Digest(digest) => {
             let row: ManifestRow = row.read(key)?;
             let subject = row.subject.as_ref().map(Digest::try_from).transpose()?;
-            (row.provenance(), *digest, row.pushed_unix_ms, row.pushed_by, subject)
+            (row.provenance(), *digest, row.pushed_unix_ms, row.pushed_by, subject, row.arrival)
         }
     };
     let change = StampedChange { user, made_unix_ms, subject, ..unordered(reference, digest) };
     Ok(match origin {
         ImageOrigin::Copied => None,
-        ImageOrigin::Pushed => Some(change.estimated_at(site)),
+        ImageOrigin::Pushed => Some(change.estimated_at(site).after_arrival(arrival)),
         // Image layouts do not say when a tag was pushed.
         ImageOrigin::Unknown => Some(change),
     })
@@ -311,6 +318,13 @@ fn unordered(reference: &ManifestReference, digest: Digest) -> StampedChange {
 }
 
 impl StampedChange {
+    /// Leaves out the time of a push if this site got it as an estimate. Other sites would take it
+    /// for exact.
+    pub(super) fn after_arrival(self, arrival: Option<crate::ImageArrival>) -> Self {
+        let is_exact = arrival.is_none_or(|arrival| arrival.is_push_time_exact);
+        Self { made_unix_ms: if is_exact { self.made_unix_ms } else { 0 }, ..self }
+    }
+
     /// Gives a push without a stamp its place in the order. A manifest is the same everywhere, so it
     /// comes before every deletion.
     pub(super) fn estimated_at(self, site: &OwnSite) -> Self {

@@ -105,7 +105,7 @@ impl ContentStore {
             subject: subject.filter(|_| matches!(reference, ManifestReference::Digest(_))),
         };
         let is_restored = matches!(self.source, ChangeSource::Backup);
-        Some(match (last, digest) {
+        let stamped = match (last, digest) {
             (None, Some(_)) if is_restored => now.estimated_at(site),
             (Some(last), Some(_)) if is_restored && last.digest == digest => return None,
             (None, Some(_)) => now,
@@ -117,6 +117,10 @@ impl ContentStore {
                 StampedChange { time: 0, ..now }.following(last)
             }
             (Some(last), _) => now.following(last),
+        };
+        Some(match change {
+            OwnChange::Push(_, row) => stamped.after_arrival(row.arrival),
+            OwnChange::Deletion(..) => stamped,
         })
     }
 

@@ -12,7 +12,7 @@ use std::{
 
 use futures::FutureExt;
 use zot_contract::{
-    Registry,
+    ManifestPush, OriginalPush, Registry,
     suite::SuiteClient,
     suite::content::{ManifestBuilder, describe},
 };
@@ -183,6 +183,25 @@ async fn tags_that_no_client_used_go_and_can_be_restored() {
             RetentionResult::default()
         );
     }
+}
+
+#[tokio::test]
+async fn only_rules_for_untagged_images_remove_a_pinned_one() {
+    let scene = Scene::new(usize::MAX).await;
+    let engine = scene.engine();
+    let client = client(&engine);
+    let original = Some(OriginalPush { unix_ms: 1, is_exact: true, is_pinned: true });
+    let pinned = ManifestPush { original, ..client.image(1).await.push(&[]) };
+    client.put(pinned.clone()).await.unwrap();
+    client.push_image(2, &[]).await;
+    scene.pass(48);
+    let collector = engine.collector();
+    let planned = collector.plan_retention(&AllUntagged, &client.repository).await.unwrap();
+    assert!(planned.iter().all(|image| image.keeps == (image.digest == pinned.digest)));
+    let collected = collector.collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
+    assert_eq!((planned.len(), collected.manifests), (2, 1));
+    assert_eq!(collector.retain(&RECENT, &|_| true).await.unwrap().collected.manifests, 1);
+    assert!(client.get(pinned.digest).await.is_err());
 }
 
 /// A push of a tag, before any change that retention makes.

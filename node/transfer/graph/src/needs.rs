@@ -95,6 +95,7 @@ impl GraphManifest {
             media_type: self.media_type.clone(),
             bytes: self.bytes.clone(),
             origin: ManifestOrigin::Registry,
+            original: None,
         }
     }
 }

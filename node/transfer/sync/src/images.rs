@@ -214,6 +214,7 @@ impl UpstreamImages {
             media_type: info.media_type,
             bytes,
             origin: ManifestOrigin::Registry,
+            original: None,
         };
         let stored = self.registry.put_manifest(&CallContext::internal(), repository, push).await;
         stored.inspect_err(|error| self.flights.room.note_refusal(error))?;

@@ -60,7 +60,7 @@ mod tests {
             all.dedup();
             let (mut seen, mut after) = (Vec::new(), None);
             loop {
-                let page = PageRequest { after, entries_max };
+                let page = PageRequest { after, ..PageRequest::first(entries_max) };
                 let rest: Vec<_> = here.iter().filter(|entry| after.is_none_or(|after| entry.digest > after)).cloned().collect();
                 let of_here = ListPage { more: rest.len() > entries_max, entries: rest.into_iter().take(entries_max).collect() };
                 let merged = merged(of_here, there.clone(), &page);

@@ -264,6 +264,9 @@ declare_calls! {
     pub trait Images {
         /// Lists the tags of a repository as [`Catalog::list_tags`] does, with what is known about
         /// each.
+        ///
+        /// With [`PageRequest::by_digest`], lists each manifest once instead, tagged or not, under
+        /// the name [`Tag::of_digest`]. The result page then starts after a digest.
         #[call(ListImages, scope = Repository(repository), effect = Read, needs = Read)]
         async fn list_images(
             &self,

@@ -22,20 +22,16 @@ impl Images for MemoryRegistry {
         page: &PageRequest,
     ) -> Result<ListPage<TaggedImage>> {
         let state = self.state.lock();
-        let tags = &state.repository(repository)?.tags;
+        let MemoryRepository { tags, manifests, .. } = state.repository(repository)?;
+        if page.by_digest {
+            let start: Option<Digest> = page.after.as_ref().and_then(|after| after.parse().ok());
+            let later = manifests.keys().filter(|digest| Some(**digest) > start);
+            let ListPage { entries, more } = cut(later, page);
+            let image = |digest| TaggedImage::new(Tag::of_digest(&digest), digest);
+            return Ok(ListPage { entries: entries.into_iter().map(image).collect(), more });
+        }
         let ListPage { entries, more } = cut(after(tags, page).map(|(tag, _)| tag), page);
-        let image = |tag| {
-            let digest = *tags.get(&tag)?;
-            Some(TaggedImage {
-                tag,
-                digest,
-                pushed_unix_ms: 0,
-                pushed_by: String::new(),
-                pulls: 0,
-                pulled_unix_ms: 0,
-                pulled_by: String::new(),
-            })
-        };
+        let image = |tag| tags.get(&tag).copied().map(|digest| TaggedImage::new(tag, digest));
         Ok(ListPage { entries: entries.into_iter().filter_map(image).collect(), more })
     }
 

@@ -55,6 +55,7 @@ pub fn push_of(media_type: &MediaType, bytes: impl Into<Bytes>, tags: &[&str]) -
         media_type: media_type.clone(),
         bytes,
         origin: ManifestOrigin::Client,
+        original: None,
     }
 }
 

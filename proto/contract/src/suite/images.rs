@@ -32,6 +32,23 @@ pub(super) async fn tags_are_listed_with_their_images(registry: Arc<dyn Registry
     );
 }
 
+pub(super) async fn manifests_are_listed_with_and_without_tags(registry: Arc<dyn Registry>) {
+    let (client, mut pushed) = (SuiteClient::new(&registry, "a"), Vec::new());
+    for (seed, tags) in [(1, &["v1", "v2"][..]), (2, &[]), (3, &[])] {
+        pushed.push(client.push_image(seed, tags).await.digest);
+    }
+    pushed.sort();
+    let (cx, name) = (context("alice"), repository("a"));
+    let mut request = PageRequest { by_digest: true, ..PageRequest::first(2) };
+    let first = registry.list_images(&cx, &name, &request).await.unwrap();
+    request.after = Some(pushed[1].to_string().into());
+    let second = registry.list_images(&cx, &name, &request).await.unwrap();
+    assert_eq!((first.more, second.more), (true, false));
+    let listed = first.entries.iter().chain(&second.entries).map(|image| image.digest);
+    assert_eq!(listed.collect::<Vec<_>>(), pushed);
+    assert_eq!(first.entries[0].tag, zot_oci::Tag::of_digest(&pushed[0]));
+}
+
 pub(super) async fn manifests_are_described_with_all_that_belongs_to_them(
     registry: Arc<dyn Registry>,
 ) {

@@ -250,6 +250,7 @@ tests! {
     }
     images {
         tags_are_listed_with_their_images,
+        manifests_are_listed_with_and_without_tags,
         manifests_are_described_with_all_that_belongs_to_them,
     }
     users {

@@ -146,7 +146,7 @@ pub(super) async fn walk<F: Future<Output = Result<ListPage<String>>>>(
     let mut entries: Vec<String> = Vec::new();
     loop {
         let after = entries.last().map(|last| last.as_str().into());
-        let page = list(PageRequest { after, entries_max }).await.unwrap();
+        let page = list(PageRequest { after, ..PageRequest::first(entries_max) }).await.unwrap();
         assert!(page.entries.len() <= entries_max);
         assert!(
             !page.more || page.entries.len() == entries_max,

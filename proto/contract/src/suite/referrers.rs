@@ -100,7 +100,7 @@ pub(super) async fn referrers_come_in_pages(registry: Arc<dyn Registry>) {
         let page = client
             .referrers_page(
                 &subject.digest,
-                &PageRequest { after: Some(after), entries_max: usize::MAX },
+                &PageRequest { after: Some(after), ..PageRequest::first(usize::MAX) },
             )
             .await;
         assert_eq!((digests(&page), page.more), (beyond, false));

@@ -297,16 +297,7 @@ mod tests {
         let summary = Arc::new(ManifestFacts::read(digest, &described));
         let found =
             RepositoryManifest { summary, referrers: Arc::default(), signatures: Arc::default() };
-        let (pushed_by, pulls) = (String::new(), 3);
-        let tagged = TaggedImage {
-            tag: "v1".parse().unwrap(),
-            digest,
-            pushed_unix_ms: 0,
-            pushed_by,
-            pulls,
-            pulled_unix_ms: 0,
-            pulled_by: String::new(),
-        };
+        let tagged = TaggedImage { pulls: 3, ..TaggedImage::new("v1".parse().unwrap(), digest) };
         let repository = IndexedRepository::new(vec![tagged], HashMap::from([(digest, found)]));
         let (tag, tagged) = repository.tags.first_key_value().unwrap();
         let image = ImageSummary::new(

@@ -1,6 +1,8 @@
 //! Tests of backups to a directory, and of restores from them.
 
 mod formats;
+mod records;
+mod times;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -11,23 +13,18 @@ use std::{
     time::Duration,
 };
 
-use proptest::prelude::*;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use zot_contract::{
     Registry, Users as _,
     suite::{
         SuiteClient,
-        content::{ManifestBuilder, blob_of, context, describe, repository},
+        content::{ManifestBuilder, blob_of, context, describe},
     },
 };
 use zot_oci::{Digest, Manifest, RepositoryName};
 
-use super::{
-    part::decoded,
-    record::{decode, media_type},
-    *,
-};
+use super::{part::decoded, record::media_type, *};
 use crate::{
     CollectionHold, Engine, Error, GarbageCollectionResult, LocalEngine, LocalOptions,
     RetentionRules, UntaggedRules,
@@ -450,50 +447,4 @@ async fn garbage_stays_while_a_backup_holds_it() {
     };
     tokio::time::timeout(Duration::from_secs(10), released).await.unwrap();
     assert_eq!(collect().await.manifests, 1);
-}
-
-fn any_origin() -> impl Strategy<Value = PushOrigin> {
-    (0..253_402_300_800_000_u64, any::<String>(), any::<bool>())
-        .prop_map(|(unix_ms, user, is_copied)| PushOrigin { unix_ms, user, is_copied })
-}
-
-proptest! {
-    #[test]
-    fn origins_are_read_as_they_were_written(origin in any_origin()) {
-        let entry = origin.annotate(&describe("m", b"x"), Some("v1"));
-        prop_assert_eq!(PushOrigin::of(&entry), origin);
-    }
-
-    #[test]
-    fn any_bytes_are_a_record_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..4), place in any::<prop::sample::Index>(), origin in any_origin()) {
-        let name: RepositoryName = repository("apps/web");
-        let entry = origin.annotate(&describe("m", b"x"), Some("v1"));
-        let record = RepositoryRecord::new(vec![entry.clone()], vec![entry.clone()]);
-        let backup = BackupRecord {
-            version: 1,
-            source: String::new(),
-            origin: None,
-            bytes: 1,
-            repositories: vec![BackedUpRepository { name, tags: 1, record: entry.clone() }],
-            users: entry,
-            incomplete: Vec::new(),
-        };
-        let what = String::new;
-        let (mut one, mut other) = (serde_json::to_vec(&record).unwrap(), serde_json::to_vec(&backup).unwrap());
-        prop_assert_eq!(decode::<RepositoryRecord>(&one, what).unwrap(), record);
-        prop_assert_eq!(decode::<BackupRecord>(&other, what).unwrap(), backup);
-        for text in [&mut one, &mut other] {
-            let at = place.index(text.len());
-            text.splice(at..text.len().min(at + bytes.len()), bytes.iter().copied());
-        }
-        let _ = (decode::<RepositoryRecord>(&one, what), decode::<BackupRecord>(&other, what));
-    }
-
-    #[test]
-    fn a_name_leads_to_no_other_directory(text in "\\PC{0,24}") {
-        if let Ok(name) = text.parse::<BackupName>() {
-            prop_assert_eq!(name.to_string(), text.clone());
-            prop_assert!(text.bytes().all(|byte| byte.is_ascii_digit() || b"-TZ".contains(&byte)));
-        }
-    }
 }

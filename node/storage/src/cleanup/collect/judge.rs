@@ -185,7 +185,9 @@ impl GarbageCollector {
                 self.subject_gone_since(facts, &subject.try_into()?).await?,
                 RemovalReason::SubjectGone,
             ),
-            None => (facts.rules.are_removed.then_some(0), RemovalReason::Untagged),
+            None => {
+                ((facts.rules.are_removed && !row.is_pinned).then_some(0), RemovalReason::Untagged)
+            }
         };
         let Some(allowed) = allowed else { return Ok(None) };
         let Some(unneeded) = self.unneeded_since(facts, &candidate.digest).await? else {

@@ -28,6 +28,15 @@ const MANIFESTS_AT_A_TIME: usize = 500;
 /// Manifests looked up at a time: a remote store serves many requests as fast as one.
 const LOOKUPS_AT_A_TIME: usize = 16;
 
+/// The manifests that no tag points to and no index lists.
+#[derive(Default)]
+struct UntaggedTimes {
+    images: Vec<ImageTimes>,
+    /// Those with a subject, each with its subject.
+    referrers: Vec<(ImageTimes, Digest)>,
+    pinned: HashSet<Digest>,
+}
+
 impl GarbageCollector {
     /// Decides about the tags of a repository, about its untagged manifests, or about both.
     pub(super) async fn decide(
@@ -49,8 +58,15 @@ impl GarbageCollector {
             attached.extend(self.judge_attached(name, untagged, &known, with_tags).await?);
         }
         if reach.untagged {
-            let (images, referrers) = self.untagged_times(name, &tagged, &pulls).await?;
+            let UntaggedTimes { images, referrers, pinned } =
+                self.untagged_times(name, &tagged, &pulls).await?;
             let mut verdicts = rules.judge_untagged(name, &images, &known);
+            for (image, verdict) in images.iter().zip(&mut verdicts) {
+                // Only rules for untagged images remove one that is pinned.
+                if pinned.contains(&image.digest) && !rules.limits_untagged(name) {
+                    *verdict = RetentionDecision::kept("imported by digest");
+                }
+            }
             self.spare_young(name, untagged.kept_for, &known, &images, &mut verdicts).await?;
             decisions.extend(images.into_iter().zip(verdicts));
             attached.extend(self.judge_attached(name, untagged, &known, referrers).await?);
@@ -81,15 +97,13 @@ impl GarbageCollector {
         })
     }
 
-    /// Returns the manifests that no tag points to and no index lists, and apart from them those
-    /// with a subject, each with its subject.
     async fn untagged_times(
         &self,
         name: &RepositoryName,
         tagged: &HashSet<Digest>,
         pulls: &HashMap<ManifestReference, PullStatistics>,
-    ) -> Result<(Vec<ImageTimes>, Vec<(ImageTimes, Digest)>)> {
-        let (mut images, mut referrers, mut after) = (Vec::new(), Vec::new(), None);
+    ) -> Result<UntaggedTimes> {
+        let (mut found, mut after) = (UntaggedTimes::default(), None);
         loop {
             let rows = self
                 .content
@@ -109,7 +123,9 @@ impl GarbageCollector {
                         digest,
                         pushed_unix_ms: manifest.pushed_unix_ms,
                         pulled_unix_ms,
+                        arrival: manifest.arrival,
                     };
+                    found.pinned.extend(manifest.is_pinned.then_some(digest));
                     untagged.push((
                         times,
                         manifest.subject.as_ref().map(Digest::try_from).transpose()?,
@@ -128,12 +144,12 @@ impl GarbageCollector {
                 .flatten()
             {
                 match subject {
-                    Some(subject) => referrers.push((times, subject)),
-                    None => images.push(times),
+                    Some(subject) => found.referrers.push((times, subject)),
+                    None => found.images.push(times),
                 }
             }
             if !is_full {
-                return Ok((images, referrers));
+                return Ok(found);
             }
         }
     }
@@ -159,7 +175,7 @@ impl GarbageCollector {
             };
             let mut subjects = subjects.chunks(2).map(|rows| rows.iter().any(Option::is_some));
             for (times, _) in some {
-                let is_old = is_older(times.pushed_unix_ms, rules.kept_for, known);
+                let is_old = is_older(times.stored_unix_ms(), rules.kept_for, known);
                 let keeps = subjects.next().unwrap_or(true) || !is_old;
                 let reason = if keeps { "attached to an image" } else { "deleteReferrers" };
                 judged
@@ -185,7 +201,7 @@ impl GarbageCollector {
         };
         for (image, verdict) in images.iter().zip(verdicts).filter(|(_, verdict)| !verdict.keeps) {
             let since =
-                since.get(&image.digest).copied().unwrap_or_default().max(image.pushed_unix_ms);
+                since.get(&image.digest).copied().unwrap_or_default().max(image.stored_unix_ms());
             if !is_older(since, delay, known) {
                 *verdict = RetentionDecision {
                     keeps: true,
@@ -244,6 +260,7 @@ impl ContentStore {
                     digest,
                     pushed_unix_ms: tagged.pushed_unix_ms,
                     pulled_unix_ms,
+                    arrival: tagged.arrival,
                 });
             }
             if !is_full {
@@ -267,6 +284,13 @@ pub(in crate::cleanup) fn tag_pulled_at(
         .max()
 }
 
+impl ImageTimes {
+    /// Returns when this store got the image.
+    fn stored_unix_ms(&self) -> u64 {
+        self.arrival.map_or(self.pushed_unix_ms, |arrival| arrival.unix_ms)
+    }
+}
+
 fn is_older(since_unix_ms: u64, age: Duration, known: &KnownTimes) -> bool {
     u128::from(known.now_unix_ms.saturating_sub(since_unix_ms)) >= age.as_millis()
 }
@@ -277,7 +301,7 @@ fn decision(
     RetentionDecision { keeps, reason }: RetentionDecision,
     is_attached: bool,
 ) -> TagDecision {
-    let ImageTimes { tag, digest, pushed_unix_ms, pulled_unix_ms } = image;
+    let ImageTimes { tag, digest, pushed_unix_ms, pulled_unix_ms, .. } = image;
     TagDecision {
         repository: name.clone(),
         tag,

@@ -39,7 +39,7 @@ use super::{
     collect::{GarbageCollectionResult, UntaggedRules},
 };
 use crate::{
-    GarbageCollector, Result,
+    GarbageCollector, ImageArrival, Result,
     error::chain,
     metadata::{RowKey, RowRange, rows::RetentionRow},
 };
@@ -129,6 +129,8 @@ pub struct ImageTimes {
     pub pushed_unix_ms: u64,
     /// When the tag or its manifest was pulled last; nothing if no pull was counted.
     pub pulled_unix_ms: Option<u64>,
+    /// Its arrival, if it was first pushed to another registry.
+    pub arrival: Option<ImageArrival>,
 }
 
 /// The times that all [`ImageTimes`] are to be compared with, in milliseconds since the Unix epoch.
@@ -140,6 +142,21 @@ pub struct KnownTimes {
     pub pulls_since_unix_ms: u64,
     /// When the metadata was rebuilt. Before that, a tag may have been pushed later than it says.
     pub tags_since_unix_ms: u64,
+}
+
+impl KnownTimes {
+    /// Returns the times for one image. One that came from another registry knows its push time if
+    /// that registry did, and none of the pulls before its arrival.
+    pub fn of(&self, image: &ImageTimes) -> Self {
+        let Some(ImageArrival { unix_ms, is_push_time_exact }) = image.arrival else {
+            return *self;
+        };
+        Self {
+            pulls_since_unix_ms: self.pulls_since_unix_ms.max(unix_ms),
+            tags_since_unix_ms: if is_push_time_exact { 0 } else { unix_ms.saturating_add(1) },
+            ..*self
+        }
+    }
 }
 
 /// A decision, and the rule that made it in zot's words.

@@ -4,6 +4,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures::{StreamExt, stream};
+use prost::Message as _;
 use zot_contract::{CallContext, CallSubject};
 use zot_oci::{Digest, RepositoryName, Tag};
 
@@ -14,7 +15,10 @@ use crate::{
         AUDITED, UntaggedRules,
         collect::{GarbageCandidate, GarbageCollectionResult},
     },
-    metadata::{CommitOutcome, RowKey, rows::TagRow},
+    metadata::{
+        CommitOutcome, RowCondition, RowKey, Transaction,
+        rows::{ManifestRow, TagRow},
+    },
 };
 
 /// Tags removed before the statistics of this process are saved again, and removed at a time.
@@ -95,6 +99,9 @@ impl GarbageCollector {
             pulls.get(&decision.digest.into()).map(|pulls| pulls.last_unix_ms)
                 == decision.pulled_unix_ms
         });
+        for decision in &decisions {
+            self.unpin(name, &decision.digest).await?;
+        }
         let candidates = decisions.iter().map(|decision| GarbageCandidate {
             since: decision.pushed_unix_ms,
             digest: decision.digest,
@@ -103,6 +110,16 @@ impl GarbageCollector {
         let [decided, referred] =
             [true, false].map(|are_removed| UntaggedRules { are_removed, ..rules });
         self.collect_repository(name, decided, referred, candidates.collect()).await
+    }
+
+    /// Lets garbage collection remove a manifest. After a conflict, the next run decides again.
+    async fn unpin(&self, name: &RepositoryName, digest: &Digest) -> Result<()> {
+        let found = self.content.manifest_row(name, digest).await?;
+        let Some((row, version)) = found.filter(|(row, _)| row.is_pinned) else { return Ok(()) };
+        let (mut change, row) = (Transaction::new(), ManifestRow { is_pinned: false, ..row });
+        let key = RowKey::Manifest(name.clone(), *digest);
+        change.put(key, RowCondition::Version(version), row.encode_to_vec());
+        self.content.metadata.commit(change).await.map(drop)
     }
 }
 

@@ -127,6 +127,7 @@ impl Engine {
             media_type: row.info(*digest)?.media_type,
             bytes,
             origin: ManifestOrigin::Registry,
+            original: None,
         })
     }
 

@@ -175,7 +175,7 @@ impl Engine {
         let now = self.content.wall.unix_ms();
         // Copies of upstream images come all at once.
         let waits_for_index = push.tags.is_empty() && manifest.subject.is_none() && !cx.is_internal;
-        Ok(ManifestRow {
+        let row = ManifestRow {
             media_type: push.media_type.to_string(),
             size: push.bytes.len() as u64,
             pushed_unix_ms: now,
@@ -188,6 +188,12 @@ impl Engine {
             damaged: false,
             provenance: if cx.is_internal { ImageOrigin::Copied } else { ImageOrigin::Pushed }
                 .into(),
+            arrival: None,
+            is_pinned: false,
+        };
+        Ok(match push.original {
+            Some(original) => row.backdated(original),
+            None => row,
         })
     }
 

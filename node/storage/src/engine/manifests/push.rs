@@ -95,6 +95,11 @@ impl Engine {
         {
             limit.admit(repository).await?;
         }
+        let key = RowKey::Manifest(repository.clone(), push.digest);
+        let before = found.get(&key).and_then(|row| row.read::<ManifestRow>(&key).ok());
+        // Clients still pin the image when it gets a tag, and when it loses that again.
+        let is_pinned = row.is_pinned || before.is_some_and(|before| before.is_pinned);
+        let row = &ManifestRow { is_pinned, ..row.clone() };
         let mut rows = PushRows::new(repository, manifest, push, row)?;
         self.take_up_blobs(&mut rows, repository, manifest, push.origin, &found).await?;
         self.take_up_manifests(&mut rows, repository, manifest, &found)?;
@@ -150,13 +155,11 @@ impl Engine {
         });
         let children = manifest.children.iter().filter(|_| self.content.kept_for.is_some());
         let children = children.map(|child| RowKey::Manifest(repository.clone(), child.digest));
-        let itself = (self.content.events.is_some() && push.tags.is_empty())
-            .then(|| RowKey::Manifest(repository.clone(), push.digest));
+        let itself = RowKey::Manifest(repository.clone(), push.digest);
         let keys: Vec<RowKey> = tags
             .chain(blobs)
             .chain(children)
-            .chain(itself)
-            .chain([RowKey::Repository(repository.clone())])
+            .chain([itself, RowKey::Repository(repository.clone())])
             .collect();
         let rows = self.content.metadata.get_many(&keys).await?;
         Ok(keys.into_iter().zip(rows).filter_map(|(key, row)| Some((key, row?))).collect())

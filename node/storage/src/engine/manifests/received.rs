@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use zot_contract::{
-    CallContext, CallSubject, ManifestCollisionPolicy, ManifestPush, RegistryError, RequestId,
-    Result,
+    CallContext, CallSubject, ManifestCollisionPolicy, ManifestPush, OriginalPush, RegistryError,
+    RequestId, Result,
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, ManifestReference, RepositoryName};
@@ -16,6 +16,10 @@ use crate::{
     metadata::{CommitOutcome, RowChange, Transaction, rows::ManifestRow},
     replication::{ChangeSource, StampedChange},
 };
+
+/// A push that arrives within this many milliseconds counts as made here: the pull statistics of
+/// this site lack nothing about it.
+const ON_TIME_MS: u64 = 60_000;
 
 /// A change that comes from another site.
 #[derive(Debug, Clone, Copy)]
@@ -174,18 +178,15 @@ impl Engine {
         self.check_annotations(cx, repository, &manifest, &push).await?;
         let _name = self.content.storing(&push.digest).await;
         let row = self.place_manifest(cx, repository, &manifest, &push).await?;
-        let now = row.pushed_unix_ms;
-        let row = ManifestRow {
-            pushed_unix_ms: if change.made_unix_ms == 0 {
-                now
-            } else {
-                change.made_unix_ms.min(now)
-            },
-            pushed_by: change.user.clone(),
-            // Its age does not make it garbage at once.
-            touched_unix_ms: row.touched_unix_ms.max(now),
-            ..row
-        };
+        let (now, made) = (row.pushed_unix_ms, change.made_unix_ms);
+        let unix_ms = if made == 0 { now } else { made.min(now) };
+        // A site whose rows were rebuilt does not know where, or exactly when, a push was made.
+        let is_exact = made > 0 && !(change.is_estimated && change.site.is_empty());
+        let original = OriginalPush { unix_ms, is_exact, is_pinned: false };
+        let mut row = ManifestRow { pushed_by: change.user.clone(), ..row.backdated(original) };
+        if let Some(arrival) = row.arrival.as_mut().filter(|_| now - unix_ms < ON_TIME_MS) {
+            arrival.unix_ms = unix_ms;
+        }
         let outcome = self.try_push(cx, repository, &manifest, &mut push, &row).await?;
         if outcome == CommitOutcome::Conflict
             && let Some(at) = row.address(repository, &push.digest)

@@ -1,6 +1,8 @@
 //! Pushes manifests of a backup again, with the times and users of their first push.
 
-use zot_contract::{CallContext, ManifestOrigin, ManifestPush, RegistryError, Result, TagRule};
+use zot_contract::{
+    CallContext, ManifestOrigin, ManifestPush, OriginalPush, RegistryError, Result, TagRule,
+};
 use zot_oci::{Digest, MediaType, RepositoryName, Tag};
 
 use crate::{
@@ -44,17 +46,19 @@ impl Engine {
             media_type,
             bytes,
             origin: ManifestOrigin::Registry,
+            original: Some(OriginalPush {
+                unix_ms: origin.unix_ms,
+                is_exact: origin.is_exact,
+                is_pinned: origin.is_pinned,
+            }),
         };
         let manifest = push.parse()?;
         let _name = self.content.storing(&digest).await;
         let row = self.place_manifest(cx, repository, &manifest, &push).await?;
         let row = ManifestRow {
-            pushed_unix_ms: origin.unix_ms,
             pushed_by: origin.user.clone(),
             provenance: if origin.is_copied { ImageOrigin::Copied } else { ImageOrigin::Pushed }
                 .into(),
-            // Its age does not make it garbage at once.
-            touched_unix_ms: row.touched_unix_ms.max(self.content.wall.unix_ms()),
             ..row
         };
         let (mut attempts, mut restoring) = (ConflictRetries::default(), self.clone());

@@ -72,12 +72,13 @@ impl PushRows {
             )
         };
         let needs = references(manifest).into_iter().map(reference).collect();
-        let ManifestRow { pushed_unix_ms, provenance, .. } = *row;
+        let ManifestRow { pushed_unix_ms, provenance, arrival, .. } = *row;
         let tag = TagRow {
             digest: (&push.digest).into(),
             pushed_unix_ms,
             pushed_by: row.pushed_by.clone(),
             provenance,
+            arrival,
         };
         let mut tags = BTreeMap::new();
         for pushed in &push.tags {

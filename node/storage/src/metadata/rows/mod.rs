@@ -1,6 +1,8 @@
 //! The values of rows: protobuf messages, so that a release can read the rows of the previous and
 //! of the next one.
 
+mod arrival;
+mod digest;
 pub(crate) mod event;
 mod pulls;
 pub(crate) mod user;
@@ -10,12 +12,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 use zot_contract::ManifestInfo;
-use zot_oci::{Digest, DigestAlgorithm, MediaType, RepositoryName};
+use zot_oci::{Digest, MediaType, RepositoryName};
 
 use super::{Row, RowKey};
 use crate::{BlobAddress, BlobKey, Error, Result, layouts::IndexStamp};
 
-pub(crate) use self::pulls::PullsRow;
+pub use self::arrival::ImageArrival;
+pub(crate) use self::{arrival::is_push_time_exact, digest::DigestField, pulls::PullsRow};
 
 /// Row of [`RowKey::Schema`].
 #[derive(Clone, PartialEq, Message)]
@@ -92,6 +95,9 @@ pub(crate) struct TagRow {
     pub(crate) pushed_by: String,
     #[prost(enumeration = "ImageOrigin", tag = "4")]
     pub(crate) provenance: i32,
+    /// Absent if it was pushed here.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) arrival: Option<ImageArrival>,
 }
 
 /// The origin of a tag or a manifest.
@@ -136,6 +142,12 @@ pub(crate) struct ManifestRow {
     pub(crate) damaged: bool,
     #[prost(enumeration = "ImageOrigin", tag = "11")]
     pub(crate) provenance: i32,
+    /// Absent if it was pushed here.
+    #[prost(message, optional, tag = "12")]
+    pub(crate) arrival: Option<ImageArrival>,
+    /// Whether garbage collection keeps the manifest without a tag, because it was imported so.
+    #[prost(bool, tag = "13")]
+    pub(crate) is_pinned: bool,
 }
 
 /// Row of [`RowKey::Link`].
@@ -421,34 +433,6 @@ impl BlobRow {
     pub(crate) fn address(&self, digest: &Digest) -> Option<BlobAddress> {
         (self.location() != BytesLocation::Inline)
             .then(|| BlobAddress { key: BlobKey::shared(digest), place: self.place.clone() })
-    }
-}
-
-/// A digest within a row.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct DigestField {
-    #[prost(uint32, tag = "1")]
-    algorithm: u32,
-    #[prost(bytes = "vec", tag = "2")]
-    value: Vec<u8>,
-}
-
-impl From<&Digest> for DigestField {
-    fn from(digest: &Digest) -> Self {
-        Self { algorithm: digest.algorithm() as u32, value: digest.value().to_vec() }
-    }
-}
-
-impl TryFrom<&DigestField> for Digest {
-    type Error = Error;
-
-    fn try_from(field: &DigestField) -> Result<Self> {
-        let algorithm =
-            DigestAlgorithm::ALL.into_iter().find(|algorithm| *algorithm as u32 == field.algorithm);
-        let digest = algorithm.and_then(|algorithm| Self::from_value(algorithm, &field.value));
-        digest.ok_or_else(|| {
-            Error::damaged("digest in a metadata row", "its algorithm or length is unknown")
-        })
     }
 }
 

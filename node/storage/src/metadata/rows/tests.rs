@@ -1,6 +1,7 @@
 //! Rows are read back as they were written, and any bytes are a row or an error.
 
 use proptest::prelude::*;
+use zot_oci::DigestAlgorithm;
 
 use super::*;
 
@@ -53,6 +54,9 @@ fn any_manifest() -> impl Strategy<Value = ManifestRow> {
                 touched_unix_ms: size,
                 damaged: size % 2 == 1,
                 provenance: location,
+                arrival: (size % 3 > 0)
+                    .then_some(ImageArrival { unix_ms: size, is_push_time_exact: size % 3 == 1 }),
+                is_pinned: size % 5 == 1,
             }
         },
     )
@@ -87,7 +91,7 @@ proptest! {
         let link = LinkRow { size, location, touched_unix_ms: pushed_unix_ms, place: place.clone(), damaged: true };
         let blob = BlobRow { size, location, inline, place, leaving: true, damaged: true };
         let pushed_by = manifest.pushed_by.clone();
-        let tag = TagRow { digest: subject.unwrap_or_default(), pushed_unix_ms, pushed_by, provenance: location };
+        let tag = TagRow { digest: subject.unwrap_or_default(), pushed_unix_ms, pushed_by, provenance: location, arrival: manifest.arrival };
         prop_assert_eq!(read::<ManifestRow>(&manifest.encode_to_vec()).unwrap(), manifest);
         prop_assert_eq!(read::<LinkRow>(&link.encode_to_vec()).unwrap(), link);
         prop_assert_eq!(read::<BlobRow>(&blob.encode_to_vec()).unwrap(), blob);

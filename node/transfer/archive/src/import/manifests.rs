@@ -59,6 +59,7 @@ impl<'a> ManifestImporter<'a> {
             media_type: media_type.clone(),
             bytes: step.bytes.clone(),
             origin: ManifestOrigin::Client,
+            original: None,
         };
         while !self.is_dry_run && (!step.is_there || !push.tags.is_empty()) {
             match self.access.push(name, &push).await {

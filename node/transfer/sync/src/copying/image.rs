@@ -342,6 +342,7 @@ impl ImageCopies<'_> {
             media_type: info.media_type,
             bytes,
             origin: ManifestOrigin::Registry,
+            original: None,
         };
         let stored = self
             .images
