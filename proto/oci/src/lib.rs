@@ -14,6 +14,7 @@ mod name;
 mod properties;
 mod range;
 mod reference;
+mod referrer;
 mod tag;
 mod version;
 
@@ -26,5 +27,6 @@ pub use media_type::{InvalidMediaType, MediaType, media_types};
 pub use name::{InvalidName, NAME_LENGTH_MAX, RepositoryName};
 pub use range::{ByteRange, RangeError, RangeRequest};
 pub use reference::{InvalidReference, ManifestReference};
+pub use referrer::{COSIGN_SIGNATURE_PREDICATE, ReferrerKind};
 pub use tag::{InvalidTag, TAG_LENGTH_MAX, Tag};
 pub use version::{TagVersion, natural_order};

@@ -16,9 +16,6 @@ pub(crate) const SIGNATURE: &str = "dev.cosignproject.cosign/signature";
 /// The media type of a bundle.
 pub(crate) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 
-/// The annotation of a manifest that says what its bundle attests.
-pub(crate) const ATTESTS: &str = "dev.sigstore.bundle.predicateType";
-
 /// The maximum number of bytes that a signature can be about. cosign signs a few hundred, and each
 /// trusted key is tried with several hashes of them.
 pub(crate) const SIGNED_BYTES_MAX: usize = 64 << 10;

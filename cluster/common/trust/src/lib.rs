@@ -29,7 +29,7 @@ mod wanted_signer;
 
 use std::sync::Arc;
 
-use zot_oci::Descriptor;
+use zot_oci::{Descriptor, ReferrerKind};
 
 pub use buildkit::is_attestation;
 pub use configured::TrustedRootError;
@@ -61,18 +61,10 @@ impl SigningTool {
 
     /// The tool that made a referrer, if it is a signature.
     pub fn of(referrer: &Descriptor) -> Option<Self> {
-        match referrer.artifact_type.as_deref()? {
-            "application/vnd.cncf.notary.signature" => Some(Self::Notation),
-            "application/vnd.dev.cosign.artifact.sig.v1+json" => Some(Self::Cosign),
-            cosign::BUNDLE
-                if referrer
-                    .annotations
-                    .get(cosign::ATTESTS)
-                    .is_none_or(|attests| attests == statement::IS_SIGNED) =>
-            {
-                Some(Self::Cosign)
-            }
-            _ => None,
+        match referrer.referrer_kind() {
+            ReferrerKind::CosignSignature => Some(Self::Cosign),
+            ReferrerKind::NotationSignature => Some(Self::Notation),
+            ReferrerKind::Attestation(_) | ReferrerKind::Other => None,
         }
     }
 }

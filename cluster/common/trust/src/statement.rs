@@ -18,7 +18,7 @@ pub(crate) const STATEMENT: &str = "application/vnd.in-toto+json";
 
 /// The type of the statement that an image is signed. Others, such as SBOMs, do not say that the
 /// image is good.
-pub(crate) const IS_SIGNED: &str = "https://sigstore.dev/cosign/sign/v1";
+pub(crate) const IS_SIGNED: &str = zot_oci::COSIGN_SIGNATURE_PREDICATE;
 
 /// The maximum number of signatures of an envelope that are verified. Envelopes have one, and each
 /// takes a hash of the whole payload for each trusted key.

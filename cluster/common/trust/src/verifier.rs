@@ -12,12 +12,11 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::{CallContext, DescribedImage, Registry, RegistryError, Result, TrustedKey};
 use zot_macros::boxed;
-use zot_oci::{Descriptor, Digest, Manifest, RepositoryName};
+use zot_oci::{Descriptor, Digest, Manifest, ReferrerKind, RepositoryName};
 
 use crate::{
     SignatureRejection, SignerVerdict, SigningTool, TrustedSigner, WantedSigner,
     configured::TrustedRootFile,
-    cosign::{ATTESTS, BUNDLE},
     keyring::SignatureKeyring,
     provenance::TYPES,
     reading::{SignedRepository, TaggedContent, VerifiedSignatures, with_all_signatures},
@@ -158,8 +157,7 @@ impl<'a> SignerSearch<'a> {
 
 /// Whether a referrer states the provenance of its subject.
 fn is_provenance(referrer: &Descriptor) -> bool {
-    referrer.artifact_type.as_deref() == Some(BUNDLE)
-        && referrer.annotations.get(ATTESTS).is_some_and(|kind| kind.starts_with(TYPES))
+    matches!(referrer.referrer_kind(), ReferrerKind::Attestation(kind) if kind.starts_with(TYPES))
 }
 
 /// The work of one call, and the reason why its result may be incomplete.

@@ -2,7 +2,7 @@
 //! for that, it is read from the manifest.
 
 use serde::{Deserialize, Serialize};
-use zot_oci::{Annotations, Descriptor, Digest, Manifest, RepositoryName};
+use zot_oci::{Annotations, Descriptor, RepositoryName};
 
 use crate::{
     Error, Result,
@@ -23,23 +23,6 @@ struct ReferrerRow {
     /// rest.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     abridged: bool,
-}
-
-/// The descriptor under which a manifest is listed as a referrer (distribution-spec, "Listing
-/// Referrers").
-pub(super) fn entry(
-    manifest: &Manifest,
-    digest: Digest,
-    media_type: &str,
-    size: u64,
-) -> Descriptor {
-    Descriptor {
-        media_type: media_type.to_owned(),
-        digest,
-        size,
-        artifact_type: manifest.artifact_type.clone(),
-        annotations: manifest.annotations.clone(),
-    }
 }
 
 /// Encodes an entry as a row. If it is too large, leaves out what the manifest has.
@@ -71,6 +54,6 @@ impl Engine {
             return Ok(None);
         };
         let manifest = self.content.parsed_manifest(repository, &kept.digest, &row).await?;
-        Ok(Some(entry(&manifest, kept.digest, &row.media_type, row.size)))
+        Ok(Some(manifest.referrer_entry(kept.digest, &row.media_type, row.size)))
     }
 }

@@ -62,7 +62,7 @@ impl PushRows {
             vec![put(RowKey::Manifest(repository.clone(), push.digest), row.encode_to_vec())];
         if let Some(subject) = &manifest.subject {
             let entry =
-                referrer::row(&referrer::entry(manifest, push.digest, &row.media_type, row.size))?;
+                referrer::row(&manifest.referrer_entry(push.digest, &row.media_type, row.size))?;
             own.push(put(RowKey::Referrer(repository.clone(), subject.digest, push.digest), entry));
         }
         let reference = |target| {

@@ -13,18 +13,6 @@ use crate::{
     upstream::{UpstreamDeadlines, UpstreamRepository},
 };
 
-/// The artifact types of signatures: those of notation, and of cosign without bundles.
-const SIGNATURES: [&str; 2] =
-    ["application/vnd.cncf.notary.signature", "application/vnd.dev.cosign.artifact.sig.v1+json"];
-/// The artifact type of sigstore's bundles, without the version at its end. Signatures are in
-/// bundles, and so are build provenances and SBOMs.
-const BUNDLE: &str = "application/vnd.dev.sigstore.bundle";
-/// The annotation that says what a bundle attests, and its value for a signature.
-const ATTESTS: &str = "dev.sigstore.bundle.predicateType";
-const IS_SIGNED: &str = "https://sigstore.dev/cosign/sign/v1";
-/// The most bundles of one image whose manifests are fetched, if the list of referrers has no
-/// annotations.
-const FETCHED_MAX: usize = 10;
 /// The endings of the tags under which older releases of cosign store signatures, attestations and
 /// SBOMs.
 const ATTACHED: [&str; 3] = [".sig", ".att", ".sbom"];
@@ -135,36 +123,6 @@ pub(super) async fn is_signed(
     digest: &Digest,
     patience: UpstreamDeadlines,
 ) -> Result<bool, UpstreamFailure> {
-    let mut bundles = Vec::new();
-    for referrer in source.referrers(digest, patience).await? {
-        let is = |kind: &str| {
-            referrer.artifact_type.as_deref().is_some_and(|found| found.starts_with(kind))
-        };
-        if SIGNATURES.into_iter().any(is) {
-            return Ok(true);
-        }
-        match referrer.annotations.get(ATTESTS) {
-            Some(attested) if is(BUNDLE) && attested == IS_SIGNED => return Ok(true),
-            None if is(BUNDLE) => bundles.push(referrer.digest),
-            _ => {}
-        }
-    }
-    // Lists that clients keep under a tag often lack the annotations, as at ghcr.io. The manifests
-    // have them.
-    for bundle in bundles.into_iter().take(FETCHED_MAX) {
-        match source.manifest(&bundle.into(), patience).await {
-            Ok(StoredManifest { info, bytes }) => {
-                let found = Manifest::parse_served(&info.media_type, &bytes);
-                // A bundle without this annotation signs the digest itself.
-                if found.is_ok_and(|manifest| {
-                    manifest.annotations.get(ATTESTS).is_none_or(|attested| attested == IS_SIGNED)
-                }) {
-                    return Ok(true);
-                }
-            }
-            Err(UpstreamFailure::Absent) => {}
-            Err(failure) => return Err(failure),
-        }
-    }
-    Ok(false)
+    let referrers = source.referrers(digest, patience).await?;
+    Ok(referrers.iter().any(|referrer| referrer.referrer_kind().is_signature()))
 }

@@ -1,7 +1,8 @@
 //! Sigstore bundles, which hold a signature or an attestation.
 
 use serde_json::{Value, json};
-use zot_contract::Manifests as _;
+use zot_contract::{Catalog as _, Manifests as _, PageRequest};
+use zot_oci::{Digest, ReferrerKind};
 
 use super::{
     there::{INDEX, There, entry},
@@ -12,12 +13,24 @@ const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 const ATTESTS: &str = "dev.sigstore.bundle.predicateType";
 const SIGNED: &str = "https://sigstore.dev/cosign/sign/v1";
 const PROVENANCE: &str = "https://slsa.dev/provenance/v1";
+const EMPTY: &str = "application/vnd.oci.empty.v1+json";
 
-/// Whether `onlySigned` lets clients have an image with such bundles. The list of its referrers has
-/// their annotations if `is_annotated`.
-async fn is_served(attested: &[Option<&str>], is_annotated: bool) -> bool {
+/// How an upstream lists bundles.
+#[derive(Debug, Clone, Copy)]
+enum BundleListing {
+    /// By the referrers API, with annotations.
+    Complete,
+    /// By the referrers API, without annotations.
+    Bare,
+    /// Under the fallback tag, with this artifact type and without annotations, as cosign 3 has
+    /// done at ghcr.io.
+    Tagged(Option<&'static str>),
+}
+
+/// Starts an upstream whose `app:v1` has bundles with these predicate types.
+async fn with_bundles(attested: &[Option<&str>], listing: BundleListing) -> (Scripted, Digest) {
     let there = There::default();
-    there.0.lock().lists_referrers = true;
+    there.0.lock().lists_referrers = !matches!(listing, BundleListing::Tagged(_));
     let image = there.image("app", Some("v1"), b"a layer");
     let mut listed = Vec::new();
     for (number, attested) in attested.iter().enumerate() {
@@ -30,17 +43,28 @@ async fn is_served(attested: &[Option<&str>], is_annotated: bool) -> bool {
             "config": there.blob(b"{}"), "layers": [], "subject": entry(&image),
         });
         let mut entry = entry(&there.add("app", None, &bundle));
-        entry["artifactType"] = BUNDLE.into();
-        entry["annotations"] = annotations;
+        if let BundleListing::Tagged(artifact_type) = listing {
+            entry["artifactType"] = artifact_type.into();
+        } else {
+            entry["artifactType"] = BUNDLE.into();
+            entry["annotations"] = annotations;
+        }
         listed.push(entry);
     }
-    let list = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": listed}).to_string();
+    let list = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": listed});
+    there.add("app", Some(&image.to_string().replace(':', "-")), &list);
+    let is_complete = matches!(listing, BundleListing::Complete);
     let registry =
-        Scripted::start(move |asked| match is_annotated && asked.path.contains("/referrers/") {
-            true => Answer::new(200).header("content-type", INDEX).body(list.clone()),
+        Scripted::start(move |asked| match is_complete && asked.path.contains("/referrers/") {
+            true => Answer::new(200).header("content-type", INDEX).body(list.to_string()),
             false => there.answer(asked),
-        })
-        .await;
+        });
+    (registry.await, image)
+}
+
+/// Whether `onlySigned` lets clients have an image with such bundles.
+async fn is_served(attested: &[Option<&str>], listing: BundleListing) -> bool {
+    let (registry, _) = with_bundles(attested, listing).await;
     let mut section = registry.section();
     section.registries[0].only_signed = true;
     let pulled =
@@ -57,7 +81,8 @@ async fn is_served(attested: &[Option<&str>], is_annotated: bool) -> bool {
 
 #[tokio::test]
 async fn a_bundle_is_a_signature_if_it_says_so() {
-    for is_annotated in [true, false] {
+    let tagged = [Some(BUNDLE), Some(EMPTY), None].map(BundleListing::Tagged);
+    for listing in [BundleListing::Complete, BundleListing::Bare].into_iter().chain(tagged) {
         for (attested, expected) in [
             (&[Some(SIGNED)][..], true),
             (&[Some(PROVENANCE)][..], false),
@@ -66,10 +91,24 @@ async fn a_bundle_is_a_signature_if_it_says_so() {
             (&[None][..], true),
         ] {
             assert_eq!(
-                is_served(attested, is_annotated).await,
+                is_served(attested, listing).await,
                 expected,
-                "{attested:?}, with annotations in the list: {is_annotated}"
+                "{attested:?}, {listing:?}"
             );
         }
     }
+}
+
+#[tokio::test]
+async fn the_cache_lists_referrers_as_their_manifests_describe_them() {
+    let listing = BundleListing::Tagged(Some(EMPTY));
+    let (registry, image) = with_bundles(&[Some(PROVENANCE)], listing).await;
+    let (here, page) = (Here::before(&registry.section()), PageRequest::first(10));
+    for _ in 0..2 {
+        let listed = here.through.list_referrers(&cx(), &app(), &image, &page).await.unwrap();
+        let kinds: Vec<_> = listed.entries.iter().map(|entry| entry.referrer_kind()).collect();
+        assert_eq!(kinds, [ReferrerKind::Attestation(PROVENANCE)]);
+    }
+    let requests = registry.requests();
+    assert_eq!(requests.iter().filter(|it| it.contains("/manifests/sha256:")).count(), 1);
 }

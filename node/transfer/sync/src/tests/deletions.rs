@@ -28,7 +28,7 @@ async fn deleted_images_and_signatures_come_back_only_if_clients_pushed_them_the
             let answer = match asked.path.strip_prefix("/v2/app/") {
                 Some(path) if path.starts_with("referrers/") => {
                     let listed = format!(
-                        r#"{{"mediaType": "{MANIFEST}", "digest": "{signature}", "size": 11}}"#
+                        r#"{{"mediaType": "{MANIFEST}", "digest": "{signature}", "size": 11, "artifactType": "a/b"}}"#
                     );
                     Answer::new(200)
                         .header("content-type", "application/vnd.oci.image.index.v1+json")

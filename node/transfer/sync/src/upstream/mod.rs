@@ -46,6 +46,7 @@ use self::{
     client::host_and_port,
     host::UpstreamHost,
     login::{UpstreamCredentialHelper, UpstreamCredentials, warn_of_unused_login},
+    referrers::CompletedReferrers,
     request::{UpstreamRequest, UpstreamRequestKind},
 };
 use crate::{cooldown::CooldownRules, failure::UpstreamFailure, tags::TagCacheTtl};
@@ -96,6 +97,7 @@ pub(crate) struct UpstreamRegistry {
     pub(crate) passing: Semaphore,
     /// Turns for copying whole images: what clients wait for goes first.
     pub(crate) copies: Semaphore,
+    completed_referrers: CompletedReferrers,
 }
 
 /// Why an upstream cannot be used.
@@ -203,6 +205,7 @@ impl UpstreamRegistry {
             downloads: Semaphore::new(downloads.min(Semaphore::MAX_PERMITS)),
             passing: Semaphore::new(PASSING_MAX),
             copies: Semaphore::new(COPIES_MAX),
+            completed_referrers: CompletedReferrers::default(),
         })
     }
 

@@ -1,8 +1,14 @@
 //! The referrers of a manifest at an upstream (distribution-spec, "Listing Referrers").
 
+use std::num::NonZeroUsize;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use lru::LruCache;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::time::timeout_at;
-use zot_oci::{Descriptor, Digest, ManifestReference, Tag};
+use zot_contract::StoredManifest;
+use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
 use super::{
     UpstreamDeadlines, UpstreamRepository, client::read_body, lists::next_page,
@@ -16,6 +22,23 @@ const PAGES_MAX: usize = 16;
 /// The most characters of a digest's value in the tag of a list of referrers.
 const VALUE_MAX: usize = 64;
 
+/// The most manifests that are fetched for the incomplete entries of one list, and at a time.
+const FETCHED_MAX: usize = 100;
+const FETCHED_AT_A_TIME: usize = 8;
+/// The most completed entries that are cached for an upstream, and the largest one.
+const CACHED_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
+const CACHED_BYTES_MAX: usize = 4 << 10;
+
+/// Entries that were completed from their manifests, which never change.
+#[derive(Debug)]
+pub(super) struct CompletedReferrers(Mutex<LruCache<(RepositoryName, Digest), Descriptor>>);
+
+impl Default for CompletedReferrers {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(CACHED_MAX)))
+    }
+}
+
 /// The part of an index that lists manifests.
 #[derive(Deserialize)]
 pub(super) struct UpstreamReferrersIndex {
@@ -25,8 +48,55 @@ pub(super) struct UpstreamReferrersIndex {
 }
 
 impl UpstreamRepository {
-    /// Returns all referrers of `subject`, in no order.
+    /// Returns all referrers of `subject`, in no order. An entry that does not say what it is gets
+    /// the artifact type and the annotations of its manifest.
     pub(crate) async fn referrers(
+        &self,
+        subject: &Digest,
+        patience: UpstreamDeadlines,
+    ) -> Result<Vec<Descriptor>, UpstreamFailure> {
+        let (mut referrers, mut fetches) = (Vec::new(), Vec::new());
+        for entry in self.listed_referrers(subject, patience).await? {
+            let key = (self.name.clone(), entry.digest);
+            match self.upstream.completed_referrers.0.lock().get(&key) {
+                Some(completed) => referrers.push(completed.clone()),
+                None if entry.is_incomplete_referrer() && fetches.len() < FETCHED_MAX => {
+                    fetches.push(self.complete_referrer(entry, patience));
+                }
+                None => referrers.push(entry),
+            }
+        }
+        let completed: Vec<_> =
+            stream::iter(fetches).buffer_unordered(FETCHED_AT_A_TIME).try_collect().await?;
+        referrers.extend(completed.into_iter().flatten());
+        Ok(referrers)
+    }
+
+    /// Returns the entry that a manifest should have; `None` for a bundle that was deleted.
+    async fn complete_referrer(
+        &self,
+        listed: Descriptor,
+        patience: UpstreamDeadlines,
+    ) -> Result<Option<Descriptor>, UpstreamFailure> {
+        let digest = listed.digest;
+        let StoredManifest { info, bytes } = match self.manifest(&digest.into(), patience).await {
+            // Without its annotations, an attestation would pass for a signature.
+            Err(UpstreamFailure::Absent) => {
+                return Ok(Some(listed).filter(|it| !it.referrer_kind().is_signature()));
+            }
+            fetched => fetched?,
+        };
+        let entry = Manifest::parse_served(&info.media_type, &bytes).map_or(listed, |manifest| {
+            manifest.referrer_entry(digest, info.media_type.as_str(), info.size)
+        });
+        if entry.json_bytes() <= CACHED_BYTES_MAX {
+            let key = (self.name.clone(), digest);
+            self.upstream.completed_referrers.0.lock().put(key, entry.clone());
+        }
+        Ok(Some(entry))
+    }
+
+    async fn listed_referrers(
         &self,
         subject: &Digest,
         patience: UpstreamDeadlines,
