@@ -13,7 +13,7 @@
 //! | `taking.rs`, `content.rs` | reads, fetches and applies the changes of another site |
 //! | `comparing.rs` | compares all repositories, for changes that are in no queue |
 //! | `at_once.rs`, `registry.rs` | serves images that have not arrived yet |
-//! | `target.rs` | pushes to a registry of any kind |
+//! | `target/` | pushes to a registry of any kind |
 //! | `progress.rs`, `status.rs`, `metrics.rs` | progress and lag |
 
 mod answering;

@@ -97,6 +97,12 @@ impl PeerProgress {
         self.noted.lock().compared_unix_ms = Some(now_unix_ms);
     }
 
+    /// Whether the first comparison is still running, and a repository has not been sent yet.
+    pub(super) fn awaits_first_comparison(&self, repository: &RepositoryName) -> bool {
+        let noted = self.noted.lock();
+        noted.compared_unix_ms.is_none() && !noted.repositories.contains_key(repository)
+    }
+
     pub(super) fn note_clock(&self, theirs_unix_ms: u64, ours_unix_ms: u64) {
         let ahead = theirs_unix_ms.cast_signed().saturating_sub(ours_unix_ms.cast_signed());
         metrics::clock(&self.name, ahead);

@@ -15,7 +15,7 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::request::read_head;
+use crate::request::{pairs, read_head};
 
 /// A user with all rights to repositories whose names begin with `team/`.
 pub const WRITER: (&str, &str) = ("alice", "alice's-secret");
@@ -128,28 +128,6 @@ fn read(reader: &mut BufReader<TcpStream>) -> Option<Asked> {
         text.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
     });
     Some(asked)
-}
-
-fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
-    text.split('&')
-        .filter_map(|pair| pair.split_once('='))
-        .map(|(name, value)| (decoded(name), decoded(value)))
-}
-
-fn decoded(text: &str) -> String {
-    let mut bytes = Vec::new();
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        match byte {
-            b'+' => bytes.push(b' '),
-            b'%' => {
-                let digits: String = rest.by_ref().take(2).map(char::from).collect();
-                bytes.push(u8::from_str_radix(&digits, 16).expect("an escape"));
-            }
-            byte => bytes.push(byte),
-        }
-    }
-    String::from_utf8(bytes).expect("readable parameters")
 }
 
 /// Returns a token for the requested actions that the user is allowed, or `None` for a wrong

@@ -3,6 +3,7 @@
 mod between_sites;
 mod operating;
 mod rights;
+mod target_quirks;
 mod targets;
 
 use std::{net::SocketAddr, time::Duration};

@@ -68,7 +68,7 @@ async fn distribution_follows_each_change(shape: Shape) {
     has(&there, "mirror/team/app", &["also", "multi", &referrers]).await;
     pull(&there, "mirror/team/app", "also", &large).await;
     pull(&there, "mirror/team/app", "multi", &small).await;
-    assert_eq!(listed().await, json!([]));
+    wait::until("the signature is unlisted", async || listed().await == json!([])).await;
     assert_eq!(there.catalog().await, ["mirror/team/app"]);
 }
 
@@ -112,11 +112,22 @@ async fn selected_tags_are_pushed_by_schedule_with_tokens() {
     let (build, release) = (Image::small(1), Image::small(2));
     here.push_image("team/app", "build", &build).await;
     here.push_image("team/app", "v1", &release).await;
+    let signature = Image::artifact(
+        "application/vnd.example.signature",
+        1,
+        Some(&release.manifest.descriptor()),
+    );
+    here.push_image("team/app", &signature.digest(), &signature).await;
     let bearer = format!("Bearer {}", tokens.issue("team/app", &["pull"]));
     let status = async |reference: &str| {
         there.get_manifest("team/app", reference).header("authorization", &bearer).await.status
     };
     wait::until("the release is there", async || status("v1").await == 200).await;
+    wait::until("its signature is there", async || status(&signature.digest()).await == 200).await;
+    here.push_image("team/app", "v2", &release).await;
+    wait::until("the next tag is there", async || status("v2").await == 200).await;
+    // It has the referrers API, and needs no fallback tag.
+    assert_eq!(status(&release.digest().replace(':', "-")).await, 404);
     assert_eq!(
         (status("build").await.as_u16(), status(&build.digest()).await.as_u16()),
         (404, 404)

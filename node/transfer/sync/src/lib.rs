@@ -41,6 +41,6 @@ pub use referrers::merged as merged_referrers;
 #[cfg(any(test, fuzzing))]
 pub use upstream::fuzzing;
 pub use upstream::{
-    ClientError, InvalidUpstreamRegistry, PeerError, RequestAllowance, SiteClient, SiteDownloads,
-    SiteLink, TargetClient, is_request_of_site, referrers_tag,
+    ClientError, InvalidUpstreamRegistry, OutgoingBlob, PeerError, RequestAllowance, SiteClient,
+    SiteDownloads, SiteLink, TargetClient, TargetState, is_request_of_site, referrers_tag,
 };

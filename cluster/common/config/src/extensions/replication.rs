@@ -82,6 +82,8 @@ section! {
         "tags" => tags: Vec<String> = Vec::new();
         /// Prefix of repository names at the target, such as a project or an organisation.
         "destination" => destination: Option<String> = None;
+        /// Replaces each `/` of a repository's name, for a target that allows no nested names.
+        "replaceSlashWith" => replace_slash_with: Option<String> = None;
         /// The changes that are made at the target.
         "actions" => actions: Vec<ReplicationAction> = vec![ReplicationAction::Create, ReplicationAction::Update];
         /// Whether each change is pushed immediately. Otherwise the next comparison pushes it.
@@ -200,6 +202,12 @@ impl ReplicationTarget {
                 "`{prefix}` is not a valid repository prefix: write `team` or `team/mirror`, in lower case"
             );
             report.problem(&path.key("destination"), message);
+        }
+        if let Some(separator) = &self.replace_slash_with
+            && !["_", "__", "-", "--", "."].contains(&separator.as_str())
+        {
+            let message = "must be `_`, `__`, `-`, `--` or `.`";
+            report.problem(&path.key("replaceSlashWith"), message);
         }
     }
 }

@@ -90,11 +90,7 @@ async fn a_bundle_is_a_signature_if_it_says_so() {
             (&[Some(PROVENANCE), Some(SIGNED)][..], true),
             (&[None][..], true),
         ] {
-            assert_eq!(
-                is_served(attested, listing).await,
-                expected,
-                "{attested:?}, {listing:?}"
-            );
+            assert_eq!(is_served(attested, listing).await, expected, "{attested:?}, {listing:?}");
         }
     }
 }

@@ -17,9 +17,9 @@ use crate::failure::UpstreamFailure;
 /// How many entries are asked for at a time. Registries may send fewer, or all.
 const ENTRIES: usize = 1000;
 /// The most result pages that are read of one list.
-const PAGES_MAX: usize = 1000;
+pub(super) const PAGES_MAX: usize = 1000;
 /// The longest page, in bytes.
-const PAGE_BYTES_MAX: usize = 32 << 20;
+pub(super) const PAGE_BYTES_MAX: usize = 32 << 20;
 
 /// The most bytes of all result pages of a list, which are in memory together.
 const LIST_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
@@ -29,7 +29,7 @@ const LIST_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
 pub(super) struct UpstreamListPage {
     /// Tools in Go write `null` for an empty list.
     #[serde(default, alias = "repositories", alias = "tags")]
-    entries: Option<Vec<String>>,
+    pub(super) entries: Option<Vec<String>>,
 }
 
 impl UpstreamRegistry {

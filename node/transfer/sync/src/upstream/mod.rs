@@ -35,7 +35,9 @@ pub use self::{
     budget::RequestAllowance,
     cache_chain::is_request_of_site,
     client::ClientError,
-    peer::{PeerError, SiteClient, SiteDownloads, SiteLink, TargetClient},
+    peer::{
+        OutgoingBlob, PeerError, SiteClient, SiteDownloads, SiteLink, TargetClient, TargetState,
+    },
     referrers::referrers_tag,
 };
 pub(crate) use self::{

@@ -53,6 +53,18 @@ impl UpstreamChallenge {
                 .then_some(Self::Basic)
         })
     }
+
+    /// Returns the actions that a challenge requires for a repository, such as `delete` or `*`.
+    pub(in crate::upstream) fn actions(headers: &HeaderMap, repository: &str) -> Option<String> {
+        let values =
+            headers.get_all(WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
+        let challenges = values.filter_map(|value| parse_challenges(value).ok()).flatten();
+        let prefix = format!("repository:{repository}:");
+        let mut parameters = challenges.flat_map(|challenge| challenge.params);
+        let (_, scopes) = parameters.find(|(key, _)| key.eq_ignore_ascii_case("scope"))?;
+        let scopes = scopes.to_unescaped();
+        scopes.split(' ').find_map(|scope| scope.strip_prefix(&prefix)).map(str::to_owned)
+    }
 }
 
 /// Returns whether a token service may get the credentials of a registry. It must be on the same

@@ -54,7 +54,7 @@ pub(super) struct HostLogin {
     demanded: Mutex<Option<UpstreamChallenge>>,
     /// The actions for which tokens are requested, such as `pull,push`.
     actions: &'static str,
-    /// The credentials that the host accepted last, by repository.
+    /// The credentials that the host accepted last, by repository or by scopes.
     accepted: Mutex<LruCache<String, UpstreamAuthorization>>,
     /// Warnings that were logged already, by repository or token service.
     warned: Mutex<LruCache<String, ()>>,
@@ -118,6 +118,31 @@ impl HostLogin {
         }
     }
 
+    /// Returns a token for `scopes`, which spaces separate, or `None` if the host has not required
+    /// tokens.
+    pub(super) async fn token_for(
+        &self,
+        client: &UpstreamClient,
+        scopes: &str,
+    ) -> Result<Option<UpstreamAuthorization>, HostFailure> {
+        let demanded = self.demanded.lock().clone();
+        let Some(UpstreamChallenge::Bearer { realm, service, .. }) = demanded else {
+            return Ok(None);
+        };
+        let known = self.accepted.lock().get(scopes).filter(|token| token.is_current()).cloned();
+        if known.is_some() {
+            return Ok(known);
+        }
+        let token = self.token(client, &realm, service.as_deref(), Some(scopes), scopes).await?;
+        self.accepted.lock().put(scopes.to_owned(), token.to_keep());
+        Ok(Some(token))
+    }
+
+    /// Drops the credentials for a repository or for scopes.
+    pub(super) fn forget(&self, key: &str) {
+        self.accepted.lock().pop(key);
+    }
+
     /// Returns whether a status may mean that the credentials have expired. Not all hosts respond
     /// with 401 then: ECR responds with 403, and its public registry 400.
     pub(super) fn may_renew(
@@ -142,7 +167,7 @@ impl HostLogin {
         repository: &str,
         refused: Option<&UpstreamAuthorization>,
     ) -> Result<Option<UpstreamAuthorization>, HostFailure> {
-        self.accepted.lock().pop(repository);
+        self.forget(repository);
         let before = self.demanded.lock().clone();
         // Harbor demands a password after each token that may not pull from a repository, and would
         // refuse that too.

@@ -86,7 +86,11 @@ impl HostLogin {
             }
             account => {
                 let mut url = realm.clone();
-                url.query_pairs_mut().extend_pairs(wish);
+                // A form has all scopes in one field, and a query has one parameter for each.
+                let scopes = scope.into_iter().flat_map(|scopes| scopes.split(' '));
+                url.query_pairs_mut()
+                    .extend_pairs(service.map(|service| ("service", service)))
+                    .extend_pairs(scopes.map(|scope| ("scope", scope)));
                 let request = client.get(url);
                 match account {
                     Some(UpstreamAccount { name, password }) => {

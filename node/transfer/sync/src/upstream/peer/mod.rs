@@ -3,6 +3,7 @@
 
 mod site;
 mod target;
+mod upload;
 
 use std::{path::Path, time::Duration};
 
@@ -12,11 +13,13 @@ use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
 use url::Url;
 use zot_config::extensions::SyncRegistry;
+use zot_graph::GraphError;
 use zot_runtime::telemetry::chain;
 
 pub use self::{
     site::{SiteClient, SiteDownloads, SiteLink},
-    target::TargetClient,
+    target::{TargetClient, TargetState},
+    upload::OutgoingBlob,
 };
 use super::{
     InvalidUpstreamRegistry,
@@ -69,12 +72,24 @@ impl PeerError {
     }
 }
 
+impl From<GraphError> for PeerError {
+    fn from(error: GraphError) -> Self {
+        Self::failed(error)
+    }
+}
+
 impl From<UpstreamFailure> for PeerError {
     fn from(failure: UpstreamFailure) -> Self {
         match failure {
             UpstreamFailure::Absent | UpstreamFailure::TooNew { .. } => Self::Absent,
             UpstreamFailure::Unavailable { source, .. } => Self::Failed(chain(&source).to_string()),
         }
+    }
+}
+
+impl From<zot_contract::RegistryError> for PeerError {
+    fn from(error: zot_contract::RegistryError) -> Self {
+        Self::failed(error)
     }
 }
 

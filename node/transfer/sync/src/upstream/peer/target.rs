@@ -1,49 +1,58 @@
 //! The client that pushes to a registry of any kind (distribution-spec, "Push" and "Content
 //! Management").
 
-use std::{
-    path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
-use futures::TryStreamExt as _;
 use http::{
     Method, StatusCode,
-    header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE},
+    header::{ACCEPT, CONTENT_TYPE},
 };
-use reqwest::{Body, RequestBuilder, Response};
+use reqwest::{RequestBuilder, Response};
 use tokio::time::timeout;
+use url::Url;
 use zot_config::{
     Secret,
-    extensions::{ReplicationAction, ReplicationTarget, SyncRegistry},
+    extensions::{ReplicationTarget, SyncRegistry},
 };
-use zot_contract::BlobBody;
-use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+use zot_contract::StoredManifest;
+use zot_oci::{Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag};
 
-use super::{PeerError, PeerRequests};
+use super::{PeerError, PeerRequests, upload::TargetUploads};
 use crate::upstream::{
     InvalidUpstreamRegistry,
     client::read_body,
-    host::{DIGEST, sent_on},
-    repository::MANIFEST_BYTES_MAX,
+    host::DIGEST,
+    lists::{PAGE_BYTES_MAX, PAGES_MAX, UpstreamListPage, next_page},
+    login::UpstreamChallenge,
+    repository::read_manifest,
     request::MANIFESTS,
 };
 
 /// How long a response may take.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long an upload may take no bytes. Registries check a large blob before they respond.
-const STALLED_MAX: Duration = Duration::from_secs(5 * 60);
 /// The longest upload of one blob.
 const UPLOAD_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// The actions of tokens. Quay refuses a scope with `delete`.
+pub(super) const PUSH_ACTIONS: &str = "pull,push";
 
 /// The client for a target.
 #[derive(Debug)]
-pub struct TargetClient(PeerRequests);
+pub struct TargetClient {
+    pub(super) requests: PeerRequests,
+    pub(super) uploads: TargetUploads,
+}
+
+/// The state of a tag or a manifest at a target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TargetState {
+    /// It does not exist.
+    Absent,
+    /// It leads to this manifest.
+    Present(Digest),
+    /// The target refuses to say. Harbor does so for vulnerable images, and still accepts pushes.
+    Unknown,
+}
 
 impl TargetClient {
     /// Makes the client for a target of the configuration.
@@ -64,113 +73,125 @@ impl TargetClient {
             response_header_timeout: UPLOAD_MAX,
             ..SyncRegistry::default()
         };
-        let deletes = target.actions.contains(&ReplicationAction::Delete);
-        let actions = if deletes { "pull,push,delete" } else { "pull,push" };
-        PeerRequests::new(&config, credentials, actions).map(Self)
+        let requests = PeerRequests::new(&config, credentials, PUSH_ACTIONS)?;
+        Ok(Self { requests, uploads: TargetUploads::default() })
     }
 
-    /// Returns the digest that a tag or a digest leads to there, if it exists.
-    pub async fn digest(
+    /// Returns the state of a tag or a manifest.
+    pub async fn state(
         &self,
         repository: &RepositoryName,
         reference: &ManifestReference,
-    ) -> Result<Option<Digest>, PeerError> {
+    ) -> Result<TargetState, PeerError> {
         let path = format!("manifests/{reference}");
-        let accept = |request: RequestBuilder| request.header(ACCEPT, MANIFESTS);
-        let Some(answer) = self.find(Method::HEAD, repository, &path, accept).await? else {
-            return Ok(None);
+        let answer = self.send(Method::HEAD, repository, &path, accept_manifests).await?;
+        if answer.status() == StatusCode::NOT_FOUND {
+            return Ok(TargetState::Absent);
+        }
+        let Some(answer) = self.unless_refused(answer, repository).await? else {
+            return Ok(TargetState::Unknown);
         };
         let announced =
             answer.headers().get(DIGEST).and_then(|value| value.to_str().ok()?.parse().ok());
-        match (announced, reference) {
-            (_, ManifestReference::Digest(digest)) => Ok(Some(*digest)),
-            (Some(announced), _) => Ok(Some(announced)),
-            (None, ManifestReference::Tag(tag)) => {
-                Ok(self.manifest(repository, tag).await?.map(|bytes| Digest::sha256(&bytes)))
-            }
-        }
+        let digest = match (announced, reference) {
+            (_, ManifestReference::Digest(digest)) => Some(*digest),
+            (Some(announced), _) => Some(announced),
+            (None, _) => self.manifest(repository, reference).await?.map(|it| it.info.digest),
+        };
+        Ok(digest.map_or(TargetState::Absent, TargetState::Present))
     }
 
-    /// Returns the manifest of a tag there, if it exists.
+    /// Returns a manifest, if it exists.
     pub async fn manifest(
         &self,
         repository: &RepositoryName,
-        tag: &Tag,
-    ) -> Result<Option<Bytes>, PeerError> {
-        let accept = |request: RequestBuilder| request.header(ACCEPT, MANIFESTS);
-        match self.find(Method::GET, repository, &format!("manifests/{tag}"), accept).await? {
-            Some(answer) => Ok(Some(read_body(answer, MANIFEST_BYTES_MAX).await?)),
+        reference: &ManifestReference,
+    ) -> Result<Option<StoredManifest>, PeerError> {
+        let path = format!("manifests/{reference}");
+        match self.get(repository, &path, accept_manifests).await? {
+            Some(answer) => Ok(Some(read_manifest(answer, reference).await?)),
             None => Ok(None),
         }
     }
 
-    /// Whether the repository there has a blob.
+    /// Returns all tags of a repository.
+    pub async fn tags(&self, repository: &RepositoryName) -> Result<Vec<Tag>, PeerError> {
+        let (mut tags, mut path) = (Vec::new(), "tags/list".to_owned());
+        for _ in 0..PAGES_MAX {
+            let answer = match self.get(repository, &path, |it| it).await? {
+                Some(answer) => answer,
+                None if tags.is_empty() => return Ok(tags),
+                None => break,
+            };
+            let next = next_page(answer.headers());
+            let page = read_body(answer, PAGE_BYTES_MAX).await?;
+            let page: UpstreamListPage =
+                serde_json::from_slice(&page).map_err(PeerError::failed)?;
+            tags.extend(page.entries.iter().flatten().filter_map(|tag| tag.parse::<Tag>().ok()));
+            let Some(query) = next else { return Ok(tags) };
+            path = format!("tags/list?{query}");
+        }
+        let host = self.requests.host();
+        Err(PeerError::Failed(format!("{host} does not list all tags of {repository}")))
+    }
+
+    /// Whether the target has the referrers API. The header `OCI-Subject` is no proof: registries
+    /// without the API send it too.
+    pub async fn lists_referrers(
+        &self,
+        repository: &RepositoryName,
+        subject: &Digest,
+    ) -> Result<bool, PeerError> {
+        let path = format!("referrers/{subject}");
+        let answer = self.send(Method::GET, repository, &path, |it| it).await?;
+        if answer.status() == StatusCode::INTERNAL_SERVER_ERROR {
+            return self.accepted(answer, repository).await.map(|_| false);
+        }
+        let answer = self.unless_refused(answer, repository).await?;
+        let media_type = answer.as_ref().and_then(|answer| answer.headers().get(CONTENT_TYPE));
+        Ok(media_type.is_some_and(|it| it.to_str().is_ok_and(|it| it.contains("json"))))
+    }
+
+    /// Returns whether a repository has a blob, or `None` if the target refuses to say.
     pub async fn has_blob(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
-    ) -> Result<bool, PeerError> {
+    ) -> Result<Option<bool>, PeerError> {
         let answer =
             self.send(Method::HEAD, repository, &format!("blobs/{digest}"), |it| it).await?;
-        match answer.status() {
-            StatusCode::NOT_FOUND => Ok(false),
-            // It names the store that has the bytes.
-            status if status.is_redirection() => Ok(true),
-            _ => self.0.succeeded(answer, repository.as_str()).await.map(|_| true),
+        let status = answer.status();
+        // A redirect names the store that has the bytes.
+        if !status.is_redirection() && self.unless_refused(answer, repository).await?.is_none() {
+            return Ok((status == StatusCode::NOT_FOUND).then_some(false));
         }
+        self.uploads.mountable.lock().put(*digest, repository.clone());
+        Ok(Some(true))
     }
 
-    /// Uploads a blob in one request.
-    pub async fn put_blob(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        blob: BlobBody,
-    ) -> Result<(), PeerError> {
-        let (requests, name) = (&self.0, repository.as_str());
-        let empty = |request: RequestBuilder| request.header(CONTENT_LENGTH, 0);
-        let opened = self.send(Method::POST, repository, "blobs/uploads/", empty).await?;
-        let opened = requests.succeeded(opened, name).await?;
-        let mut url = sent_on(opened.url(), opened.headers())?;
-        url.query_pairs_mut().append_pair("digest", &digest.to_string());
-        // The body cannot be sent twice, and the request before has logged in.
-        let shown = requests.authorization(&url, name).await?;
-        let (size, has_moved) = (blob.size, Arc::new(AtomicBool::new(false)));
-        let moves = Arc::clone(&has_moved);
-        let bytes = blob.in_memory().inspect_ok(move |_| moves.store(true, Ordering::Relaxed));
-        let request = requests.request(Method::PUT, &url, shown.as_ref()).await?;
-        let request = request.header(CONTENT_TYPE, "application/octet-stream");
-        let request = request.header(CONTENT_LENGTH, size).body(Body::wrap_stream(bytes));
-        let mut sending = std::pin::pin!(requests.answer(request));
-        loop {
-            match timeout(STALLED_MAX, &mut sending).await {
-                // Proxies close the connection of a blob that is too large for them. Others may pass.
-                Ok(Err(error)) => return Err(PeerError::Failed(error.to_string())),
-                Ok(Ok(answer)) => return requests.succeeded(answer, name).await.map(drop),
-                Err(_) if has_moved.swap(false, Ordering::Relaxed) => {}
-                Err(_) => return Err(self.silent()),
-            }
-        }
-    }
-
-    /// Pushes a manifest. Returns whether the registry lists it among the referrers of its subject.
+    /// Pushes a manifest by its digest, or under a tag.
     pub async fn put_manifest(
         &self,
         repository: &RepositoryName,
-        reference: &ManifestReference,
+        (digest, tag): (Digest, Option<&Tag>),
         media_type: &str,
         bytes: &Bytes,
-    ) -> Result<bool, PeerError> {
-        let body =
-            |request: RequestBuilder| request.header(CONTENT_TYPE, media_type).body(bytes.clone());
-        let answer =
-            self.send(Method::PUT, repository, &format!("manifests/{reference}"), body).await?;
-        Ok(self
-            .0
-            .succeeded(answer, repository.as_str())
-            .await?
-            .headers()
-            .contains_key("oci-subject"))
+    ) -> Result<(), PeerError> {
+        let put = async |reference: String| {
+            let path = format!("manifests/{reference}");
+            let body = |it: RequestBuilder| it.header(CONTENT_TYPE, media_type).body(bytes.clone());
+            let answer = self.send(Method::PUT, repository, &path, body).await?;
+            self.accepted(answer, repository).await.map(drop)
+        };
+        let Some(tag) = tag else { return put(digest.to_string()).await };
+        // A push by tag gets a SHA-256 digest. Older registries ignore the parameter.
+        if digest.algorithm() != DigestAlgorithm::Sha256 {
+            put(format!("{digest}?tag={tag}")).await?;
+            if self.state(repository, &tag.clone().into()).await? == TargetState::Present(digest) {
+                return Ok(());
+            }
+        }
+        put(tag.to_string()).await
     }
 
     /// Deletes a tag or a manifest, if it exists. Returns false if the registry deletes no tags.
@@ -179,31 +200,71 @@ impl TargetClient {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<bool, PeerError> {
-        let path = format!("manifests/{reference}");
-        let answer = self.send(Method::DELETE, repository, &path, |request| request).await?;
-        match (answer.status(), reference) {
-            (StatusCode::NOT_FOUND, _) => Ok(true),
-            (
-                StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED,
-                ManifestReference::Tag(_),
-            ) => Ok(false),
-            _ => self.0.succeeded(answer, repository.as_str()).await.map(|_| true),
+        let url = self.requests.url(repository.as_str(), &format!("manifests/{reference}"))?;
+        let mut answer = self.send_to((Method::DELETE, &url), repository, |it| it).await?;
+        if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            // Registries want `delete` or `*`. IBM's wants `delete` without saying so.
+            let actions = UpstreamChallenge::actions(answer.headers(), repository.as_str());
+            let actions = actions.unwrap_or_else(|| format!("{PUSH_ACTIONS},delete"));
+            let scope = format!("repository:{repository}:{actions}");
+            answer = self.send_scoped((Method::DELETE, &url), repository, &scope, |it| it).await?;
+        }
+        match (answer.status().as_u16(), reference) {
+            (404, _) => Ok(true),
+            (400 | 405, ManifestReference::Tag(_)) => Ok(false),
+            (401 | 403 | 405, _) => {
+                self.requests.succeeded(answer, repository.as_str()).await.map(|_| true).map_err(
+                    |error| {
+                        PeerError::Failed(format!(
+                            "{error}; if the target allows no deletions, remove `delete` from its `actions`"
+                        ))
+                    },
+                )
+            }
+            _ => self.accepted(answer, repository).await.map(|_| true),
         }
     }
 
-    /// Returns the successful response to a request, or nothing after a 404.
-    async fn find(
+    /// Returns a successful response about one blob or manifest. Its refusal says nothing about
+    /// others: registries respond with 403 for an immutable tag or an exceeded quota.
+    pub(super) async fn accepted(
         &self,
-        method: Method,
+        answer: Response,
+        repository: &RepositoryName,
+    ) -> Result<Response, PeerError> {
+        let is_forbidden = answer.status() == StatusCode::FORBIDDEN;
+        self.requests.succeeded(answer, repository.as_str()).await.map_err(|error| match error {
+            PeerError::Denied(reason) if is_forbidden => PeerError::Failed(format!(
+                "{reason}, or check the target's immutable tags and quotas"
+            )),
+            error => error,
+        })
+    }
+
+    /// Returns a successful response, or `None` for any other unless the target is unavailable.
+    pub(super) async fn unless_refused(
+        &self,
+        answer: Response,
+        repository: &RepositoryName,
+    ) -> Result<Option<Response>, PeerError> {
+        match self.requests.succeeded(answer, repository.as_str()).await {
+            Err(error @ PeerError::Unreachable { .. }) => Err(error),
+            answer => Ok(answer.ok()),
+        }
+    }
+
+    /// Returns the successful response to a GET, or nothing after a 404.
+    async fn get(
+        &self,
         repository: &RepositoryName,
         path: &str,
         describe: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
     ) -> Result<Option<Response>, PeerError> {
-        let answer = self.send(method, repository, path, describe).await?;
+        let answer = self.send(Method::GET, repository, path, describe).await?;
         if answer.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        self.0.succeeded(answer, repository.as_str()).await.map(Some)
+        self.accepted(answer, repository).await.map(Some)
     }
 
     async fn send(
@@ -213,14 +274,49 @@ impl TargetClient {
         path: &str,
         describe: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
     ) -> Result<Response, PeerError> {
-        let url = self.0.url(repository.as_str(), path)?;
+        let url = self.requests.url(repository.as_str(), path)?;
+        self.send_to((method, &url), repository, describe).await
+    }
+
+    pub(super) async fn send_to(
+        &self,
+        request: (Method, &Url),
+        repository: &RepositoryName,
+        describe: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
+    ) -> Result<Response, PeerError> {
         // The limit of a request includes the body of its response.
         let describe = |request| describe(request).timeout(PATIENCE);
-        let sending = self.0.send((method, &url), repository.as_str(), describe);
+        let sending = self.requests.send(request, repository.as_str(), describe);
         timeout(PATIENCE * 2, sending).await.unwrap_or_else(|_| Err(self.silent()))
     }
 
-    fn silent(&self) -> PeerError {
-        PeerError::unreachable(format!("{} does not answer", self.0.host()))
+    /// Sends a request with a token for other `scopes`, or with the usual credentials if the target
+    /// issues no such token.
+    pub(super) async fn send_scoped(
+        &self,
+        (method, url): (Method, &Url),
+        repository: &RepositoryName,
+        scopes: &str,
+        describe: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
+    ) -> Result<Response, PeerError> {
+        let (requests, login) = (&self.requests, self.requests.logins.at(url));
+        let token = timeout(PATIENCE, login.token_for(&requests.client, scopes)).await;
+        let Ok(Ok(Some(token))) = token else {
+            return self.send_to((method, url), repository, describe).await;
+        };
+        let request = describe(requests.request(method, url, Some(&token)).await?);
+        let answer = requests.answer(request.timeout(PATIENCE)).await?;
+        if login.may_renew(answer.status(), Some(&token)) {
+            login.forget(scopes);
+        }
+        Ok(answer)
     }
+
+    pub(super) fn silent(&self) -> PeerError {
+        PeerError::unreachable(format!("{} does not respond", self.requests.host()))
+    }
+}
+
+fn accept_manifests(request: RequestBuilder) -> RequestBuilder {
+    request.header(ACCEPT, MANIFESTS)
 }
