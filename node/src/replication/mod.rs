@@ -13,7 +13,7 @@
 //! | `taking.rs`, `content.rs` | reads, fetches and applies the changes of another site |
 //! | `comparing.rs` | compares all repositories, for changes that are in no queue |
 //! | `at_once.rs`, `registry.rs` | serves images that have not arrived yet |
-//! | `target/` | pushes to a registry of any kind |
+//! | `push_target/` | pushes to a registry of any kind |
 //! | `progress.rs`, `status.rs`, `metrics.rs` | progress and lag |
 
 mod answering;
@@ -24,12 +24,12 @@ mod message;
 mod metrics;
 mod peer;
 mod progress;
+mod push_target;
 mod registry;
 mod sending;
 mod site;
 mod status;
 mod taking;
-mod target;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -53,9 +53,9 @@ use self::{
     at_once::ListedContent,
     content::BlobTurns,
     peer::{ImageSelection, ReplicationPeer, queue_of},
+    push_target::PushTarget,
     registry::ReplicatedRegistry,
     site::OtherSite,
-    target::PushTarget,
 };
 use crate::{RepositoryOwnership, routed_registry::RoutedRegistry};
 
