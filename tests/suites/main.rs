@@ -30,6 +30,7 @@ mod logs;
 mod manifests;
 mod metrics;
 mod moved_store;
+mod movers;
 mod older_metadata;
 mod operations;
 mod postgresql;

@@ -11,9 +11,8 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use zot_config::extensions::{PullAtOnce, ReplicationAction};
 use zot_contract::{BlobBody, ManifestInfo, StoredManifest};
-use zot_oci::{
-    ByteRange, Descriptor, Digest, Manifest, ManifestReference, MediaType, RepositoryName,
-};
+use zot_graph::GraphManifest;
+use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName};
 use zot_storage::KnownChange;
 use zot_sync::PeerError;
 
@@ -193,11 +192,10 @@ impl Replicator {
         digest: Digest,
         media_type: MediaType,
     ) -> Result<StoredManifest, PeerError> {
-        let bytes = self.manifest_bytes(site, repository, &digest).await?;
-        let manifest = Manifest::parse_served(&media_type, &bytes).map_err(PeerError::failed)?;
+        let GraphManifest { media_type, bytes, needs, .. } =
+            self.fetch_manifest(site, repository, digest, media_type).await?;
         let size = bytes.len() as u64;
-        let parts = manifest.blobs.iter().chain(&manifest.children);
-        self.listed.note(site, repository, parts);
+        self.listed.note(site, repository, needs.all_parts());
         // Many clients look up a tag, and pull its digest.
         self.listed.0.lock().put((repository.clone(), digest), Arc::clone(site));
         let info = ManifestInfo {

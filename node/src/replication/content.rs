@@ -1,25 +1,24 @@
-//! Fetches the image of a change from another site: each blob once, and the images of an index
-//! before the index.
+//! Fetches the image of a change from another site, each blob once.
 
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
 };
 
-use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 use parking_lot::Mutex;
-use zot_contract::{Blobs as _, CallContext, ManifestOrigin, ManifestPush, Manifests as _};
+use zot_contract::{Blobs as _, CallContext, ManifestPush};
+use zot_graph::{
+    DestinationState, GraphDestination, GraphManifest, GraphOptions, GraphSource,
+    RegistryRepository, RootWrite, copy_graph,
+};
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName};
 use zot_storage::KnownChange;
-use zot_sync::{PeerError, is_absence};
+use zot_sync::PeerError;
 
 use super::{Replicator, site::OtherSite};
 
 /// The most indexes in each other.
 pub(super) const NESTING_MAX: usize = 8;
-/// The most blobs and manifests of one manifest that are fetched at a time.
-const PARTS_AT_A_TIME: usize = 4;
 
 /// Lets one task at a time work on something, by its digest. One repository fetches a blob, and the
 /// others find it here.
@@ -36,7 +35,7 @@ impl BlobTurns {
     }
 }
 
-/// The fetch of what a change needs.
+/// The copy of a change's image: its source is the site, and its destination the repository here.
 #[derive(Clone, Copy)]
 pub(super) struct ChangeFetch<'a> {
     pub(super) replicator: &'a Replicator,
@@ -45,108 +44,116 @@ pub(super) struct ChangeFetch<'a> {
     pub(super) known: &'a KnownChange,
 }
 
-impl<'a> ChangeFetch<'a> {
+impl ChangeFetch<'_> {
     /// Stores everything that the pushed manifest needs, and returns the manifest.
     pub(super) async fn image(self) -> Result<ManifestPush, PeerError> {
         let pushed = self.known.change.digest.zip(self.known.stored_as.clone());
         let (digest, media_type) = pushed.ok_or(PeerError::Absent)?;
-        self.manifest(digest, media_type, NESTING_MAX).await
+        let root = self.admitted_manifest(digest, media_type).await?;
+        // Referrers and cosign's tags are changes of their own. The root is stored with its stamp.
+        let options = GraphOptions {
+            root: RootWrite::ByCaller,
+            repairs_blobs: true,
+            ..GraphOptions::without_attachments()
+        };
+        let report = copy_graph(&self, &self, &root, options).await?;
+        report.log_omitted(self.repository, &self.site.peer.name);
+        Ok(root.to_push())
     }
 
-    fn manifest(
+    /// Returns a manifest, unless the quota has no room for one of its blobs.
+    async fn admitted_manifest(
         self,
         digest: Digest,
         media_type: MediaType,
-        depth: usize,
-    ) -> BoxFuture<'a, Result<ManifestPush, PeerError>> {
-        Box::pin(async move {
-            let bytes = self.replicator.manifest_bytes(self.site, self.repository, &digest).await?;
-            let origin = ManifestOrigin::Registry;
-            let push = ManifestPush {
-                digest,
-                tags: Vec::new(),
-                media_type,
-                bytes,
-                origin,
-                original: None,
-            };
-            let manifest = push.parse().map_err(PeerError::failed)?;
-            let blobs = manifest.blobs.iter().map(|blob| self.blob(blob.clone()).boxed());
-            let children =
-                manifest.children.iter().map(|child| self.child(child.clone(), depth).boxed());
-            let parts: Vec<_> = blobs.chain(children).collect();
-            stream::iter(parts).buffer_unordered(PARTS_AT_A_TIME).try_collect::<()>().await?;
-            Ok(push)
-        })
-    }
-
-    async fn blob(self, blob: Descriptor) -> Result<(), PeerError> {
-        let (engine, digest) = (self.replicator.engine(self.repository), blob.digest);
-        engine.check_room(self.repository, &blob).await.map_err(PeerError::failed)?;
-        let stored = self.replicator.ensure_blob(self.site, self.repository, &digest).await;
-        stored.map_err(|error| {
-            PeerError::Failed(format!("could not fetch the blob {digest}: {error}"))
-        })
-    }
-
-    async fn child(self, child: Descriptor, depth: usize) -> Result<(), PeerError> {
-        if self.replicator.has_manifest(self.repository, &child.digest).await? {
-            return Ok(());
+    ) -> Result<GraphManifest, PeerError> {
+        let Self { replicator, site, repository, .. } = self;
+        let manifest = replicator.fetch_manifest(site, repository, digest, media_type).await?;
+        for blob in &manifest.needs.blobs {
+            let room = replicator.engine(repository).check_room(repository, blob).await;
+            room.map_err(PeerError::failed)?;
         }
-        let too_deep = || PeerError::Failed(format!("index nesting exceeds {NESTING_MAX} levels"));
-        let depth = depth.checked_sub(1).ok_or_else(too_deep)?;
-        let media_type = child.media_type.parse().map_err(PeerError::failed)?;
-        let push = match self.manifest(child.digest, media_type, depth).await {
-            // An index may list images that its repository does not have.
-            Err(PeerError::Absent) => return Ok(()),
-            push => push?,
-        };
-        let engine = self.replicator.engine(self.repository);
-        engine
-            .store_listed(self.repository, &self.known.change, &push)
-            .await
-            .map_err(PeerError::failed)
+        Ok(manifest)
+    }
+}
+
+#[async_trait::async_trait]
+impl GraphSource for ChangeFetch<'_> {
+    type Error = PeerError;
+
+    async fn manifest(&self, listed: &Descriptor) -> Result<Option<GraphManifest>, PeerError> {
+        let media_type = listed.media_type.parse().map_err(PeerError::failed)?;
+        match self.admitted_manifest(listed.digest, media_type).await {
+            Err(PeerError::Absent) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl<S: GraphSource<Error = PeerError>> GraphDestination<S> for ChangeFetch<'_> {
+    type Error = PeerError;
+
+    async fn manifest_state(&self, digest: &Digest) -> Result<DestinationState, PeerError> {
+        self.replicator.has_manifest(self.repository, digest).await.map(Into::into)
+    }
+
+    /// A blob that cannot be read here is fetched again.
+    async fn blob_state(&self, digest: &Digest) -> Result<DestinationState, PeerError> {
+        let is_here = self.replicator.stored(self.repository).has_blob(digest).await;
+        Ok(is_here.map_or(DestinationState::Unknown, Into::into))
+    }
+
+    async fn copy_blob(&self, _: &S, blob: &Descriptor) -> Result<bool, PeerError> {
+        let digest = &blob.digest;
+        match self.replicator.ensure_blob(self.site, self.repository, digest).await {
+            Ok(()) => Ok(true),
+            Err(PeerError::Absent) => Ok(false),
+            Err(error) => {
+                Err(PeerError::Failed(format!("could not fetch the blob {digest}: {error}")))
+            }
+        }
+    }
+
+    async fn put_manifest(&self, manifest: &GraphManifest) -> Result<(), PeerError> {
+        let (engine, push) = (self.replicator.engine(self.repository), manifest.to_push());
+        let stored = engine.store_listed(self.repository, &self.known.change, &push).await;
+        stored.map_err(PeerError::failed)
     }
 }
 
 impl Replicator {
+    /// Returns a repository as it is stored here.
+    fn stored<'a>(&'a self, repository: &'a RepositoryName) -> RegistryRepository<'a> {
+        RegistryRepository::new(self.engine(repository), repository)
+    }
+
     /// Whether a repository here has a manifest.
     pub(super) async fn has_manifest(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<bool, PeerError> {
-        let (cx, reference) = (CallContext::internal(), (*digest).into());
-        match self.engine(repository).stat_manifest(&cx, repository, &reference).await {
-            Ok(_) => Ok(true),
-            Err(error) if is_absence(&error) => Ok(false),
-            Err(error) => Err(PeerError::failed(error)),
-        }
+        self.stored(repository).has_manifest(digest).await.map_err(PeerError::failed)
     }
 
-    /// Returns the bytes of a manifest: from here, or else from a site.
-    pub(super) async fn manifest_bytes(
+    /// Returns a manifest: from here, or else from a site.
+    pub(super) async fn fetch_manifest(
         &self,
         site: &OtherSite,
         repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Bytes, PeerError> {
-        let (cx, reference) = (CallContext::internal(), (*digest).into());
-        if let Ok(here) = self.engine(repository).get_manifest(&cx, repository, &reference).await {
-            return Ok(here.bytes);
+        digest: Digest,
+        media_type: MediaType,
+    ) -> Result<GraphManifest, PeerError> {
+        if let Ok(Some(here)) = self.stored(repository).resolve(&digest.into()).await {
+            return Ok(here);
         }
-        let bytes = site.link.manifest(repository, digest).await?;
-        if Digest::of(digest.algorithm(), &bytes) != *digest {
-            let name = &site.peer.name;
-            return Err(PeerError::Failed(format!(
-                "{name} sent content that does not match the manifest digest {digest}"
-            )));
-        }
-        Ok(bytes)
+        let bytes = site.link.manifest(repository, &digest).await?;
+        Ok(GraphManifest::new(digest, media_type, bytes)?)
     }
 
     /// Makes sure that a repository has a blob of a site.
-    pub(super) async fn ensure_blob(
+    async fn ensure_blob(
         &self,
         site: &OtherSite,
         repository: &RepositoryName,

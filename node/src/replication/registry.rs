@@ -9,6 +9,7 @@ use zot_contract::{
     PageRequest, PushedManifest, Registry, RegistryCall, RegistryError, RegistryGate, Result,
     StoredManifest,
 };
+use zot_graph::ManifestNeeds;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
 use zot_sync::{PeerError, is_absence};
 
@@ -84,7 +85,8 @@ impl ReplicatedRegistry {
             return;
         }
         // The registry rejects a manifest that is not valid, or whose blobs are missing.
-        for blob in push.parse().map(|manifest| manifest.blobs).unwrap_or_default() {
+        let needs = push.parse().map(|manifest| ManifestNeeds::of(&manifest)).unwrap_or_default();
+        for blob in needs.all_blobs() {
             let site = self.replicator.listed.site(repository, &blob.digest);
             if let Some(site) = site.filter(|site| site.is_connected()) {
                 site.link.store_blob(repository, &blob.digest).await.ok();

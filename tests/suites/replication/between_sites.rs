@@ -218,3 +218,36 @@ async fn three_sites_agree_after_their_lines_were_cut() {
         pull(&site.client(), "app", &image.digest(), image).await;
     }
 }
+
+/// Retention at the new site must keep the same images as at the old one.
+async fn a_new_site_gets_the_original_push_times(shape: Shape) {
+    let (mut west, mut east) =
+        (TestSite::prepare("west", Shape::AllInOne).await, TestSite::prepare("east", shape).await);
+    for site in [&mut west, &mut east] {
+        site.set("/extensions/search", json!({"enable": true}));
+    }
+    // These pushes have no stamps, and their order is not that of their names.
+    west.sandbox().restart().await;
+    let names = ["1.8", "1.9", "1.10", "1.11"];
+    for (seed, tag) in (1..).zip(names) {
+        west.client().push_image("app", tag, &Image::small(seed)).await;
+    }
+    pair(&mut west, &mut east, json!({"pullAtOnce": "never"})).await;
+    west.client().push_image("app", "1.12", &Image::small(5)).await;
+    let push_time = async |site: &TestSite, tag: &str| {
+        let query = json!({"query": format!(r#"{{Image(image: "app:{tag}") {{PushTimestamp}}}}"#)});
+        let (client, mut time) = (site.client(), None);
+        wait::until("search has the image", async || {
+            let reply = client.post("/v2/_zot/ext/search").body(query.to_string()).await;
+            time = reply.json()["data"]["Image"]["PushTimestamp"].as_str().map(str::to_owned);
+            time.is_some()
+        })
+        .await;
+        time
+    };
+    for tag in names.into_iter().chain(["1.12"]) {
+        assert_eq!(push_time(&east, tag).await, push_time(&west, tag).await, "{tag}");
+    }
+}
+
+in_each_shape!(a_new_site_gets_the_original_push_times, a_new_site_gets_the_original_push_times);

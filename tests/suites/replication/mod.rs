@@ -13,7 +13,7 @@ use zot_services::{Fault, Proxy};
 use zot_tests::{Client, Cluster, Image, Sandbox, cluster::merge, digest_of, shapes::Shape, wait};
 
 /// A registry of either shape, whose address is known before it starts.
-struct TestSite {
+pub(crate) struct TestSite {
     name: &'static str,
     processes: SiteProcesses,
     /// Other sites reach it by this.
@@ -26,7 +26,7 @@ enum SiteProcesses {
 }
 
 impl TestSite {
-    async fn prepare(name: &'static str, shape: Shape) -> Self {
+    pub(crate) async fn prepare(name: &'static str, shape: Shape) -> Self {
         Self::of(
             name,
             match shape {
@@ -79,12 +79,12 @@ impl TestSite {
         sandbox
     }
 
-    fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         let client = Client::new(&format!("http://{}", self.processes.address()));
         if matches!(self.processes, SiteProcesses::Many(_)) { client.patient() } else { client }
     }
 
-    fn logs(&self) -> String {
+    pub(crate) fn logs(&self) -> String {
         match &self.processes {
             SiteProcesses::One(sandbox) => sandbox.logs().to_string(),
             SiteProcesses::Many(cluster) => cluster.logs(),
@@ -107,7 +107,7 @@ impl SiteProcesses {
 }
 
 /// Starts two sites that name each other with these further keys.
-async fn pair(west: &mut TestSite, east: &mut TestSite, more: Value) {
+pub(crate) async fn pair(west: &mut TestSite, east: &mut TestSite, more: Value) {
     let (of_west, of_east) = (west.entry(more.clone()), east.entry(more));
     tokio::join!(west.start(vec![of_east]), east.start(vec![of_west]));
 }

@@ -2,7 +2,7 @@
 //!
 //! [`RegistryCopier`] copies from one upstream. It knows the upstream's repositories, when each is
 //! due, and how the last copy went (`schedule.rs`). `repository.rs` copies the images of a
-//! repository, `image.rs` copies one of them with everything that belongs to it, and
+//! repository, `image/` copies one of them with everything that belongs to it, and
 //! `unfinished_copies.rs` remembers what the next copy has to make up for.
 
 mod filter;

@@ -14,7 +14,7 @@ use zot_oci::{Digest, RepositoryName, Tag};
 /// The most tags, and the most indexes, that are remembered between two copies.
 const UNFINISHED_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 
-/// How long the manifests of an index that the upstream did not have are not asked for again. A
+/// How long the parts of an image that the upstream did not have are not asked for again. A
 /// cache may lack them only for a while.
 const SPARSE_FOR: Duration = Duration::from_secs(6 * 60 * 60);
 
@@ -24,7 +24,7 @@ pub(super) struct UnfinishedCopies {
     /// Tags whose last copy failed or was interrupted, each with the last time at which the image
     /// had all its referrers here.
     tags: Mutex<LruCache<(RepositoryName, Tag), SystemTime>>,
-    /// Indexes that list manifests which the upstream did not have, and when that was.
+    /// Images with manifests or optional blobs that the upstream did not have, and when that was.
     sparse: Mutex<LruCache<Digest, Instant>>,
     /// Indexes of referrers, which are not copied.
     lists_of_referrers: Mutex<LruCache<Digest, ()>>,
@@ -60,12 +60,12 @@ impl UnfinishedCopies {
         self.tags.lock().pop(&(repository.clone(), tag.clone()));
     }
 
-    /// Remembers an index that lists manifests which the upstream does not have.
+    /// Remembers an image with manifests or optional blobs that the upstream does not have.
     pub(super) fn note_sparse(&self, index: Digest) {
         self.sparse.lock().put(index, Instant::now());
     }
 
-    /// Returns whether the upstream lately lacked manifests of an index.
+    /// Returns whether the upstream lately lacked parts of an image.
     pub(super) fn is_sparse(&self, index: &Digest) -> bool {
         self.sparse.lock().peek(index).is_some_and(|at| at.elapsed() < SPARSE_FOR)
     }

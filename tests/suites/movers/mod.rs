@@ -1,0 +1,136 @@
+//! The contract of every feature that moves images: the destination gets every byte of every odd
+//! image.
+
+mod odd_images;
+
+use std::fs;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use zot_tests::{
+    Client, Sandbox,
+    shapes::{Registry, Settings, Shape},
+    wait,
+};
+
+use self::odd_images::{OddRepository, absent_manifest, odd_repositories};
+use crate::replication::{TestSite, pair};
+
+/// Declares each mover: the function that tests it, and the shapes in which it runs.
+macro_rules! movers {
+    ($($mover:ident in [$($test:ident: $shape:ident),+];)+) => {
+        $(mod $mover {
+            $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            async fn $test() {
+                super::$mover(super::Shape::$shape, super::odd_repositories()).await;
+            })+
+        })+
+    };
+}
+
+movers! {
+    site in [all_in_one: AllInOne, cluster: Cluster];
+    scheduled_sync in [all_in_one: AllInOne, cluster: Cluster];
+    on_demand_cache in [all_in_one: AllInOne, cluster: Cluster];
+    // These two work on one store, below everything in which the shapes differ.
+    backup_and_restore in [all_in_one: AllInOne];
+    rebuild in [all_in_one: AllInOne];
+}
+
+async fn site(shape: Shape, images: Vec<OddRepository>) {
+    let (mut west, mut east) =
+        (TestSite::prepare("west", Shape::AllInOne).await, TestSite::prepare("east", shape).await);
+    pair(&mut west, &mut east, json!({"pullAtOnce": "never"})).await;
+    push(&west.client(), &images).await;
+    wait_until_complete(&east.client(), &images).await;
+    wait_until_omission_is_logged(|| east.logs()).await;
+}
+
+async fn scheduled_sync(shape: Shape, mut images: Vec<OddRepository>) {
+    // The distribution API cannot list untagged images.
+    images.retain(OddRepository::has_tags);
+    let upstream = filled(&images).await;
+    // One sync must be enough. But a node may start its first one before it owns any repository.
+    let interval = if shape == Shape::AllInOne { "1h" } else { "2s" };
+    let registry =
+        json!({"urls": [upstream.url()], "pollInterval": interval, "content": [{"prefix": "**"}]});
+    let mirror = start(shape, "/extensions/sync/registries", json!([registry])).await;
+    wait_until_complete(&mirror.client(), &images).await;
+    wait_until_omission_is_logged(|| mirror.logs()).await;
+}
+
+async fn on_demand_cache(shape: Shape, images: Vec<OddRepository>) {
+    let mut upstream = filled(&images).await;
+    let registry = json!({"urls": [upstream.url()], "onDemand": true});
+    let cache = start(shape, "/extensions/sync/registries", json!([registry])).await;
+    assert_complete(&cache.client(), &images).await;
+    for image in &images {
+        for manifest in &image.manifests {
+            let line = format!("copied {} of {} from", manifest.digest, image.name);
+            wait::until(&line, async || cache.logs().contains(&line)).await;
+        }
+    }
+    upstream.kill9();
+    wait_until_complete(&cache.client(), &images).await;
+}
+
+async fn backup_and_restore(shape: Shape, images: Vec<OddRepository>) {
+    let (source, destination) =
+        tokio::join!(shape.start(Settings::default()), shape.start(Settings::default()));
+    push(&source.client(), &images).await;
+    let directory = tempfile::tempdir().unwrap();
+    let backups = directory.path().to_str().unwrap();
+    run(&source, "backup", &[backups]);
+    run(&destination, "restore", &[backups]);
+    assert_complete(&destination.client(), &images).await;
+}
+
+async fn rebuild(_: Shape, images: Vec<OddRepository>) {
+    let mut registry = filled(&images).await;
+    assert!(registry.terminate().await.success());
+    fs::remove_file(registry.root().join("_zot/metadata.redb")).unwrap();
+    assert_eq!(crate::rebuild::rebuild(&registry)["damaged"], 0);
+    registry.restart().await;
+    assert_complete(&registry.client(), &images).await;
+}
+
+async fn start(shape: Shape, setting: &str, value: Value) -> Registry {
+    shape.start(Settings::default().set(setting, value)).await
+}
+
+/// Starts a registry that has the images.
+async fn filled(images: &[OddRepository]) -> Sandbox {
+    let registry = Sandbox::start().await;
+    push(&registry.client(), images).await;
+    registry
+}
+
+async fn push(client: &Client, images: &[OddRepository]) {
+    join_all(images.iter().map(|image| image.push(client))).await;
+}
+
+#[track_caller]
+fn run(registry: &Registry, command: &str, arguments: &[&str]) {
+    let output = registry.run(command, arguments);
+    assert_eq!(output.code, Some(0), "{output:?}");
+}
+
+async fn assert_complete(client: &Client, images: &[OddRepository]) {
+    let missing = join_all(images.iter().map(|image| image.missing(client))).await.concat();
+    assert!(missing.is_empty(), "the destination lacks {missing:#?}");
+}
+
+async fn wait_until_complete(client: &Client, images: &[OddRepository]) {
+    for image in images {
+        if !wait::within(wait::PATIENCE, async || image.missing(client).await.is_empty()).await {
+            return assert_complete(client, images).await;
+        }
+    }
+}
+
+/// Waits until a log names the platform that the sparse index lacks.
+async fn wait_until_omission_is_logged(logs: impl Fn() -> String) {
+    let line =
+        format!("did not copy the manifest {}", absent_manifest()["digest"].as_str().unwrap());
+    wait::until(&line, async || logs().contains(&line)).await;
+}
