@@ -32,8 +32,9 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
     for copying in node.copies() {
         if let Some(interval) = copying.interval() {
             let every = JobTiming { period: interval.min(POLL_EVERY), run_max: RUN_MAX };
-            scheduler
-                .start(CopyImages { node: Arc::clone(node), copying: Arc::clone(copying) }, every);
+            let job = CopyImages { node: Arc::clone(node), copying: Arc::clone(copying) };
+            // Until the first run, a new mirror is empty and its status shows no schedule.
+            scheduler.start(job, every).now();
         }
     }
 }
