@@ -82,10 +82,11 @@ impl Cluster {
 
     /// Waits until the state meets a condition, and returns it.
     pub async fn status_in_which(&self, what: &str, holds: impl Fn(&Status) -> bool) -> Status {
-        let mut status = None;
+        let mut status = Err(String::new());
         let reached = wait::within(wait::PATIENCE, async || {
-            status = self.status().await;
-            status.as_ref().is_some_and(&holds)
+            let output = self.administer("status", &["--json"]).await;
+            status = Status::read(&output).ok_or(output.stderr);
+            status.as_ref().is_ok_and(&holds)
         });
         assert!(reached.await, "in vain until {what}: {status:?}; the logs:\n{}", self.tails());
         status.expect("a status")

@@ -1,6 +1,7 @@
 //! The whole cluster ends, in order or by force, and restarts from its disks.
 
-use zot_tests::{Cluster, Image, wait};
+use zot_services::port;
+use zot_tests::{Client, Cluster, Image, wait};
 
 use crate::start::{repositories, shared};
 
@@ -41,8 +42,17 @@ async fn a_cluster_of_disks_starts_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_not_ready_again_before_it_reaches_the_others() {
-    let mut cluster = Cluster::builder().start().await;
-    cluster.all_nodes_up().await;
+    let (mut cluster, port) = (Cluster::builder().prepare(), port::free());
+    cluster.node(0).set("/extensions/metrics/prometheus/listen", format!("127.0.0.1:{port}"));
+    cluster.start().await;
+    // The status is the leader's, and a follower learns of a view later.
+    let (view, metrics) = (cluster.all_nodes_up().await.view, format!("http://127.0.0.1:{port}"));
+    wait::until("the node has this view", async || {
+        let metrics = Client::new(&metrics).get("/metrics").await.text();
+        let known = metrics.lines().find_map(|line| line.strip_prefix("zot_cluster_view "));
+        known.is_some_and(|known| known.parse::<u64>().unwrap() >= view)
+    })
+    .await;
     cluster.kill9();
     cluster.node(0).spawn();
     let status =

@@ -84,8 +84,10 @@ impl RaftLogStorage<Types> for ConsensusStore {
         &mut self,
         committed: Option<LogId>,
     ) -> std::result::Result<(), StorageError> {
+        // Raft would do without the sync. But after a crash, and until a quorum is back, this node
+        // would have an older view than the one it acted on, or none.
         let saved = self
-            .blocking(move |store| store.put(name::COMMITTED, &committed, Durability::None))
+            .blocking(move |store| store.put(name::COMMITTED, &committed, Durability::Immediate))
             .await;
         saved.map_err(|error| StorageIOError::write(any(error)).into())
     }

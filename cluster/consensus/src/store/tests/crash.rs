@@ -7,10 +7,10 @@ use openraft::{
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
 };
 use parking_lot::Mutex;
-use redb::{Database, StorageBackend};
+use redb::{Database, Durability, StorageBackend};
 use zot_cluster::{MemberStorage, NodeId};
 
-use super::super::{ClusterStateMachine, ConsensusStore, DiskThread, receive};
+use super::super::{ClusterStateMachine, ConsensusStore, DiskThread, name, receive};
 use crate::{
     BeforeWrites,
     raft::{LogEntry, LogId, Vote},
@@ -98,17 +98,12 @@ async fn votes_entries_and_truncations_that_were_acknowledged_are_there() {
 }
 
 #[tokio::test]
-async fn what_was_committed_may_be_forgotten_until_the_next_entry() {
+async fn the_commit_index_is_there_and_unsynced_writes_are_not() {
     let disk = Disk::default();
     let mut store = disk.store();
-    store.blocking_append(entries(1..3)).await.unwrap();
+    store.blocking_append(entries(1..4)).await.unwrap();
     store.save_committed(Some(log_id(2))).await.unwrap();
-    assert_eq!(
-        disk.after_a_crash().store().read_committed().await.unwrap(),
-        None,
-        "or this disk forgets nothing"
-    );
-    store.blocking_append(entries(3..4)).await.unwrap();
+    store.put(name::COMMITTED, &Some(log_id(3)), Durability::None).unwrap();
     assert_eq!(disk.after_a_crash().store().read_committed().await.unwrap(), Some(log_id(2)));
 }
 
