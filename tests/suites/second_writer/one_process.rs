@@ -1,10 +1,11 @@
 //! Production is one all-in-one process.
 
 use serde_json::{Value, json};
-use zot_services::{DynamoDb, Redis, wait};
+use zot_services::{DynamoDb, Redis, wait, wrong_clock};
 use zot_tests::{
     Sandbox,
     sandbox::{Builder, Signal},
+    skip::skip,
 };
 
 use super::{
@@ -90,6 +91,32 @@ async fn rebuild_and_pair_from_a_laptop_name_the_running_registry_and_change_not
     laptop.set("/storage/storageDriver", storage["storageDriver"].clone());
     assert_eq!(laptop.run("rebuild").code, Some(0));
     production.restart().await;
+    assert_pulls(&production.client(), "app", "v1", &image(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_is_hours_ahead_does_not_make_a_running_registry_look_stopped() {
+    if let Err(reason) = wrong_clock::available() {
+        return skip("second_writer::a_clock_that_is_hours_ahead", &reason);
+    }
+    let Some((server, endpoints)) = with_postgres("a_clock_that_is").await else { return };
+    let storage = endpoints.store();
+    let production = eager(&storage).start().await;
+    let copy = copy_of(&server).await;
+    production.client().push_image("app", "v1", &image(1)).await;
+    let ahead = || {
+        let variables = wrong_clock::variables("+2h");
+        variables.iter().fold(eager(&storage), |all, (name, value)| all.environment(name, value))
+    };
+    let named = format!("process {} on host", production.pid());
+    let laptop = ahead().prepare();
+    let staging = ahead().set("/storage/cacheDriver/url", copy.url("postgres"));
+    let mut staging = staging.tolerate_errors(OTHER_DATABASE).prepare();
+    staging.spawn();
+    assert_fails_with(&laptop.run("rebuild"), &named);
+    assert!(!staging.ended().await.success());
+    assert!(staging.logs().text().contains(&named), "{}", staging.logs());
+    assert_fails_with(&staging.run("verify"), &named);
     assert_pulls(&production.client(), "app", "v1", &image(1)).await;
 }
 
