@@ -3,6 +3,7 @@
 //! stamps. Everything has the form that the real services and cosign write.
 
 mod der;
+pub mod oracle;
 mod signer;
 mod time_stamp;
 

@@ -3,6 +3,7 @@
 mod callers;
 mod keyless;
 mod keys;
+mod oracle;
 mod registry;
 mod times;
 
