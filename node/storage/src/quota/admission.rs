@@ -33,6 +33,8 @@ pub(crate) enum UploadAdmission {
     Duplicate {
         size: u64,
     },
+    /// There is no room only if bytes that are becoming a blob count twice. Ask again shortly.
+    Undecided,
     Refused(QuotaShortage),
 }
 
@@ -96,17 +98,21 @@ impl ContentStore {
         digest: Option<&Digest>,
         bytes: u64,
     ) -> Result<UploadAdmission> {
+        let published_before = self.open_upload_ledger().map_or(0, |it| it.published_bytes());
         let mut budgets = self.budgets(repository, bytes).await?;
         let mut duplicate = None;
         loop {
-            let (short, shortage) = {
+            let (short, refusal) = {
                 let Some(mut ledger) = self.open_upload_ledger() else {
                     return Ok(UploadAdmission::Held);
                 };
                 // Bytes that the upload holds already need not compete with other uploads again.
                 let grows = bytes > ledger.held_by(upload);
+                // These have left the ledger, and the budgets may have been read without them.
+                let published = ledger.published_bytes().wrapping_sub(published_before);
                 let open = |budget: &QuotaBudget<'_>| {
-                    if grows { ledger.held_besides(&budget.scope, upload) } else { 0 }
+                    let held = ledger.held_besides(&budget.scope, upload);
+                    if grows { held.saturating_add(published) } else { 0 }
                 };
                 let is_short = |budget: &QuotaBudget<'_>| {
                     bytes > 0 && !budget.fits(bytes.saturating_add(open(budget)))
@@ -120,13 +126,19 @@ impl ContentStore {
                     return Ok(UploadAdmission::Held);
                 };
                 let short = budgets.swap_remove(short);
-                let reclaimed = if short.fits(bytes) { RECLAIMED_MAX } else { 0 };
-                let shortage = short.shortage(open(&short), ledger.idle(&short.scope, reclaimed));
-                (short, shortage)
+                let is_changing = published > 0 || ledger.is_publishing(&short.scope);
+                let refusal = if short.fits(bytes) && is_changing {
+                    UploadAdmission::Undecided
+                } else {
+                    let reclaimed = if short.fits(bytes) { RECLAIMED_MAX } else { 0 };
+                    let idle = ledger.idle(&short.scope, reclaimed);
+                    UploadAdmission::Refused(short.shortage(open(&short), idle))
+                };
+                (short, refusal)
             };
             duplicate = self.stored_size(repository, &short.scope, digest).await?;
             if duplicate.is_none_or(|size| size < bytes) {
-                return Ok(UploadAdmission::Refused(shortage));
+                return Ok(refusal);
             }
         }
     }

@@ -40,6 +40,10 @@ pub(crate) struct OpenUploadLedger {
     totals: HashMap<QuotaScope, u64>,
     /// The uploads that changed since a scan began, while one runs. What it found of them is stale.
     changed: Option<BTreeSet<UploadId>>,
+    /// The uploads that are becoming blobs. For a moment, their bytes count as both.
+    publishing: BTreeSet<UploadId>,
+    /// The sum of all bytes that left the ledger this way. It wraps.
+    published_bytes: u64,
 }
 
 impl HeldBytes {
@@ -68,6 +72,9 @@ impl OpenUploadLedger {
         if let Some(changed) = &mut self.changed {
             changed.insert(upload);
         }
+        if self.publishing.remove(&upload) {
+            self.published_bytes = self.published_bytes.wrapping_add(self.held_by(upload));
+        }
         let Some(held) = self.uploads.remove(&upload) else { return };
         for scope in held.scopes {
             let total = self.totals.remove(&scope).unwrap_or_default().wrapping_sub(held.bytes);
@@ -75,6 +82,22 @@ impl OpenUploadLedger {
                 self.totals.insert(scope, total);
             }
         }
+    }
+
+    /// Notes that an upload is becoming a blob. It holds its bytes until it is released.
+    pub(crate) fn begin_publishing(&mut self, upload: UploadId) {
+        self.publishing.insert(upload);
+    }
+
+    /// Whether an upload of a scope is becoming a blob.
+    pub(super) fn is_publishing(&self, scope: &QuotaScope) -> bool {
+        let mut publishing = self.publishing.iter().filter_map(|upload| self.uploads.get(upload));
+        publishing.any(|held| held.scopes.contains(scope))
+    }
+
+    /// A counter of the bytes that have become blobs.
+    pub(super) fn published_bytes(&self) -> u64 {
+        self.published_bytes
     }
 
     /// The bytes that an upload holds.

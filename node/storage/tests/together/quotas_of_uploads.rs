@@ -1,8 +1,9 @@
 //! Open uploads count against quotas, and each repository can have a limit of its own.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use tokio::time::sleep;
 use zot_contract::{
     RegistryError, UploadChunk, UploadId,
     suite::{SuiteClient, content::blob_of},
@@ -12,6 +13,7 @@ use zot_storage::{Engine, QuotaCounters};
 
 use crate::{
     Stores,
+    faults::{Event, EventfulMetadata},
     quotas::{client, counted, engine, is_over},
 };
 
@@ -46,6 +48,24 @@ async fn open_uploads_hold_room_until_they_end() {
     // The blob does not count as an upload any more.
     hold(&x, 400_000).await.unwrap();
     assert!(is_over(hold(&x, 1).await, 1_000_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_counts_once_while_it_becomes_a_blob() {
+    for (bytes, fits) in [(400_000, true), (400_001, false)] {
+        let stores = counted(true).await;
+        let slow: Event = Box::new(|| sleep(Duration::from_secs(2)).map(Ok).boxed());
+        let metadata = Arc::new(EventfulMetadata::new(&stores.metadata, 0, slow));
+        let engine = engine(&Stores { metadata: metadata.clone(), ..stores });
+        let (x, y) = (client(&engine, "a/x"), client(&engine, "a/y"));
+        let meanwhile = async {
+            sleep(Duration::from_secs(1)).await;
+            assert!(metadata.happened());
+            hold(&y, bytes).await
+        };
+        let (_, held) = tokio::join!(x.push_blob(blob_of(1, 600_000)), meanwhile);
+        assert!(if fits { held.is_ok() } else { is_over(held, 600_000) }, "{bytes}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

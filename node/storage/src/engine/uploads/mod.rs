@@ -425,7 +425,7 @@ impl Engine {
         }
         let found = content.digest();
         let published = if found == *digest {
-            room.hand_over();
+            room.begin_publishing();
             // Mounts, and pushes through other processes, may have taken the room meanwhile.
             match self.content.admit_blob(&upload.repository, Some(digest), content.offset()).await
             {

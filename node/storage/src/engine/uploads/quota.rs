@@ -28,6 +28,9 @@ const SCAN_PAUSE_FACTOR: u32 = 20;
 /// Scans also renew the sessions of running requests, so this is well below [`ABANDONED_AFTER`].
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(2 * 60);
 
+/// The pause while another upload becomes a blob, which decides whether there is room.
+const UNDECIDED_PAUSE: Duration = Duration::from_millis(10);
+
 /// Sessions that are loaded at a time.
 const LOADED_AT_A_TIME: usize = 16;
 
@@ -83,6 +86,10 @@ impl<'a> QuotaReservation<'a> {
                     (self.allowed, self.is_duplicate) = (Some(size), true);
                     return Ok(());
                 }
+                UploadAdmission::Undecided => {
+                    sleep(UNDECIDED_PAUSE).await;
+                    continue;
+                }
                 UploadAdmission::Refused(shortage) => shortage,
             };
             let idle = idle.get_or_insert_with(|| std::mem::take(&mut shortage.idle).into_iter());
@@ -94,9 +101,13 @@ impl<'a> QuotaReservation<'a> {
         }
     }
 
-    /// Stops counting the bytes as an open upload, because they become a blob next.
-    pub(super) fn hand_over(&self) {
-        self.hold(0, None);
+    /// Notes that the bytes become a blob next. They hold their room until the blob counts.
+    pub(super) fn begin_publishing(&self) {
+        if !self.scopes.is_empty()
+            && let Some(mut ledger) = self.engine.content.open_upload_ledger()
+        {
+            ledger.begin_publishing(self.upload.id);
+        }
     }
 
     fn hold(&self, bytes: u64, abandoned_at: Option<Instant>) {
