@@ -64,8 +64,8 @@ pub(crate) enum BackupCommand {
 pub(crate) fn run(arguments: BackupArguments) -> ExitCode {
     match arguments {
         BackupArguments { command: Some(BackupCommand::List { directory, json }), .. } => {
-            let listed = work(async |_| {
-                list_backups(&place(&directory)?).await.map_err(anyhow::Error::from_boxed)
+            let listed = work(async |take| {
+                list_backups(&place(&directory)?, take).await.map_err(anyhow::Error::from_boxed)
             })
             .and_then(items);
             print(json, listed, |listed| draw_list(&listed), |_| true)
@@ -208,7 +208,9 @@ fn draw_damaged(damaged: &[DamagedBackup], are_removed: bool) -> String {
     }));
     let mut text = String::new();
     align(&mut text, &rows);
-    text + if are_removed {
+    text + if damaged.iter().all(|damaged| damaged.digest.is_empty()) {
+        ""
+    } else if are_removed {
         "\nremoved the damaged files; the next backup copies them again if the registry still has them\n"
     } else {
         "\nadd `--remove-damaged`, and run a backup, which copies them again if the registry still has them\n"

@@ -62,6 +62,51 @@ async fn a_copy_at_the_same_path_neither_removes_nor_restores_the_backups_of_the
 }
 
 #[tokio::test]
+async fn an_empty_backup_after_the_loss_of_the_disk_is_not_taken_for_the_good_one() {
+    let target = tempfile::tempdir().unwrap();
+    let at = target.path().to_str().unwrap();
+    let mut sandbox = Sandbox::start().await;
+    sandbox.client().push_image("app", "v1", &image(1)).await;
+    let (good, _) = back_up(&sandbox, at);
+    assert!(sandbox.terminate().await.success());
+    fs::rename(sandbox.root(), sandbox.directory().join("lost")).unwrap();
+    sandbox.restart().await;
+    back_up(&sandbox, at);
+
+    for arguments in [&[at][..], &[at, "app"]] {
+        let refused = sandbox.run_with("restore", arguments);
+        let is_explained = refused.stderr.contains(&format!("`--from {good}`"));
+        assert!(refused.code == Some(1) && is_explained, "{refused:?}");
+    }
+    result(&sandbox.run_with("restore", &[at, "--from", &good, "--json"]), 0);
+    assert_pulls(&sandbox.client(), "app", "v1", &image(1)).await;
+}
+
+#[tokio::test]
+async fn a_damaged_description_blocks_no_other_backup() {
+    let target = tempfile::tempdir().unwrap();
+    let at = target.path().to_str().unwrap();
+    let (production, staging) = (Sandbox::start().await, Sandbox::start().await);
+    production.client().push_image("app", "v1", &image(1)).await;
+    let [good, damaged] = [&production, &staging].map(|sandbox| back_up(sandbox, at).0);
+    let file = format!("backups/{damaged}.json");
+    fs::write(target.path().join(&file), "").unwrap();
+
+    let listed = sandbox::run(&["backup", "list", at]);
+    assert!(listed.stdout.contains(&good) && listed.stderr.contains(&file), "{listed:?}");
+    let verified = sandbox::run(&["backup", "verify", at]);
+    assert!(verified.code == Some(1) && verified.stdout.contains(&file), "{verified:?}");
+    let refused = production.run_with("restore", &[at]);
+    let is_explained = refused.stderr.contains(&format!("`--from {good}`"));
+    assert!(refused.code == Some(1) && is_explained, "{refused:?}");
+    result(&staging.run_with("restore", &[at, "--from", &good, "--json"]), 0);
+    assert_pulls(&staging.client(), "app", "v1", &image(1)).await;
+    // The content of the damaged backup is unknown, so nothing may be removed.
+    let kept = production.run_with("backup", &[at, "--keep", "1"]);
+    assert!(kept.code == Some(1) && kept.stderr.contains(&file), "{kept:?}");
+}
+
+#[tokio::test]
 async fn backups_of_earlier_releases_belong_to_the_registry_with_their_source() {
     let target = tempfile::tempdir().unwrap();
     let at = target.path().to_str().unwrap();

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use zot_macros::boxed;
 use zot_storage::backup::{
-    BackupName, BackupRecord, CheckedBackups, DamagedCopy, read_backup, read_backups,
+    BackupName, BackupRecord, CheckedBackups, DamagedCopy, FoundBackups, find_backups, read_backup,
 };
 
 use super::BackupPlace;
@@ -35,17 +35,21 @@ pub struct DamagedBackup {
     pub backup: String,
     /// The image or repository that has it there.
     pub of: String,
-    /// The content.
+    /// The content; empty for the description of a backup.
     pub digest: String,
     /// The damage.
     pub reason: String,
 }
 
-/// Lists the backups at a place, the oldest first.
+/// Lists the backups at a place, the oldest first, and remarks on those that cannot be read.
 #[boxed]
-pub async fn list_backups(place: &BackupPlace) -> Result<Vec<ListedBackup>, BoxError> {
-    let backups = read_backups(place.open().await?.as_ref()).await?;
-    Ok(backups.into_iter().map(listed).collect())
+pub async fn list_backups(
+    place: &BackupPlace,
+    take: &mut (dyn FnMut(ControlResponse) + Send),
+) -> Result<Vec<ListedBackup>, BoxError> {
+    let found = find_backups(place.open().await?.as_ref()).await?;
+    found.unreadable.into_iter().for_each(|(_, reason)| take(ControlResponse::Remark(reason)));
+    Ok(found.readable.into_iter().map(listed).collect())
 }
 
 fn listed((name, record): (BackupName, BackupRecord)) -> ListedBackup {
@@ -70,14 +74,15 @@ pub async fn verify_backups(
     take: &mut (dyn FnMut(ControlResponse) + Send),
 ) -> Result<Vec<DamagedBackup>, BoxError> {
     let files = place.open().await?;
-    let backups = match backup {
+    let FoundBackups { readable: backups, unreadable } = match backup {
         Some(name) => {
             let name: BackupName = name.parse()?;
-            vec![(name.clone(), read_backup(files.as_ref(), &name).await?)]
+            let readable = vec![(name.clone(), read_backup(files.as_ref(), &name).await?)];
+            FoundBackups { readable, unreadable: Vec::new() }
         }
-        None => read_backups(files.as_ref()).await?,
+        None => find_backups(files.as_ref()).await?,
     };
-    if backups.is_empty() {
+    if backups.is_empty() && unreadable.is_empty() {
         return Err(format!("`{}` has no complete backup", place.path().display()).into());
     }
     let output = parking_lot::Mutex::new(take);
@@ -104,5 +109,11 @@ pub async fn verify_backups(
         digest: digest.to_string(),
         reason,
     };
-    Ok(checked.damaged.into_iter().map(damaged).collect())
+    let unreadable = unreadable.into_iter().map(|(backup, reason)| DamagedBackup {
+        backup: backup.to_string(),
+        of: "its description".to_owned(),
+        digest: String::new(),
+        reason,
+    });
+    Ok(unreadable.chain(checked.damaged.into_iter().map(damaged)).collect())
 }

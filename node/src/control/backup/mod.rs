@@ -6,6 +6,7 @@
 //! itself. So it can write where the registry may not, with credentials that the registry does not
 //! have, and it ends alone.
 
+mod choice;
 mod inspect;
 mod list;
 mod origin;

@@ -7,11 +7,13 @@ use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use zot_oci::RepositoryName;
 use zot_storage::backup::{
-    BackedUpRepository, BackupFiles, BackupName, BackupRecord, RestoreOptions, RestoredContent,
-    read_backups, read_repository,
+    BackedUpRepository, BackupFiles, RestoreOptions, RestoredContent, find_backups, read_repository,
 };
 
-use super::{BackupPlace, RegistryOrigin, origin};
+use super::{
+    BackupPlace, RegistryOrigin,
+    choice::{ChosenBackup, choose},
+};
 use crate::control::{
     ControlProgress, TextValue,
     execute::{BoxError, ControlExecutor},
@@ -81,57 +83,6 @@ impl RestoreRequest {
     fn options(&self) -> RestoreOptions {
         RestoreOptions { replaces_tags: self.replaces_tags, is_dry_run: self.is_dry_run }
     }
-
-    /// The repositories to restore, from the chosen backup.
-    fn chosen(
-        &self,
-        mut backups: Vec<(BackupName, BackupRecord)>,
-    ) -> Result<(BackupName, BackupRecord), BoxError> {
-        let place = self.directory.display();
-        if self.backup.is_none() {
-            backups = origin::default_backups(self.registry.as_ref(), backups).map_err(|last| {
-                format!("`{place}` has backups of several registries, and none of this one: choose one with `--from`. The last ones are {last}")
-            })?;
-        }
-        let is_whole =
-            |backup: &BackupRecord| self.repositories.iter().all(|name| has(backup, &name.0));
-        let with_all =
-            backups.iter().rfind(|(_, backup)| is_whole(backup)).map(|(name, _)| name.clone());
-        let at = match &self.backup {
-            Some(wanted) => backups.iter().position(|(name, _)| name.to_string() == *wanted),
-            None => backups.len().checked_sub(1),
-        };
-        let Some(at) = at else {
-            return Err(match &self.backup {
-                Some(wanted) => {
-                    format!("`{place}` has no backup {wanted}; `zot backup list {place}` shows all")
-                }
-                None => format!("`{place}` has no complete backup"),
-            }
-            .into());
-        };
-        let (name, mut backup) = backups.swap_remove(at);
-        if let Some(missing) = self.repositories.iter().find(|name| !has(&backup, &name.0)) {
-            let missing = &missing.0;
-            return Err(match with_all {
-                Some(older) => {
-                    format!("the backup {name} has no repository {missing}; the last one that has it is {older}: add `--from {older}`")
-                }
-                None => format!("the backup {name} has no repository {missing}"),
-            }
-            .into());
-        }
-        if !self.repositories.is_empty() {
-            backup.repositories.retain(|repository| {
-                self.repositories.iter().any(|name| name.0 == repository.name)
-            });
-        }
-        Ok((name, backup))
-    }
-}
-
-fn has(backup: &BackupRecord, name: &RepositoryName) -> bool {
-    backup.repositories.iter().any(|repository| repository.name == *name)
 }
 
 impl ControlExecutor {
@@ -142,21 +93,10 @@ impl ControlExecutor {
     ) -> Result<(), BoxError> {
         let place = BackupPlace::new(&request.directory)?;
         let files = place.open().await.map_err(|error| self.unreadable(error))?;
-        let backups = read_backups(files.as_ref()).await?;
-        let newest =
-            backups.last().map(|(name, backup)| (name.clone(), origin::describe(name, backup)));
-        let (name, backup) = request.chosen(backups)?;
-        let chosen = origin::describe(&name, &backup);
-        if let Some((_, newest)) =
-            newest.filter(|(newest, _)| request.backup.is_none() && *newest != name)
-        {
-            answers.remark(format!("using the backup {chosen}; the newer {newest} is of another registry, and needs `--from`")).await?;
-        } else if let Some((own, other)) = request.registry.as_ref().zip(backup.origin.as_ref())
-            && own.origin != *other
-        {
-            answers
-                .remark(format!("using the backup {chosen}, which another registry made"))
-                .await?;
+        let ChosenBackup { name, record: backup, remarks } =
+            choose(request, &find_backups(files.as_ref()).await?)?;
+        for remark in remarks {
+            answers.remark(remark).await?;
         }
         let changes = if request.is_dry_run { "would restore" } else { "restored" };
         let all = backup.repositories.len();

@@ -49,7 +49,7 @@ pub use files::{BackupFiles, begin_backups, has_backups};
 pub use origin::{BackupOwner, group_by_owner};
 pub use part::{ContentPart, KeptBytes};
 pub use record::{
-    BackedUpRepository, BackupName, BackupRecord, IncompleteImage, PushOrigin, RepositoryRecord,
-    read_backup, read_backups, read_repository,
+    BackedUpRepository, BackupName, BackupRecord, FoundBackups, IncompleteImage, PushOrigin,
+    RepositoryRecord, find_backups, read_backup, read_backups, read_repository,
 };
 pub use restore::{RestoreOptions, RestoredContent};

@@ -267,12 +267,38 @@ pub(super) fn encode(value: &impl Serialize) -> Result<Bytes> {
 /// Fails if one of them is damaged, or if a newer release wrote it.
 #[boxed]
 pub async fn read_backups(files: &dyn BackupFiles) -> Result<Vec<(BackupName, BackupRecord)>> {
-    let mut backups = Vec::new();
-    for name in names(files).await? {
-        let record = read_backup(files, &name).await?;
-        backups.push((name, record));
+    let FoundBackups { readable, unreadable } = find_backups(files).await?;
+    match unreadable.into_iter().next() {
+        Some((_, reason)) => Err(Error::backups(files.place(), reason)),
+        None => Ok(readable),
     }
-    Ok(backups)
+}
+
+/// The backups at a place, the oldest first.
+#[derive(Debug, Default)]
+pub struct FoundBackups {
+    /// Those with their descriptions.
+    pub readable: Vec<(BackupName, BackupRecord)>,
+    /// Those whose description is damaged or from a newer release, with the reason and the remedy.
+    pub unreadable: Vec<(BackupName, String)>,
+}
+
+/// Reads the descriptions of all backups. One that is unreadable does not hide the others.
+#[boxed]
+pub async fn find_backups(files: &dyn BackupFiles) -> Result<FoundBackups> {
+    let mut found = FoundBackups::default();
+    for name in names(files).await? {
+        match read_backup(files, &name).await {
+            Ok(record) => found.readable.push((name, record)),
+            Err(error @ Error::Damaged { .. }) => {
+                let (reason, file) = (crate::error::chain(&error), name.file());
+                let reason = format!("{reason}; to give this backup up, delete `{file}`");
+                found.unreadable.push((name, reason));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
 }
 
 /// The names of all backups, the oldest first.
