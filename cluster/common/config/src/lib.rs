@@ -40,6 +40,7 @@ pub use repository_pattern::{
     InvalidRepositoryPattern, PatternUse, Placeholder, RepositoryPattern, RepositoryPatternList,
 };
 pub use setting::duration::{CheckInterval, PeerTimeout, duration};
+pub use setting::restriction::Restriction;
 pub use setting::secret::Secret;
 pub use setting::size::{ByteSize, SpaceShare};
 pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json};

@@ -20,6 +20,11 @@ pub(crate) fn check_repositories(
             "{pattern:?} has upper-case letters, which match nothing: repository names are lower case"
         );
         report.warning(path, message);
+    } else if pattern_use == PatternUse::List && pattern.contains('$') {
+        let message = format!(
+            "{pattern:?} has a `$`, which matches nothing: placeholders work only in `http.accessControl`"
+        );
+        report.warning(path, message);
     }
 }
 

@@ -103,9 +103,9 @@ impl From<&PullRules> for WantedSigner {
         let keyless = rules.signed_by.iter().map(|signer| KeylessSigner {
             issuer: signer.issuer.clone(),
             identity: signer.identity.clone(),
-            owner: signer.owner.clone(),
-            repository: signer.repository.clone(),
-            git_ref: signer.git_ref.clone(),
+            owner: Option::clone(&signer.owner),
+            repository: Option::clone(&signer.repository),
+            git_ref: Option::clone(&signer.git_ref),
         });
         let provenance = rules.provenance.iter().map(|wanted| WantedProvenance {
             builder: wanted.builder.clone(),

@@ -8,6 +8,7 @@ use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;
 use crate::repository_pattern::{PatternUse, placeholder};
+use crate::setting::restriction::Restriction;
 use crate::setting::section::section;
 use crate::setting::word::words;
 
@@ -63,9 +64,9 @@ section! {
         "requireSignature" => require_signature: bool = false;
         /// Keyless signers, one of whom must sign an image before it can be pulled. With
         /// `requireSignature`, a trusted key is also accepted.
-        "signedBy" => signed_by: Vec<KeylessSignerConfig> = Vec::new();
+        "signedBy" => signed_by: Restriction<Vec<KeylessSignerConfig>> = Restriction::default();
         /// Builders and sources, for one of which an image needs signed provenance to be pulled.
-        "provenance" => provenance: Vec<ProvenanceConfig> = Vec::new();
+        "provenance" => provenance: Restriction<Vec<ProvenanceConfig>> = Restriction::default();
         /// The vulnerabilities that block a pull.
         "vulnerabilities" => vulnerabilities: Option<VulnerabilityRule> = None;
         /// The pull policies that only log what they would refuse.
@@ -238,8 +239,8 @@ impl RepositoryPolicies {
     fn rules_as_written(&self) -> PullRules {
         PullRules {
             require_signature: self.require_signature,
-            signed_by: self.signed_by.clone(),
-            provenance: self.provenance.clone(),
+            signed_by: self.signed_by.to_vec(),
+            provenance: self.provenance.to_vec(),
             vulnerabilities: self.vulnerabilities.clone(),
             dry_run: self.dry_run.clone(),
         }

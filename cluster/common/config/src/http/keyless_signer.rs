@@ -2,6 +2,7 @@
 
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
+use crate::setting::restriction::Restriction;
 use crate::setting::section::section;
 
 const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
@@ -17,11 +18,11 @@ section! {
         /// The email address or workflow. For a reusable workflow, this is the called one.
         "identity" => identity: String = String::new();
         /// The owner of the repository for which the job ran, such as `https://github.com/acme`.
-        "owner" => owner: Option<String> = None;
+        "owner" => owner: Restriction<Option<String>> = Restriction::default();
         /// The repository for which the job ran, such as `https://github.com/acme/app`.
-        "repository" => repository: Option<String> = None;
+        "repository" => repository: Restriction<Option<String>> = Restriction::default();
         /// The branch or tag for which the job ran, such as `refs/heads/main` or `refs/tags/v*`.
-        "ref" => git_ref: Option<String> = None;
+        "ref" => git_ref: Restriction<Option<String>> = Restriction::default();
     }
 }
 
@@ -54,10 +55,12 @@ impl KeylessSignerConfig {
             ("owner", &self.owner, "https://github.com/acme"),
             ("repository", &self.repository, "https://github.com/acme/app"),
         ] {
-            let Some(url) = url else { continue };
+            let Some(url) = url.as_ref() else { continue };
             // Groups nest at GitLab, but not at GitHub.
             let is_misshapen = is_github && url.split('/').count() != example.split('/').count();
-            if !url.contains("://") || url.ends_with('/') || is_misshapen {
+            let is_clone_url = url.ends_with(".git") || (is_github && url.starts_with("http://"));
+            let has_extra = url.ends_with('/') || url.contains(char::is_whitespace);
+            if !url.contains("://") || has_extra || is_clone_url || is_misshapen {
                 report.problem(&path.key(key), format!("must be a URL such as `{example}`"));
             } else if self.matches_other_owners(url) {
                 let message = format!("trusts other owners too: name yours, as in `{example}`");

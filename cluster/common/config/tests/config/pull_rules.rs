@@ -114,9 +114,36 @@ fn a_github_signer_should_name_the_calling_repository() {
         ("owner", "https://github.com/acme*", "trusts other owners too"),
         ("repository", "https://github.com/acme", "must be a URL"),
         ("repository", "https://github.com/*/app", "trusts other owners too"),
+        ("repository", "https://github.com/acme/app.git", "must be a URL"),
+        ("owner", "https://github.com/acme ", "must be a URL"),
+        ("owner", "http://github.com/acme", "must be a URL"),
         ("ref", "main", "`refs/heads/main`"),
     ] {
         let config = config(github, &format!(r#", "{key}": "{value}""#));
         only_problem(&config, &format!("{at}.{key}"), message);
     }
+}
+
+#[test]
+fn empty_values_that_turn_a_check_off_get_a_warning() {
+    let signer = r#""issuer": "https://gitlab.com", "identity": "https://gitlab.com/acme/*""#;
+    for (rules, key) in [
+        (r#""signedBy": []"#.to_owned(), "signedBy"),
+        (r#""provenance": []"#.to_owned(), "provenance"),
+        (format!(r#""signedBy": [{{{signer}, "ref": ""}}]"#), "signedBy[0].ref"),
+    ] {
+        let warnings = warned(&with_pull_rules(&rules));
+        let expected = format!(".{key}: is empty, so it restricts nothing");
+        assert!(warnings.iter().any(|warning| warning.contains(&expected)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_placeholder_outside_access_control_gets_a_warning() {
+    let quota = r#"{"repositories": ["home/${username}/**"], "size": "1GB"}"#;
+    let config = format!(
+        r#"{{"storage": {{"rootDirectory": "/tmp/zot", "quotas": [{quota}]}}, "http": {{"port": "8080"}}}}"#
+    );
+    let warnings = warned(&config);
+    assert!(warnings.iter().any(|it| it.contains("placeholders work only in")), "{warnings:?}");
 }

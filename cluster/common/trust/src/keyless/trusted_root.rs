@@ -139,7 +139,8 @@ impl SigstoreRoots {
     /// # Errors
     /// The file cannot be used.
     pub fn read(file: &[u8]) -> Result<Self, InvalidTrustedRoot> {
-        let files = serde_json::Deserializer::from_slice(file).into_iter::<RootFile>();
+        let text = zot_config::text::to_utf8(file);
+        let files = serde_json::Deserializer::from_slice(&text).into_iter::<RootFile>();
         let roots = files.map(|file| TrustedRoot::read(file?)).collect::<Result<Vec<_>, _>>()?;
         if roots.iter().all(|root| root.signers.is_empty()) {
             return Err(InvalidTrustedRoot::Empty);

@@ -243,6 +243,9 @@ fn a_file_that_is_no_trusted_root_is_refused() {
     assert!(matches!(SigstoreRoots::read(b"{"), Err(InvalidTrustedRoot::Json(_))));
     assert!(matches!(SigstoreRoots::read(b"{}"), Err(InvalidTrustedRoot::Empty)));
     let mut root = Sigstore::default().trusted_root();
+    let of_powershell = format!("\u{feff}{root}\r\n");
+    let utf16: Vec<u8> = of_powershell.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    SigstoreRoots::read(&utf16).unwrap();
     root["tlogs"][0]["publicKey"]["rawBytes"] = json!("AAAA");
     let refused = SigstoreRoots::read(root.to_string().as_bytes());
     assert!(matches!(refused, Err(InvalidTrustedRoot::Key { log }) if log == "https://log.test"));
