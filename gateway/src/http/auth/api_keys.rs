@@ -40,7 +40,7 @@ pub(crate) async fn make(
     body: RequestBody,
 ) -> Result<Response, HttpRefusal> {
     let (keys, user) = keys_of_user(call)?;
-    let body = body.collect(BODY_BYTES_MAX).await.map_err(too_large)?;
+    let body = body.collect(BODY_BYTES_MAX).await?;
     let wish = ApiKeyRequest::read(&body, now_unix_ms())
         .map_err(|reason| HttpRefusal::bad_request(ErrorCode::Unsupported, reason))?;
     let user_agent = call
@@ -112,14 +112,6 @@ async fn keys_of_named_user<'a>(
         call.permit.require(&AccessRequirement::AdministrativeChange, &Route::ApiKeys)?;
     }
     Ok((keys, named))
-}
-
-fn too_large(refusal: HttpRefusal) -> HttpRefusal {
-    if refusal.status() != StatusCode::PAYLOAD_TOO_LARGE {
-        return refusal;
-    }
-    let reason = format_args!("body is larger than {BODY_BYTES_MAX} bytes");
-    HttpRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::SizeInvalid).detail("reason", reason)
 }
 
 fn json_response(status: StatusCode, what: &impl Serialize) -> Response {

@@ -149,10 +149,7 @@ fn token_response(issued: &IssuedToken) -> Response {
 }
 
 async fn read(headers: &HeaderMap, body: RequestBody) -> Result<FormOrOther, HttpRefusal> {
-    let bytes = body.collect(FORM_BYTES_MAX).await.map_err(|refusal| {
-        let too_large = refusal.status() == StatusCode::PAYLOAD_TOO_LARGE;
-        if too_large { HttpRefusal::form_too_large(FORM_BYTES_MAX) } else { refusal }
-    })?;
+    let bytes = body.collect(FORM_BYTES_MAX).await?;
     Ok(if is_form(headers) { FormOrOther::Form(bytes) } else { FormOrOther::Other(bytes) })
 }
 

@@ -71,10 +71,10 @@ impl HttpRefusal {
             .detail("reason", format_args!("manifest is larger than {bytes_max} bytes"))
     }
 
-    /// A form larger than the limit.
-    pub(crate) fn form_too_large(bytes_max: u64) -> Self {
+    /// Any other request body larger than the limit.
+    pub(crate) fn body_too_large(bytes_max: u64) -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::SizeInvalid)
-            .detail("reason", format_args!("form is larger than {bytes_max} bytes"))
+            .detail("reason", format_args!("body is larger than {bytes_max} bytes"))
     }
 
     /// A login that cannot be checked at the moment.

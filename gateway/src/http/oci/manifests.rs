@@ -87,7 +87,11 @@ pub(crate) async fn put(
         ManifestReference::Digest(_) => extra_tags.clone(),
     };
     let tags = call.permit.pushes(repository, reference, tags)?;
-    let bytes = body.collect(call.options.manifest_bytes_max).await?;
+    let bytes_max = call.options.manifest_bytes_max;
+    let bytes = body.collect(bytes_max).await.map_err(|refusal| match refusal.status() {
+        StatusCode::PAYLOAD_TOO_LARGE => HttpRefusal::manifest_too_large(bytes_max),
+        _ => refusal,
+    })?;
     let digest = match reference {
         ManifestReference::Tag(_) => digest_of(bytes.clone()).await?,
         ManifestReference::Digest(digest) => *digest,

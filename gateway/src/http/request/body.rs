@@ -139,11 +139,11 @@ impl RequestBody {
         self.into_chunk().at(range.first())
     }
 
-    /// The whole body, or [`HttpRefusal::manifest_too_large`] as soon as it is known to have more
+    /// The whole body, or [`HttpRefusal::body_too_large`] as soon as it is known to have more
     /// than `bytes_max` bytes.
     pub(crate) async fn collect(mut self, bytes_max: u64) -> Result<Bytes, HttpRefusal> {
         if self.expected.is_some_and(|expected| expected > bytes_max) {
-            return Err(HttpRefusal::manifest_too_large(bytes_max));
+            return Err(HttpRefusal::body_too_large(bytes_max));
         }
         let announced = self.expected.and_then(|expected| usize::try_from(expected).ok());
         let Some(first) = self.next().await.transpose().map_err(RegistryError::BodyBroken)? else {
@@ -157,7 +157,7 @@ impl RequestBody {
         while let Some(piece) = next {
             whole.extend_from_slice(&piece);
             if whole.len() as u64 > bytes_max {
-                return Err(HttpRefusal::manifest_too_large(bytes_max));
+                return Err(HttpRefusal::body_too_large(bytes_max));
             }
             next = self.next().await.transpose().map_err(RegistryError::BodyBroken)?;
         }
