@@ -7,6 +7,7 @@ cache="$(realpath -m "${CARGO_TARGET_DIR:-target}")/clients"
 export PATH="$PATH:/usr/local/go/bin:/usr/sbin:/sbin"
 mkdir -p "$cache/bin" "$cache/log"
 
+CARGO_DENY=0.19.0
 KUBECONFORM=github.com/yannh/kubeconform@v0.8.0
 GATEWAY_API=sigs.k8s.io/gateway-api@v1.6.3
 PROMETHEUS_OPERATOR=github.com/prometheus-operator/prometheus-operator@v0.92.1
@@ -39,8 +40,15 @@ install_kubeconform() (
   mv "$cache/schemas.new" "$cache/schemas"
 )
 
+install_cargo_deny() {
+  [ -x "$cache/bin/cargo-deny" ] && return
+  micromamba create -y -q -p "$cache/cargo-deny" -c conda-forge "cargo-deny=$CARGO_DENY" && ln -sf ../cargo-deny/bin/cargo-deny "$cache/bin/"
+}
+
+install_cargo_deny >"$cache/log/cargo-deny" 2>&1
 install_release_tools >"$cache/log/release" 2>&1
 install_kubeconform >"$cache/log/kubeconform" 2>&1
 [ -x "$cache/release/bin/syft" ] && [ -d "$cache/debs/$(uname -m)" ] || echo "left out: the tools for a release (see $cache/log/release)"
+[ -x "$cache/bin/cargo-deny" ] || echo "left out: cargo-deny (see $cache/log/cargo-deny)"
 [ -d "$cache/schemas" ] || echo "left out: kubeconform (see $cache/log/kubeconform)"
 exit 0
