@@ -1,10 +1,11 @@
-# One image with the three binaries; the command says which one runs:
+# One image with one binary under three names; the command says which role it takes:
 #   zot serve FILE | zot-gateway serve FILE | zot-node serve FILE
 # Like zot's image, it also takes `serve FILE` alone, and starts without a configuration: at port 5000, with images in /var/lib/registry.
 #
-#   docker build -f deploy/Dockerfile -t localhost/zot .                        compiles them
-#     --build-arg REVISION=$(git rev-parse HEAD)                                so that they report their commit
-#   docker build -f deploy/Dockerfile -t localhost/zot --target prebuilt DIR    takes them from DIR
+#   docker build -f deploy/Dockerfile -t localhost/zot .                        compiles it
+#     --build-arg REVISION=$(git rev-parse HEAD)                                so that it reports its commit
+#     --build-arg PROFILE=dev                                                   without optimisation, for a quick trial
+#   docker build -f deploy/Dockerfile -t localhost/zot --target prebuilt DIR    takes `zot` from DIR
 #
 # deploy/release makes a smaller image without Docker. It reads the configuration and the lines from USER to HEALTHCHECK here.
 
@@ -25,6 +26,8 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o 10001 -g 10001 -m 1777 /var/lib/zot /var/lib/registry \
+    && ln -s zot /usr/local/bin/zot-gateway \
+    && ln -s zot /usr/local/bin/zot-node \
     && ln -s /usr/local/bin/zot /usr/bin/zot \
     && install -d /etc/zot \
     && echo '{"storage": {"rootDirectory": "/var/lib/registry"}, "http": {"address": "0.0.0.0", "port": "5000"}}' >/etc/zot/config.json
@@ -37,13 +40,13 @@ EXPOSE 5000 8080 9090
 # zot's image takes arguments without the binary's name. So its users write `docker run IMAGE serve FILE`.
 ENTRYPOINT ["sh", "-c", "case $1 in serve|verify|verify-feature|scrub|schema|-*) set -- zot \"$@\" ;; esac; exec \"$@\"", "sh"]
 CMD ["zot", "serve", "/etc/zot/config.json"]
-# For the command above; gateways and nodes use their own binary, as compose.yaml does. Images without metadata have to be adopted first,
+# For the command above; gateways and nodes use their own name, as compose.yaml does. Images without metadata have to be adopted first,
 # however many there are. If startup fails, the process exits on its own.
 HEALTHCHECK --interval=10s --timeout=15s --start-period=24h CMD ["zot", "ready", "/etc/zot/config.json"]
 
 FROM base AS prebuilt
 # Builders before BuildKit also run this on the way to the last stage, where Cargo.toml is the only one of these files. A pattern may match nothing.
-COPY zo[t] zot-gatewa[y] zot-nod[e] Cargo.tom[l] /usr/local/bin/
+COPY zo[t] Cargo.tom[l] /usr/local/bin/
 
 FROM rust:1.95-bookworm AS skeleton
 COPY . /source
@@ -51,16 +54,19 @@ RUN sh /source/deploy/skeleton /source /skeleton
 
 FROM rust:1.95-bookworm AS builder
 WORKDIR /source
+ARG PROFILE=dist
+ENV CARGO_INCREMENTAL=0
 # Dependencies first: this layer lasts until a manifest changes.
 COPY --from=skeleton /skeleton .
-RUN cargo build --profile dist --locked -p zot -p zot-gateway -p zot-node
+RUN cargo build --profile "$PROFILE" --locked
 COPY . .
-# The repository is not here, so the binaries cannot find out their commit themselves.
+# The repository is not here, so the binary cannot find out its commit itself.
 ARG REVISION=unknown
 ENV ZOT_COMMIT=$REVISION
 # Sources must be younger than what was compiled of their skeleton.
 RUN find . -name '*.rs' -not -path './target/*' -exec touch {} + \
-    && cargo build --profile dist --locked -p zot -p zot-gateway -p zot-node
+    && cargo build --profile "$PROFILE" --locked \
+    && cp target/*/zot /zot
 
 FROM base
-COPY --from=builder /source/target/dist/zot /source/target/dist/zot-gateway /source/target/dist/zot-node /usr/local/bin/
+COPY --from=builder /zot /usr/local/bin/

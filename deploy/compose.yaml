@@ -5,11 +5,12 @@
 #   docker compose -f deploy/compose.yaml exec node1 zot cluster status /etc/zot/config.json
 #   docker compose -f deploy/compose.yaml up -d node4      (a fourth node takes its share)
 #
+# The first `up` compiles the image. With ZOT_PROFILE=dev it skips the optimisation, which is enough for a trial.
 # Data is in volumes: `down` keeps it, `down --volumes` throws it away.
 
 x-member: &member
   image: localhost/zot
-  build: {context: .., dockerfile: deploy/Dockerfile, args: {REVISION: "${REVISION:-unknown}"}}
+  build: {context: .., dockerfile: deploy/Dockerfile, args: {REVISION: "${REVISION:-unknown}", PROFILE: "${ZOT_PROFILE:-dist}"}}
   restart: unless-stopped
   # More than `http.limits.drainTimeout`, so that requests in progress can finish.
   stop_grace_period: 75s

@@ -33,7 +33,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     version::built_from(commit!());
-    // The released image has links under the names of the other binaries, which halves its size.
+    // Images and packages have links under the names of the other binaries.
     let name = env::args_os().next().map(PathBuf::from);
     match name.as_deref().and_then(Path::file_name).and_then(OsStr::to_str) {
         Some("zot-gateway") => zot_gateway::run_program(),

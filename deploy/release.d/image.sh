@@ -37,13 +37,12 @@ base_files() {
   install -d -m 1777 "$root"/{tmp,var/lib/zot,var/lib/registry}
 }
 
-# The layer "programs" for the architecture $1, from the directory $2. Without symbols, zot is a sixth smaller. Called by the name of another
-# program, it acts as that one.
+# The layer "programs" for the architecture $1, from the directory $2. Without symbols, zot is a sixth smaller.
 program_files() {
-  local root="$work/$1/programs" program
+  local root="$work/$1/programs"
   install -D -m 0644 "$source/LICENSE" "$root/usr/share/doc/zot/copyright"
   install -D -m 0755 --strip --strip-program="$1-linux-gnu-strip" -t "$root/usr/local/bin" "$2/zot"
-  for program in "${PROGRAMS[@]:1}"; do ln -s zot "$root/usr/local/bin/$program"; done
+  link_roles "$root/usr/local/bin"
 }
 
 # Prints the descriptor of the layer $1, with the digest of its tar file as `diffId`. Both tags share layers, so each is compressed once.
@@ -120,7 +119,7 @@ sbom() {
   mkdir "$content"
   for name in $3; do cp -al "$work/$2/$name/." "$content"; done
   # Cargo.lock also has the crates of tests and of other systems.
-  cargo tree --quiet --locked --manifest-path "$source/Cargo.toml" --target "$2-unknown-linux-gnu" "${PROGRAMS[@]/#/--package=}" \
+  cargo tree --quiet --locked --manifest-path "$source/Cargo.toml" --target "$2-unknown-linux-gnu" --package=zot \
     --edges normal,no-proc-macro --prefix none >"$work/crates"
   awk 'NR == FNR { used["name = \"" $1 "\" version = \"" substr($2, 2) "\""]; next }
     FNR == 1 { print "version = 4\n" }

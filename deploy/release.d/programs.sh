@@ -5,7 +5,14 @@ shopt -s inherit_errexit
 umask 022
 export LC_ALL=C
 
+# `zot` takes the role of the name that it is started under.
 PROGRAMS=(zot zot-gateway zot-node)
+
+# Gives the `zot` in the directory $1 its other names.
+link_roles() {
+  local program
+  for program in "${PROGRAMS[@]:1}"; do ln -s zot "$1/$program"; done
+}
 
 fail() {
   echo "$0: $*" >&2

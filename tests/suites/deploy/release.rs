@@ -13,8 +13,6 @@ use zot_tests::{sandbox, skip::skip};
 
 use super::{find, installed, path, run};
 
-const PROGRAMS: [&str; 3] = ["zot", "zot-gateway", "zot-node"];
-
 /// A program that answers the questions of `deploy/release`, and is quick to compress.
 const SMALL_PROGRAM: &str = r#"
 #include <stdio.h>
@@ -91,22 +89,8 @@ fn each_file_of_a_release_is_installed_and_takes_an_image() {
     if !rustix::process::geteuid().is_root() {
         return skip(&format!("deploy::release::{NAME}"), "only root can install packages");
     }
-    let built = PathBuf::from(sandbox::command().get_program());
-    let commits = PROGRAMS.map(|name| {
-        let told = run(Command::new(built.with_file_name(name)).arg("--version"));
-        serde_json::from_str::<serde_json::Value>(&told).unwrap()["commit"].to_string()
-    });
-    // Cargo compiles only the programs whose sources changed, and only they become `-dirty`.
-    if commits.iter().any(|commit| *commit != commits[0]) {
-        let reason = format!("the binaries are from {}; commit first", commits.join(", "));
-        return skip(&format!("deploy::release::{NAME}"), &reason);
-    }
-    for name in PROGRAMS {
-        run(Command::new("strip")
-            .arg("-o")
-            .arg(directory.program(name))
-            .arg(built.with_file_name(name)));
-    }
+    let built = sandbox::command().get_program().to_owned();
+    run(Command::new("strip").arg("-o").arg(directory.program("zot")).arg(built));
     run(directory.command("cosign").arg("generate-key-pair"));
     run(directory.release("made").args(["--key", "cosign.key"]));
     let said = run(directory
@@ -123,7 +107,7 @@ fn the_same_programs_give_the_same_bytes() {
     let Some(directory) = ReleaseDirectory::new("the_same_programs_give_the_same_bytes") else {
         return;
     };
-    directory.compile_small(&["zot", "zot-gateway", "zot-node", "trivy"], "1.2.3-rc.1");
+    directory.compile_small(&["zot", "trivy"], "1.2.3-rc.1");
     let [first, second] = [("first", "UTC"), ("second", "JST-9")].map(|(output, zone)| {
         run(directory
             .release(output)
@@ -181,10 +165,11 @@ fn a_release_is_signed_later_unless_its_files_changed() {
 #[test]
 fn mistakes_leave_no_release() {
     let Some(directory) = ReleaseDirectory::new("mistakes_leave_no_release") else { return };
-    directory.compile_small(&PROGRAMS[..2], "1.2.3");
-    directory.compile_small(&PROGRAMS[2..], "1.2.2");
+    directory.compile_small(&["zot"], "1.2.3");
+    fs::create_dir_all(directory.at("scripts").join(ARCH)).unwrap();
+    fs::write(directory.at("scripts").join(ARCH).join("zot"), "#!/bin/sh").unwrap();
     for (options, told) in [
-        (&[][..], "Compile all from one commit"),
+        (&["--programs", "scripts"][..], "is not a Linux binary"),
         (&["--output", "programs"], "programs is not empty"),
         (&["--processors", "riscv64"], "'riscv64' is not a supported architecture"),
         (&["--image", "example.com/zot:1"], "is not a repository"),
@@ -200,23 +185,19 @@ fn mistakes_leave_no_release() {
     }
 }
 
-/// Commits a workspace with the names of ours, whose programs print their version and commit, and
-/// the path of a source in the target directory.
+/// Commits a workspace with a `zot` that prints its version and commit, and the path of a
+/// source in the target directory.
 fn commit_small_workspace(checkout: &Path) {
     let write = |name: &str, text: &str| {
         fs::create_dir_all(checkout.join(name).parent().unwrap()).unwrap();
         fs::write(checkout.join(name), text).unwrap();
     };
     let package = "[workspace.package]\nversion = \"0.1.0\"\n[profile.dist]\ninherits = \"dev\"";
-    write("Cargo.toml", &format!("[workspace]\nmembers = {PROGRAMS:?}\n{package}"));
-    for name in PROGRAMS {
-        let manifest = format!("[package]\nname = {name:?}\nversion.workspace = true");
-        write(&format!("{name}/Cargo.toml"), &manifest);
-        let main = r#"include!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/print.rs"));"#;
-        write(&format!("{name}/src/main.rs"), main);
-        let print = r#"fn main() { print!("{} {} {}", env!("CARGO_PKG_VERSION"), env!("ZOT_COMMIT"), file!()) }"#;
-        write(&format!("{name}/src/print.rs"), print);
-    }
+    write("Cargo.toml", &format!("[workspace]\nmembers = [\"zot\"]\n{package}"));
+    write("zot/Cargo.toml", "[package]\nname = \"zot\"\nversion.workspace = true");
+    write("zot/src/main.rs", r#"include!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/print.rs"));"#);
+    let print = r#"fn main() { print!("{} {} {}", env!("CARGO_PKG_VERSION"), env!("ZOT_COMMIT"), file!()) }"#;
+    write("zot/src/print.rs", print);
     let script = r#"mkdir deploy && cp -r "$0" deploy && cargo generate-lockfile --offline && git init && git add . &&
         git -c user.name=test -c user.email=test@example.com commit --no-gpg-sign -m first"#;
     run(Command::new("sh").args(["-c", script]).arg(path("release.d")).current_dir(checkout));
@@ -232,11 +213,11 @@ fn programs_take_the_version_of_the_tag_and_no_path_of_the_machine() {
         let mut command = Command::new(checkout.join("deploy/release.d/compile"));
         let programs =
             run(command.arg(ARCH).env("CARGO_TARGET_DIR", directory.path().join(target)));
-        Path::new(programs.trim()).join("zot-node")
+        Path::new(programs.trim()).join("zot")
     };
     let commit = git(&["rev-parse", "HEAD"]);
     let version_line =
-        |version| format!("{version} {} /target/committed/zot-node/src/print.rs", commit.trim());
+        |version| format!("{version} {} /target/committed/zot/src/print.rs", commit.trim());
     assert_eq!(run(&mut Command::new(compile("one"))), version_line("0.1.0"));
     git(&["tag", "v1.2.3-rc.1"]);
     git(&["tag", "v1.2.3"]);
@@ -252,14 +233,25 @@ fn linters_accept_the_workflow_and_the_scripts() {
     else {
         return;
     };
-    run(directory.command("actionlint").arg(path("../.github/workflows/release.yml")));
+    let workflows = fs::read_dir(path("../.github/workflows")).unwrap();
+    run(directory.command("actionlint").args(workflows.map(|file| file.unwrap().path())));
     let steps = ["compile", "debs", "image.sh", "programs.sh", "signing-tools"]
         .map(|name| format!("release.d/{name}"));
     run(directory
         .command("shellcheck")
         .args(["--external-sources", "release", "sign", "publish", "package"])
-        .args(["release", "kubernetes"].map(|name| format!("../tests/{name}")))
+        .args(["release", "kubernetes", "upgrade"].map(|name| format!("../tests/{name}")))
         .args(["--check-sourced", "--source-path", ".."])
         .args(steps)
         .current_dir(path("")));
+}
+
+#[test]
+fn dependencies_have_permitted_licences_and_no_new_duplicates() {
+    let test = "release::dependencies_have_permitted_licences_and_no_new_duplicates";
+    let Some(deny) = find("cargo-deny", test) else { return };
+    run(Command::new(deny)
+        .args(["--locked", "check", "--hide-inclusion-graph", "licenses", "bans", "sources"])
+        .env("CARGO", env!("CARGO"))
+        .current_dir(path("..")));
 }

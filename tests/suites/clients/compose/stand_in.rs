@@ -20,16 +20,10 @@ pub(super) async fn make_images(engine: &Engine, scratch: &Path) -> Option<()> {
     }
     let programs = scratch.join("programs");
     fs::create_dir(&programs).expect("a directory");
-    for program in OURS {
-        // Debug information is most of a program's size, and slows down all that the engine does
-        // with the image.
-        let stripped = Command::new("strip")
-            .arg("-o")
-            .arg(programs.join(program))
-            .arg(built(program))
-            .status();
-        assert!(stripped.expect("strip runs").success(), "{program} is built");
-    }
+    // Symbols are much of a binary's size, and slow down all that the engine does with the image.
+    let stripped =
+        Command::new("strip").arg("-o").arg(programs.join("zot")).arg(built("zot")).status();
+    assert!(stripped.expect("strip runs").success(), "zot is built");
     let dockerfile = super::deploy().join("Dockerfile");
     // No stand-in has the digest that the Dockerfile pins.
     let stage = |name: &str| format!("--target {name} --build-arg TRIVY_IMAGE={TRIVY}");
@@ -40,7 +34,6 @@ pub(super) async fn make_images(engine: &Engine, scratch: &Path) -> Option<()> {
 }
 
 const TRIVY: &str = "localhost/trivy:stand-in";
-const OURS: [&str; 3] = ["zot", "zot-gateway", "zot-node"];
 
 fn load_balancer(scratch: &Path) -> Option<Image> {
     let image = Image::of(scratch, "haproxy:3.0").with_programs(&["haproxy", "bash"])?;
@@ -100,7 +93,7 @@ fn debian(scratch: &Path) -> Option<Image> {
         .with_programs(&["sh", "rm", "install", "ln", "sleep", "true"])?;
     image.add(Path::new("/etc/ssl/certs/ca-certificates.crt"), "etc/ssl/certs/ca-certificates.crt");
     symlink("true", image.tree.join("usr/bin/apt-get")).expect("a link");
-    image.add_libraries(&OURS.map(built));
+    image.add_libraries(&[built("zot")]);
     Some(image)
 }
 
