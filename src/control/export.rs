@@ -18,7 +18,7 @@ use zot_archive::{
 };
 use zot_process::output;
 
-use super::{ControlArguments, print, registry::with_archive_access, tags};
+use super::{ControlArguments, import::lines, print, registry::with_archive_access, tags};
 use crate::readable::{count, size};
 
 /// The units of `--part-size`.
@@ -158,6 +158,10 @@ fn draw(finished: &FinishedExport, is_dry_run: bool) -> String {
     if let [first, .., last] = files.as_slice() {
         text += &format!("{} parts, from {first} to {last}\n", files.len());
     }
+    if finished.pinned_images > 0 {
+        let images = count(finished.pinned_images, "image");
+        text += &format!("and {images} by digest, which the destination keeps without a tag\n");
+    }
     if *unchanged_tags > 0 {
         text += &format!(
             "left out {} that the destination already has\n",
@@ -170,6 +174,7 @@ fn draw(finished: &FinishedExport, is_dry_run: bool) -> String {
             "the registry stores only some platforms of {images}; the archive has those\n"
         );
     }
+    text += &lines(&finished.left_out, |it| format!("left out {}: {}", it.content, it.reason));
     for tag in &finished.lost_tags {
         text += &format!("could not export {tag}: its manifest was just deleted, or is lost\n");
     }

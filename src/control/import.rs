@@ -50,6 +50,11 @@ pub(crate) fn run(arguments: &ImportArguments) -> ExitCode {
     };
     let options = ImportOptions { replaces_tags: *replace_tags, is_dry_run: *dry_run };
     let finished = open(archive, key.as_deref()).and_then(|archive| {
+        if config.cluster.is_none() && !dry_run {
+            for root in zot_node::control::create_stores(&config)? {
+                output::print_stderr(format!("created the directory `{}`", root.display()));
+            }
+        }
         let _audit = logs.as_ref().map(|logs| audit(&config, logs)).transpose()?;
         with_archive_access(&config, async |access, progress| {
             let imported = zot_archive::import(&access, archive, options, progress).await;
@@ -125,7 +130,7 @@ fn draw(finished: &FinishedImport, is_dry_run: bool) -> String {
 }
 
 /// Returns a line for each of the first items.
-fn lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String {
+pub(super) fn lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String {
     let mut text: String = items.iter().take(NAMED_MAX).map(|item| line(item) + "\n").collect();
     if items.len() > NAMED_MAX {
         text += &format!("and {} more, which `--json` lists\n", items.len() - NAMED_MAX);

@@ -1,7 +1,13 @@
 //! Opens the stores for one command, if no process listens on the control socket.
 
 use std::{
-    fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration,
+    fs,
+    future::pending,
+    io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
 };
 
 use futures::{FutureExt as _, future::FusedFuture as _};
@@ -143,6 +149,29 @@ pub fn check_owners(config: &Config) -> Result<(), ControlError> {
         }
     }
     Ok(())
+}
+
+/// Creates the directories of local stores that do not exist yet, and returns them.
+///
+/// # Errors
+/// A directory cannot be created, or root would create it among the files of another user.
+pub fn create_stores(config: &Config) -> Result<Vec<PathBuf>, ControlError> {
+    let mut created = Vec::new();
+    for (_, store) in config.storage.stores().filter(|(_, store)| store.storage_driver.is_none()) {
+        let Some(root) = stores::own_directory(config, store).filter(|root| !root.exists()) else {
+            continue;
+        };
+        let failed = |error| {
+            ControlError::Failed(format!("cannot create `{}`: {error}", root.display()).into())
+        };
+        let root = std::path::absolute(&root).map_err(failed)?;
+        root.ancestors()
+            .find(|parent| parent.exists())
+            .map_or(Ok(()), |parent| check_owner(parent, true))?;
+        fs::create_dir_all(&root).map_err(failed)?;
+        created.push(root);
+    }
+    Ok(created)
 }
 
 /// Refuses remote stores whose metadata is on the disk of another host or container. Opening such a

@@ -40,7 +40,7 @@ pub use client::{ControlError, send_request};
 pub use copies::{CopiedRepository, CopyResult, WaitingTag};
 pub(crate) use execute::ControlExecutor;
 pub use garbage::{CollectedRepository, PlannedContent};
-pub use here::check_owners;
+pub use here::{check_owners, create_stores};
 pub(crate) use listen::start;
 pub use registry::with_registry;
 pub use replication::ReplicationLine;

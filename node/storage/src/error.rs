@@ -105,6 +105,12 @@ pub enum Error {
 /// The result of every method of a port.
 pub type Result<T> = std::result::Result<T, Error>;
 
+impl From<zot_graph::GraphError> for Error {
+    fn from(error: zot_graph::GraphError) -> Self {
+        Self::damaged("an image", chain(&error))
+    }
+}
+
 impl Error {
     /// Wraps the failure of `action` on `path`; for `map_err`.
     pub(crate) fn file(

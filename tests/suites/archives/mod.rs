@@ -1,8 +1,14 @@
 //! `zot export` and `zot import`: images travel to another registry in a file.
 
 mod mistakes;
+mod retention;
 
-use std::{fs, io::Write as _, process::Stdio, time::SystemTime};
+use std::{
+    fs,
+    io::Write as _,
+    process::{Command, Stdio},
+    time::SystemTime,
+};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -258,6 +264,8 @@ async fn a_pipe_carries_images_between_stopped_registries() {
     client.finish_upload(&client.start_upload("app").await, &long, &layer).await.expect(201);
     client.push_image("app", "v1", &image).await;
     tokio::join!(from.terminate(), to.terminate());
+    // An import creates the directory.
+    fs::remove_dir_all(to.root()).unwrap();
     let mut export = sandbox::command();
     export.arg("export").arg(from.config_file()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut export = export.spawn().unwrap();
@@ -286,4 +294,24 @@ async fn a_cache_exports_what_it_stores_and_fetches_nothing() {
     assert_eq!(result(&to, "import", &[&archive])["manifests"], 2);
     assert_serves(&to.client(), "app", &stored.digest(), &stored).await;
     assert_serves(&cache.client(), "app", &absent.digest(), &absent).await;
+}
+
+#[tokio::test]
+async fn docker_is_offered_only_the_images_for_linux() {
+    let (from, medium) = (alone().await, Medium::new());
+    for os in ["linux", "windows"] {
+        let mut image = Image::small(1);
+        let config = json!({ "os": os, "architecture": "amd64" }).to_string().into_bytes();
+        let mut manifest: Value = serde_json::from_slice(&image.manifest.bytes).unwrap();
+        manifest["config"]["digest"] = content::digest_of(&config).into();
+        manifest["config"]["size"] = config.len().into();
+        (image.config, image.manifest.bytes) = (config, manifest.to_string().into_bytes());
+        from.client().push_image("app", os, &image).await;
+    }
+    let archive = medium.file("images.tar");
+    assert_eq!(result(&from, "export", &["--output", &archive])["tags"], 2);
+    let listed = Command::new("tar").args(["-xOf", &archive, "manifest.json"]).output().unwrap();
+    let listed: Vec<Value> = serde_json::from_slice(&listed.stdout).unwrap();
+    let tags: Vec<&Value> = listed.iter().map(|image| &image["RepoTags"]).collect();
+    assert_eq!(tags, [&json!(["app:linux"])]);
 }

@@ -134,13 +134,19 @@ const ARROWS: &[(&str, &[&str])] = &[
         "zot-postgresql",
         &["zot-config", "zot-contract", "zot-macros", "zot-metrics", "zot-runtime", "zot-storage"],
     ),
-    ("zot-archive", &["zot-cluster", "zot-config", "zot-contract", "zot-oci", "zot-runtime"]),
     ("zot-graph", &["zot-contract", "zot-oci"]),
+    (
+        "zot-archive",
+        &["zot-cluster", "zot-config", "zot-contract", "zot-graph", "zot-oci", "zot-runtime"],
+    ),
     ("zot-aws", &[]),
     ("zot-redis-stores", &["zot-config", "zot-contract", "zot-macros", "zot-redis", "zot-storage"]),
     ("zot-events", &["zot-config", "zot-runtime"]),
     ("zot-scan", &["zot-config", "zot-contract", "zot-findings", "zot-oci"]),
-    ("zot-storage", &["zot-contract", "zot-macros", "zot-metrics", "zot-oci", "zot-traces"]),
+    (
+        "zot-storage",
+        &["zot-contract", "zot-graph", "zot-macros", "zot-metrics", "zot-oci", "zot-traces"],
+    ),
     (
         "zot-sync",
         &[

@@ -13,9 +13,11 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use bytes::Bytes;
 use tokio::sync::mpsc::Sender;
+use zot_graph::{GraphManifest, GraphOptions, GraphSource, walk_graph};
 use zot_macros::boxed;
-use zot_oci::{Descriptor, Digest, Manifest, ManifestKind, RepositoryName, Tag};
+use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName, Tag};
 
 use super::{
     ContentPart, KeptBytes,
@@ -46,8 +48,8 @@ struct RepositoryListing<'a> {
     tags_since_unix_ms: u64,
     /// The manifests that were listed.
     manifests: HashSet<Digest>,
-    /// Content that listed indexes name.
-    children: HashSet<Digest>,
+    /// The indexes among them.
+    indexes: Vec<GraphManifest>,
 }
 
 impl ContentStore {
@@ -96,7 +98,7 @@ impl ContentStore {
                         parts,
                         tags_since_unix_ms,
                         manifests: HashSet::new(),
-                        children: HashSet::new(),
+                        indexes: Vec::new(),
                     };
                     listing.send_all().await?;
                 }
@@ -162,21 +164,10 @@ impl RepositoryListing<'_> {
         if !self.manifests.insert(digest) {
             return Ok(());
         }
-        let media_type = row.info(digest)?.media_type;
-        if ManifestKind::of(&media_type) == Some(ManifestKind::Index) {
-            match self.content.manifest_bytes(self.name, &digest, &row).await {
-                // The copy of its bytes fails too, and names the image.
-                Err(Error::Damaged { .. }) => {}
-                bytes => {
-                    let index = Manifest::parse_served(&media_type, &bytes?).ok();
-                    self.children.extend(
-                        index
-                            .into_iter()
-                            .flat_map(|index| index.children)
-                            .map(|child| child.digest),
-                    );
-                }
-            }
+        if ManifestKind::of(&row.info(digest)?.media_type) == Some(ManifestKind::Index) {
+            // A repository may have many indexes, and only their children matter later.
+            let index = self.read(digest, &row).await?;
+            self.indexes.extend(index.map(|index| GraphManifest { bytes: Bytes::new(), ..index }));
         }
         let content =
             Descriptor { media_type: row.media_type.clone(), ..described(digest, row.size) };
@@ -189,6 +180,14 @@ impl RepositoryListing<'_> {
         };
         let bytes = KeptBytes::of(row.location(), &row.inline, &row.place);
         send(self.parts, ContentPart::Manifest { content, pushed, bytes }).await
+    }
+
+    /// Reads a manifest, unless it is damaged. The copy of its bytes then fails, and names the image.
+    async fn read(&self, digest: Digest, row: &ManifestRow) -> Result<Option<GraphManifest>> {
+        match self.content.manifest_bytes(self.name, &digest, row).await {
+            Err(Error::Damaged { .. }) => Ok(None),
+            bytes => Ok(GraphManifest::new(digest, row.info(digest)?.media_type, bytes?).ok()),
+        }
     }
 
     /// Lists a manifest if the repository has it. Returns whether it has.
@@ -230,11 +229,12 @@ impl RepositoryListing<'_> {
     }
 
     async fn list_children(&mut self) -> Result<()> {
-        while !self.children.is_empty() {
-            for child in std::mem::take(&mut self.children) {
-                // It may be absent, or a blob.
-                self.find_manifest(child).await?;
-            }
+        let indexes = std::mem::take(&mut self.indexes);
+        for manifest in walk_graph(&*self, indexes, GraphOptions::without_attachments().unlimited())
+            .await?
+            .manifests
+        {
+            self.find_manifest(manifest.digest).await?;
         }
         Ok(())
     }
@@ -276,5 +276,20 @@ impl RepositoryListing<'_> {
                 return Ok(());
             }
         }
+    }
+}
+
+/// The manifests that the scan has missed.
+#[async_trait::async_trait]
+impl GraphSource for RepositoryListing<'_> {
+    type Error = Error;
+
+    async fn manifest(&self, listed: &Descriptor) -> Result<Option<GraphManifest>> {
+        if self.manifests.contains(&listed.digest) {
+            return Ok(None);
+        }
+        let key = RowKey::Manifest(self.name.clone(), listed.digest);
+        let Some(row) = self.rows.get(&key).await? else { return Ok(None) };
+        self.read(listed.digest, &row.read(&key)?).await
     }
 }

@@ -12,6 +12,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, FuturesUnordered},
 };
+use zot_graph::ManifestNeeds;
 use zot_oci::{Descriptor, Digest, DigestAlgorithm, Manifest, RepositoryName, Tag};
 
 use super::{
@@ -381,14 +382,14 @@ impl GatheredRepository {
             }
             FoundBytes::Stored(_) => None,
         };
-        let Some(manifest) = parsed else {
+        let Some(needs) = parsed.as_ref().map(ManifestNeeds::of) else {
             self.has_unknown = true;
             return Ok(());
         };
-        for other in manifest.non_distributable.iter().chain(&manifest.children) {
+        for other in needs.optional.iter().chain(&needs.children) {
             self.named.entry(other.digest).or_insert(false);
         }
-        self.named.extend(manifest.blobs.iter().map(|blob| (blob.digest, true)));
+        self.named.extend(needs.blobs.iter().map(|blob| (blob.digest, true)));
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use zot_graph::GraphManifest;
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName, Tag, media_types};
 
@@ -353,6 +354,15 @@ pub(super) async fn read_content(files: &dyn BackupFiles, digest: &Digest) -> Re
     } else {
         Err(Error::damaged(what(), "its content does not match its digest"))
     }
+}
+
+/// Reads the manifest of an entry.
+pub(super) async fn read_manifest(
+    files: &dyn BackupFiles,
+    entry: &Descriptor,
+) -> Result<GraphManifest> {
+    let bytes = read_content(files, &entry.digest).await?;
+    Ok(GraphManifest::new(entry.digest, media_type(entry)?, bytes)?)
 }
 
 /// The part of a file that stays the same in later versions.

@@ -5,30 +5,31 @@
 //! metadata has it and the store has lost its bytes. A restore is safe to repeat, and to run beside
 //! clients and other processes: every step is an ordinary push.
 
-use std::{
-    collections::{BTreeMap, HashMap, HashSet},
-    ops::AddAssign,
-};
+use std::{collections::HashMap, ops::AddAssign};
 
 use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::OnceCell;
 use zot_contract::{
     Blobs as _, CallContext, CallSubject, RequestId, UploadChunk, Uploads as _, UserName,
 };
+use zot_graph::{
+    DestinationState, GraphDestination, GraphError, GraphManifest, GraphOptions, GraphSource,
+    copy_graph,
+};
 use zot_macros::boxed;
-use zot_oci::{Descriptor, Digest, Manifest, RepositoryName, Tag};
+use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName, Tag};
 
 use super::{
     BackupFiles, BackupRecord, PushOrigin, RepositoryRecord,
     part::decoded,
-    record::{UserRows, content_file, decode, media_type, read_content, tag_of},
+    record::{UserRows, content_file, decode, media_type, read_content, read_manifest, tag_of},
     tagged::reachable_from_tags,
 };
 use crate::{
     Engine, Error, Result,
     cleanup::AUDITED,
-    engine::RestoredManifest,
     error::chain,
     metadata::{
         CommitOutcome, RowCondition, RowKey, Transaction,
@@ -40,9 +41,8 @@ use crate::{
 /// The user who restored content, in the history of tags and in logs.
 const COMMAND_LINE: &str = "zot restore";
 
-/// Manifests, and blobs of each, that are restored at a time.
+/// Images that are restored at a time.
 const MANIFESTS_AT_A_TIME: usize = 8;
-const BLOBS_AT_A_TIME: usize = 4;
 
 /// The choices of a restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -97,8 +97,9 @@ struct RepositoryRestore<'a> {
     /// The blobs of the repository in the backup, each with its size and a cell that is set once it
     /// is restored. Images share blobs.
     blobs: HashMap<Digest, (u64, OnceCell<()>)>,
-    /// The entries of each manifest: one for each of its tags.
-    entries: BTreeMap<Digest, Vec<Descriptor>>,
+    /// The same for manifests, each with its entries: one for each of its tags.
+    manifests: HashMap<Digest, (Vec<&'a Descriptor>, OnceCell<()>)>,
+    restored: Mutex<RestoredContent>,
 }
 
 impl Engine {
@@ -111,15 +112,24 @@ impl Engine {
         backup: &RepositoryRecord,
         options: RestoreOptions,
     ) -> Result<RestoredContent> {
-        let mut entries: BTreeMap<Digest, Vec<Descriptor>> = BTreeMap::new();
-        backup
-            .manifests
-            .iter()
-            .for_each(|entry| entries.entry(entry.digest).or_default().push(entry.clone()));
+        let mut manifests: HashMap<Digest, (Vec<&Descriptor>, OnceCell<()>)> = HashMap::new();
+        for entry in &backup.manifests {
+            manifests.entry(entry.digest).or_default().0.push(entry);
+        }
         let blobs =
             backup.blobs.iter().map(|blob| (blob.digest, (blob.size, OnceCell::new()))).collect();
         let cx = CallContext::new(CallSubject::of_name(COMMAND_LINE), RequestId::new(COMMAND_LINE));
-        let restore = RepositoryRestore { engine: self, files, name, options, cx, blobs, entries };
+        let restored = Mutex::default();
+        let restore = RepositoryRestore {
+            engine: self,
+            files,
+            name,
+            options,
+            cx,
+            blobs,
+            manifests,
+            restored,
+        };
         let mut restored = restore.run().await?;
         if !restored.failures.is_empty() {
             let reachable = reachable_from_tags(files, backup).await?;
@@ -176,134 +186,63 @@ impl Engine {
 }
 
 impl RepositoryRestore<'_> {
-    async fn run(&self) -> Result<RestoredContent> {
-        let mut restored = RestoredContent::default();
-        let mut later: HashMap<Digest, Vec<Digest>> = HashMap::new();
-        let digests: Vec<Digest> = self.entries.keys().copied().collect();
-        let restoring = stream::iter(digests)
-            .map(|digest| async move { (digest, self.restore(digest, false).await) });
-        let mut restoring = std::pin::pin!(restoring.buffer_unordered(MANIFESTS_AT_A_TIME));
-        while let Some((digest, outcome)) = restoring.next().await {
-            match outcome? {
-                ManifestRestoreOutcome::Done(some) => restored += some,
-                ManifestRestoreOutcome::Needs(others) => {
-                    later.insert(digest, others);
+    async fn run(self) -> Result<RestoredContent> {
+        let (mut images, mut indexes) = (Vec::new(), Vec::new());
+        for entry in self.manifests.values().filter_map(|(entries, _)| entries.first()) {
+            let kind = media_type(entry).ok().and_then(|found| ManifestKind::of(&found));
+            let list = if kind == Some(ManifestKind::Index) { &mut indexes } else { &mut images };
+            list.push((PushOrigin::of(entry).unix_ms, entry.digest));
+        }
+        // Indexes come last, so that one damaged platform does not keep the others from their tag.
+        for mut digests in [images, indexes] {
+            digests.sort_unstable();
+            let this = &self;
+            let restoring = stream::iter(digests)
+                .map(|(_, digest)| async move { (digest, this.restore(digest).await) });
+            let mut restoring = std::pin::pin!(restoring.buffer_unordered(MANIFESTS_AT_A_TIME));
+            while let Some((digest, outcome)) = restoring.next().await {
+                match outcome {
+                    Ok(()) => {}
+                    Err(RestoreFailure::Image(why)) => {
+                        self.restored.lock().failures.push((digest, why))
+                    }
+                    Err(RestoreFailure::Store(error)) => return Err(error),
                 }
             }
         }
-        // Manifests that others need come first.
-        let (mut left, mut seen): (Vec<Digest>, HashSet<Digest>) =
-            (later.keys().copied().collect(), HashSet::new());
-        while let Some(digest) = left.last().copied() {
-            if seen.insert(digest) {
-                left.extend(
-                    later
-                        .get(&digest)
-                        .into_iter()
-                        .flatten()
-                        .filter(|other| later.contains_key(other) && !seen.contains(other)),
-                );
-                continue;
-            }
-            left.pop();
-            if later.remove(&digest).is_some()
-                && let ManifestRestoreOutcome::Done(some) = self.restore(digest, true).await?
-            {
-                restored += some;
-            }
-        }
+        let mut restored = self.restored.into_inner();
         restored.tags.sort_unstable();
         restored.kept.sort_unstable();
         restored.failures.sort();
         Ok(restored)
     }
 
-    /// Restores a manifest with its blobs and tags. Unless the manifests that it needs are there,
-    /// only returns these.
-    async fn restore(
-        &self,
-        digest: Digest,
-        others_are_there: bool,
-    ) -> Result<ManifestRestoreOutcome> {
-        match self.try_restore(digest, others_are_there).await {
-            Ok(restored) => Ok(restored),
-            Err(RestoreFailure::Image(reason)) => {
-                Ok(ManifestRestoreOutcome::Done(RestoredContent {
-                    failures: vec![(digest, reason)],
-                    ..RestoredContent::default()
-                }))
-            }
-            Err(RestoreFailure::Store(error)) => Err(error),
+    /// Restores an image. Its attachments are images of the backup too.
+    async fn restore(&self, digest: Digest) -> Attempt<()> {
+        let root = self.read(digest).await?.ok_or_else(|| not_in_backup(&digest))?;
+        // The copy omits only what the registry that made the backup lacked too, and what has failed.
+        copy_graph(self, self, &root, GraphOptions::without_attachments().unlimited())
+            .await
+            .map(drop)
+    }
+
+    async fn read(&self, digest: Digest) -> Result<Option<GraphManifest>> {
+        match self.manifests.get(&digest).and_then(|(entries, _)| entries.first()) {
+            Some(entry) => read_manifest(self.files, entry).await.map(Some),
+            None => Ok(None),
         }
     }
 
-    async fn try_restore(
+    /// Restores a manifest with its tags, as far as the repository lacks them.
+    async fn restore_manifest(
         &self,
-        digest: Digest,
-        others_are_there: bool,
-    ) -> Attempt<ManifestRestoreOutcome> {
-        let entries = self.entries.get(&digest).map(Vec::as_slice).unwrap_or_default();
-        let Some(entry) = entries.first() else {
-            return Ok(ManifestRestoreOutcome::Done(RestoredContent::default()));
-        };
-        let (bytes, media_type) = (read_content(self.files, &digest).await?, media_type(entry)?);
-        let manifest = Manifest::parse_served(&media_type, &bytes)
-            .map_err(|error| Error::damaged(format!("manifest {digest}"), error))?;
-        let named = manifest
-            .blobs
-            .iter()
-            .chain(&manifest.non_distributable)
-            .chain(&manifest.children)
-            .map(|content| content.digest);
-        let (others, mut blobs): (Vec<Digest>, Vec<Digest>) =
-            named.partition(|named| self.entries.contains_key(named));
-        if !others.is_empty() && !others_are_there {
-            return Ok(ManifestRestoreOutcome::Needs(others));
-        }
-        self.check_blobs_outside_backup(&manifest).await?;
-        blobs.sort_unstable();
-        blobs.dedup();
-        let mut restored = RestoredContent::default();
-        let restoring = stream::iter(blobs)
-            .map(|blob| self.restore_blob(blob))
-            .buffer_unordered(BLOBS_AT_A_TIME);
-        for some in restoring.try_collect::<Vec<_>>().await? {
-            restored += some;
-        }
-        let presence = self.engine.content.manifest_presence(self.name, &digest).await?;
-        let manifest = RestoredManifest { digest, media_type, bytes };
-        self.restore_tags(&manifest, entries, &mut restored).await?;
-        if presence != ContentPresence::Stored {
-            if restored.tags.is_empty() && !self.options.is_dry_run {
-                self.push(&manifest, entry, None).await?;
-            }
-            restored.manifests += 1;
-            restored.repaired += usize::from(presence == ContentPresence::Lost);
-        }
-        Ok(ManifestRestoreOutcome::Done(restored))
-    }
-
-    /// Fails if a manifest needs a blob that neither the backup nor the registry has.
-    async fn check_blobs_outside_backup(&self, manifest: &Manifest) -> Attempt<()> {
-        for digest in manifest.blobs.iter().map(|blob| &blob.digest) {
-            if !self.blobs.contains_key(digest)
-                && !self.entries.contains_key(digest)
-                && self.engine.content.blob_presence(self.name, digest).await?
-                    != ContentPresence::Stored
-            {
-                return Err(not_in_backup(digest).into());
-            }
-        }
-        Ok(())
-    }
-
-    async fn restore_tags(
-        &self,
-        manifest: &RestoredManifest,
-        entries: &[Descriptor],
-        restored: &mut RestoredContent,
+        manifest: &GraphManifest,
+        entries: &[&Descriptor],
     ) -> Attempt<()> {
-        for (entry, tag) in entries.iter().filter_map(|entry| Some((entry, tag_of(entry)?))) {
+        let presence = self.engine.content.manifest_presence(self.name, &manifest.digest).await?;
+        let mut restored = RestoredContent::default();
+        for entry in entries {
+            let Some(tag) = tag_of(entry) else { continue };
             let is_free = match self.engine.content.tagged_digest(self.name, &tag).await? {
                 Some(digest) if digest == manifest.digest => continue,
                 Some(_) => self.options.replaces_tags,
@@ -313,19 +252,33 @@ impl RepositoryRestore<'_> {
                 && (self.options.is_dry_run || self.push(manifest, entry, Some(&tag)).await?);
             if is_restored { &mut restored.tags } else { &mut restored.kept }.push(tag);
         }
+        if let Some(entry) = entries.first().filter(|_| presence != ContentPresence::Stored) {
+            if restored.tags.is_empty() && !self.options.is_dry_run {
+                self.push(manifest, entry, None).await?;
+            }
+            restored.manifests += 1;
+            restored.repaired += usize::from(presence == ContentPresence::Lost);
+        }
+        *self.restored.lock() += restored;
         Ok(())
     }
 
     async fn push(
         &self,
-        manifest: &RestoredManifest,
+        manifest: &GraphManifest,
         entry: &Descriptor,
         tag: Option<&Tag>,
     ) -> Attempt<bool> {
         let with_rule = tag.map(|tag| (tag, self.options.replaces_tags));
         let is_pushed = self
             .engine
-            .push_restored(&self.cx, self.name, manifest, &PushOrigin::of(entry), with_rule)
+            .push_restored(
+                &self.cx,
+                self.name,
+                manifest.to_push(),
+                &PushOrigin::of(entry),
+                with_rule,
+            )
             .await?;
         if let Some(tag) = tag.filter(|_| is_pushed) {
             tracing::info!(target: AUDITED, repository = %self.name, %tag, digest = %manifest.digest, "restored a tag from a backup");
@@ -333,39 +286,26 @@ impl RepositoryRestore<'_> {
         Ok(is_pushed)
     }
 
-    /// Restores a blob of the backup, unless the repository has it. Only the first image that needs
-    /// a blob counts it.
-    async fn restore_blob(&self, digest: Digest) -> Attempt<RestoredContent> {
-        let mut restored = RestoredContent::default();
-        if let Some((size, done)) = self.blobs.get(&digest) {
-            let result = &mut restored;
-            let restoring = async move {
-                self.restore_blob_once(digest, *size).await.map(|some| *result = some)
-            };
-            done.get_or_try_init(|| restoring).await?;
-        }
-        Ok(restored)
-    }
-
-    async fn restore_blob_once(&self, digest: Digest, size: u64) -> Attempt<RestoredContent> {
+    /// Restores a blob of the backup, unless the repository has it.
+    async fn restore_blob(&self, digest: Digest, size: u64) -> Attempt<()> {
         let presence = self.engine.content.blob_presence(self.name, &digest).await?;
         // `has_blob` also keeps garbage collection from removing it before the manifest is there.
         if presence == ContentPresence::Stored && self.engine.has_blob(self.name, &digest).await? {
-            return Ok(RestoredContent::default());
+            return Ok(());
         }
         let is_lost = presence == ContentPresence::Lost;
+        if !self.options.is_dry_run {
+            if is_lost {
+                self.upload(digest, size).await?;
+                self.engine.content.settle_repaired(self.name, &digest).await?;
+            } else if !self.engine.mount_blob(&self.cx, self.name, &digest, None).await? {
+                self.upload(digest, size).await?;
+            }
+        }
         let repaired = usize::from(is_lost);
-        let restored = RestoredContent { blobs: 1, bytes: size, repaired, ..Default::default() };
-        if self.options.is_dry_run {
-            return Ok(restored);
-        }
-        if is_lost {
-            self.upload(digest, size).await?;
-            self.engine.content.settle_repaired(self.name, &digest).await?;
-        } else if !self.engine.mount_blob(&self.cx, self.name, &digest, None).await? {
-            self.upload(digest, size).await?;
-        }
-        Ok(restored)
+        *self.restored.lock() +=
+            RestoredContent { blobs: 1, bytes: size, repaired, ..Default::default() };
+        Ok(())
     }
 
     /// Uploads a blob from the backup.
@@ -389,15 +329,58 @@ impl RepositoryRestore<'_> {
     }
 }
 
-fn not_in_backup(digest: &Digest) -> Error {
-    Error::damaged(format!("blob {digest}"), "the backup does not have it")
+#[async_trait::async_trait]
+impl GraphSource for RepositoryRestore<'_> {
+    type Error = RestoreFailure;
+
+    async fn manifest(&self, listed: &Descriptor) -> Attempt<Option<GraphManifest>> {
+        let has_failed = self.restored.lock().failures.iter().any(|(of, _)| *of == listed.digest);
+        Ok(if has_failed { None } else { self.read(listed.digest).await? })
+    }
 }
 
-/// The outcome for one manifest.
-enum ManifestRestoreOutcome {
-    Done(RestoredContent),
-    /// These manifests have to be restored first.
-    Needs(Vec<Digest>),
+/// Content of the backup counts as present only after this restore has checked it: the metadata may
+/// have it although its bytes are lost.
+#[async_trait::async_trait]
+impl<S: GraphSource<Error = RestoreFailure>> GraphDestination<S> for RepositoryRestore<'_> {
+    type Error = RestoreFailure;
+
+    async fn manifest_state(&self, digest: &Digest) -> Attempt<DestinationState> {
+        Ok(self.manifests.get(digest).is_some_and(|(_, done)| done.initialized()).into())
+    }
+
+    async fn blob_state(&self, digest: &Digest) -> Attempt<DestinationState> {
+        let blob = self.blobs.get(digest).map(|(_, done)| done);
+        let is_present = match blob.or_else(|| self.manifests.get(digest).map(|(_, done)| done)) {
+            Some(done) => done.initialized(),
+            None => {
+                self.engine.content.blob_presence(self.name, digest).await?
+                    == ContentPresence::Stored
+            }
+        };
+        Ok(is_present.into())
+    }
+
+    async fn copy_blob(&self, _: &S, blob: &Descriptor) -> Attempt<bool> {
+        if let Some((size, done)) = self.blobs.get(&blob.digest) {
+            done.get_or_try_init(|| self.restore_blob(blob.digest, *size)).await?;
+        } else if self.manifests.contains_key(&blob.digest) {
+            // The content of an artifact may be a manifest.
+            self.restore(blob.digest).await?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    async fn put_manifest(&self, manifest: &GraphManifest) -> Attempt<()> {
+        let Some((entries, done)) = self.manifests.get(&manifest.digest) else { return Ok(()) };
+        done.get_or_try_init(|| self.restore_manifest(manifest, entries)).await.map(drop)
+    }
+}
+
+fn not_in_backup(digest: &Digest) -> Error {
+    Error::damaged(format!("blob {digest}"), "the backup does not have it")
 }
 
 /// Why something could not be restored.
@@ -415,6 +398,15 @@ impl From<Error> for RestoreFailure {
             // Only the backup is read as files here.
             Error::Damaged { .. } | Error::File { .. } => Self::Image(chain(&error)),
             error => Self::Store(error),
+        }
+    }
+}
+
+impl From<GraphError> for RestoreFailure {
+    fn from(error: GraphError) -> Self {
+        match error {
+            GraphError::BlobMissing { blob, .. } => not_in_backup(&blob).into(),
+            error => Self::Image(chain(&error)),
         }
     }
 }

@@ -33,7 +33,7 @@ use crate::{
 };
 pub(crate) use findings::scan_of;
 pub use findings::{SCANNER, ScannedImage};
-pub(crate) use manifests::{PushRows, RestoredManifest};
+pub(crate) use manifests::PushRows;
 pub use manifests::{ReceivedChange, ReceivedOutcome, RestoredTags};
 pub(crate) use pulls::PullCounts;
 pub use pulls::PullStatistics;

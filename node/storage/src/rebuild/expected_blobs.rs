@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use zot_oci::{Digest, Manifest};
+use zot_graph::ManifestNeeds;
+use zot_oci::Digest;
 
 /// The blobs that manifests list and that were not found yet.
 #[derive(Debug, Default)]
@@ -24,11 +25,10 @@ struct ExpectedBlob {
 
 impl ExpectedBlobs {
     /// Adds what the manifest of an image lists.
-    pub(super) fn add(&mut self, manifest: &Manifest, image: &str) {
+    pub(super) fn add(&mut self, needs: &ManifestNeeds, image: &str) {
         let image: Arc<str> = image.into();
-        let required = manifest.blobs.iter().map(|blob| (blob, true));
-        let optional =
-            manifest.non_distributable.iter().chain(&manifest.children).map(|blob| (blob, false));
+        let required = needs.blobs.iter().map(|blob| (blob, true));
+        let optional = needs.optional.iter().chain(&needs.children).map(|blob| (blob, false));
         for (blob, is_required) in required.chain(optional) {
             let need = self.0.entry(blob.digest).or_insert_with(|| ExpectedBlob {
                 size: Some(blob.size),

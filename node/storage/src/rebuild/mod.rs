@@ -11,6 +11,7 @@ mod replay;
 mod repository;
 mod rows;
 mod start;
+mod unlisted;
 mod unshown;
 
 use crate::{Result, layouts::LayoutStore};

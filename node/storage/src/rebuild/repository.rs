@@ -8,10 +8,13 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
-use zot_contract::{ManifestOrigin, ManifestPush};
-use zot_oci::{Descriptor, Digest, Manifest, ManifestKind, MediaType, RepositoryName, Tag};
+use zot_contract::ManifestPush;
+use zot_graph::{GraphManifest, ManifestNeeds};
+use zot_oci::{Descriptor, Digest, Manifest, MediaType, RepositoryName, Tag};
 
-use super::{RebuildResult, RebuildWriter, expected_blobs::ExpectedBlobs};
+use super::{
+    RebuildResult, RebuildWriter, expected_blobs::ExpectedBlobs, unlisted::unlisted_children,
+};
 use crate::{
     BlobKey, Result,
     blobs::BlobStore,
@@ -186,23 +189,26 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
 
     /// Reads manifests, then the manifests that indexes among them list: skopeo and others name
     /// only the outermost index in `index.json`.
-    async fn read_manifests(&mut self, mut manifests: Vec<Descriptor>) -> Result<()> {
-        let (layouts, name) = (self.layouts, self.name.clone());
-        while !manifests.is_empty() {
-            let mut children = Vec::new();
-            let reading = by_digest(manifests).into_iter().map(|(digest, descriptors)| {
-                let name = &name;
-                async move { Ok((digest, descriptors, layouts.read(name, &digest).await?)) }
-            });
-            let mut read = stream::iter(reading).buffered(READS_AT_A_TIME);
-            while let Some((digest, descriptors, bytes)) = self.rows.during(read.try_next()).await?
-            {
-                children.extend(self.read_manifest(digest, &descriptors, bytes).await?);
-            }
-            children.retain(|child| self.contents.contains_key(&child.digest));
-            manifests = children;
+    async fn read_manifests(&mut self, manifests: Vec<Descriptor>) -> Result<()> {
+        let indexes = self.read_entries(manifests).await?;
+        let unlisted = unlisted_children(self.layouts, &self.name, &self.contents, indexes);
+        let unlisted = self.rows.during(unlisted).await?;
+        self.read_entries(unlisted).await.map(drop)
+    }
+
+    /// Reads manifests. Returns the indexes among them.
+    async fn read_entries(&mut self, manifests: Vec<Descriptor>) -> Result<Vec<GraphManifest>> {
+        let (layouts, name, mut indexes) = (self.layouts, self.name.clone(), Vec::new());
+        let reading = by_digest(manifests).into_iter().map(|(digest, descriptors)| {
+            let name = &name;
+            async move { Ok((digest, descriptors, layouts.read(name, &digest).await?)) }
+        });
+        let mut read = stream::iter(reading).buffered(READS_AT_A_TIME);
+        while let Some((digest, descriptors, bytes)) = self.rows.during(read.try_next()).await? {
+            let manifest = self.read_manifest(digest, &descriptors, bytes).await?;
+            indexes.extend(manifest.filter(|manifest| !manifest.needs.children.is_empty()));
         }
-        Ok(())
+        Ok(indexes)
     }
 
     fn damaged(&mut self, reason: &str) {
@@ -221,23 +227,23 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
         }
     }
 
-    /// Reads a manifest. Returns the manifests that it lists.
+    /// Writes the rows of a manifest, and returns it, unless it is damaged.
     async fn read_manifest(
         &mut self,
         digest: Digest,
         descriptors: &[Descriptor],
         bytes: Option<Bytes>,
-    ) -> Result<Vec<Descriptor>> {
+    ) -> Result<Option<GraphManifest>> {
         let Some(bytes) = bytes else {
             self.left_out_of_index(&format!("manifest {digest} is missing"));
-            return Ok(Vec::new());
+            return Ok(None);
         };
         let found = self.contents.remove(&digest);
         if Digest::of(digest.algorithm(), &bytes) != digest {
             self.left_out_of_index(&format!(
                 "manifest {digest} is damaged: its content does not match its digest"
             ));
-            return Ok(Vec::new());
+            return Ok(None);
         }
         let media_type = descriptors
             .first()
@@ -249,14 +255,15 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
             // It may still be a blob.
             self.contents.extend(found.map(|found| (digest, found)));
             self.left_out_of_index(&format!("manifest {digest} is not a valid manifest"));
-            return Ok(Vec::new());
+            return Ok(None);
         };
-        let tags = self.tags(&digest, descriptors).into_iter().map(Into::into).collect();
-        let origin = ManifestOrigin::Registry;
-        let push = ManifestPush { digest, tags, media_type, bytes, origin, original: None };
+        let (tags, needs) = (self.tags(&digest, descriptors), ManifestNeeds::of(&manifest));
+        let read = GraphManifest { digest, media_type, bytes, needs, tags };
         let is_pinned = descriptors.iter().any(|entry| entry.annotations.contains_key(PINNED));
-        self.put_manifest(&manifest, push, found, is_pinned).await?;
-        Ok(manifest.children.into_iter().filter(is_manifest).collect())
+        self.put_manifest(&manifest, read.to_push(), found, is_pinned).await?;
+        let tag = read.tags.first().map_or_else(|| format!("@{digest}"), |tag| format!(":{tag}"));
+        self.needs.add(&read.needs, &format!("{}{tag}", self.name));
+        Ok(Some(read))
     }
 
     fn tags(&mut self, digest: &Digest, descriptors: &[Descriptor]) -> Vec<Tag> {
@@ -306,11 +313,6 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
                 self.rows.add(Transaction::of(changes)).await?;
             }
         }
-        let tag = push
-            .tags
-            .first()
-            .map_or_else(|| format!("@{}", push.digest), |pushed| format!(":{}", pushed.tag));
-        self.needs.add(manifest, &format!("{}{tag}", self.name));
         self.rebuilt.manifests += 1;
         self.rebuilt.tags += push.tags.len();
         Ok(())
@@ -431,11 +433,6 @@ fn of_image(image: &str) -> String {
     } else {
         format!(", which image {image} needs: push the image again")
     }
-}
-
-/// Whether an entry of an index is a manifest, by its media type.
-fn is_manifest(entry: &Descriptor) -> bool {
-    entry.media_type.parse().is_ok_and(|media_type| ManifestKind::of(&media_type).is_some())
 }
 
 /// Groups the descriptors of an index by manifest.

@@ -9,11 +9,12 @@ use futures::{
 };
 use zot_cluster::{ClaimKeys, ClaimSealer, GrantedActions, GrantedRights};
 use zot_contract::{
-    BoxError, CallContext, CallSubject, ManifestOrigin, ManifestPush, PAGE_ENTRIES_MAX,
-    PageRequest, Registry, RegistryError, RequestId, Result, SealedClaim, StoredManifest,
-    TaggedImage, UploadChunk,
+    BoxError, CallContext, CallSubject, DESCRIBED_MAX, DescribedImage, ManifestOrigin,
+    ManifestPush, PAGE_ENTRIES_MAX, PageRequest, PastTag, Registry, RegistryError, RequestId,
+    Result, SealedClaim, TaggedImage, UploadChunk,
 };
-use zot_oci::{ByteRange, Digest, ManifestReference, RepositoryName};
+use zot_graph::GraphManifest;
+use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
 
 /// The most small calls in progress.
 pub(crate) const CALLS_AT_A_TIME: usize = 16;
@@ -82,14 +83,23 @@ impl RegistryAccess {
         }
     }
 
-    /// Returns the tags of a repository; nothing if it does not exist.
-    pub(crate) async fn tags(&self, name: &RepositoryName) -> Result<Option<Vec<TaggedImage>>> {
-        let (mut all, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
+    /// Returns the tags of a repository, or its manifests `by_digest`; nothing if it does not exist.
+    /// A process of an earlier release lists tags in both cases.
+    pub(crate) async fn images(
+        &self,
+        name: &RepositoryName,
+        by_digest: bool,
+    ) -> Result<Option<Vec<TaggedImage>>> {
+        let (mut all, mut request) =
+            (Vec::new(), PageRequest { by_digest, ..PageRequest::first(PAGE_ENTRIES_MAX) });
         loop {
             let cx = self.reading(name);
             let page = patiently(|| self.registry.list_images(&cx, name, &request)).await;
             let Some(page) = present(page)? else { return Ok(None) };
-            request.after = page.entries.last().map(|last| last.tag.as_str().into());
+            request.after = page.entries.last().and_then(|last| match by_digest {
+                true => is_manifest(last).then(|| last.digest.to_string().into()),
+                false => Some(last.tag.as_str().into()),
+            });
             all.extend(page.entries);
             if !page.more || request.after.is_none() {
                 return Ok(Some(all));
@@ -97,17 +107,43 @@ impl RegistryAccess {
         }
     }
 
+    /// Returns the most recent earlier values of the tags of a repository.
+    pub(crate) async fn past_tags(&self, name: &RepositoryName) -> Result<Vec<PastTag>> {
+        let cx = self.reading(name);
+        patiently(|| self.registry.list_past_tags(&cx, name, None)).await
+    }
+
+    /// Passes the description of each manifest to `take`. Unlike a request by digest, this does not
+    /// postpone its garbage collection.
+    pub(crate) async fn describe(
+        &self,
+        name: &RepositoryName,
+        mut digests: &[Digest],
+        mut take: impl FnMut(Digest, Option<DescribedImage>),
+    ) -> Result<()> {
+        while !digests.is_empty() {
+            let (cx, asked) = (self.reading(name), &digests[..digests.len().min(DESCRIBED_MAX)]);
+            let described = patiently(|| self.registry.describe_images(&cx, name, asked)).await?;
+            if described.is_empty() {
+                return Err(RegistryError::internal("the registry describes no image"));
+            }
+            digests = &digests[described.len().min(asked.len())..];
+            asked.iter().zip(described).for_each(|(digest, image)| take(*digest, image));
+        }
+        Ok(())
+    }
+
     pub(crate) async fn referrers(
         &self,
         name: &RepositoryName,
         of: &Digest,
-    ) -> Result<Vec<Digest>> {
+    ) -> Result<Vec<Descriptor>> {
         let (mut all, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
         loop {
             let cx = self.reading(name);
             let page = patiently(|| self.registry.list_referrers(&cx, name, of, &request)).await?;
             request.after = page.entries.last().map(|last| last.digest);
-            all.extend(page.entries.iter().map(|referrer| referrer.digest));
+            all.extend(page.entries);
             if !page.more || request.after.is_none() {
                 return Ok(all);
             }
@@ -118,9 +154,11 @@ impl RegistryAccess {
         &self,
         name: &RepositoryName,
         digest: Digest,
-    ) -> Result<Option<StoredManifest>> {
+    ) -> Result<Option<GraphManifest>> {
         let (cx, reference) = (self.reading(name), digest.into());
-        present(patiently(|| self.registry.get_manifest(&cx, name, &reference)).await)
+        let stored =
+            present(patiently(|| self.registry.get_manifest(&cx, name, &reference)).await)?;
+        Ok(stored.map(GraphManifest::try_from).transpose()?)
     }
 
     /// Returns the digest of a manifest, if the repository has it.
@@ -206,6 +244,11 @@ impl RegistryAccess {
             pushed => pushed.map(drop),
         }
     }
+}
+
+/// Returns whether an entry comes from a list of manifests.
+pub(crate) fn is_manifest(image: &TaggedImage) -> bool {
+    image.tag == Tag::of_digest(&image.digest)
 }
 
 /// A blob that is being read.

@@ -17,7 +17,6 @@ pub mod fuzzing;
 mod import;
 mod keys;
 mod list;
-mod needs;
 mod parts;
 mod reader;
 mod source;
@@ -27,7 +26,8 @@ pub use access::RegistryAccess;
 pub use destination::ArchiveDestination;
 pub use error::ArchiveError;
 pub use export::{
-    EarlierExport, ExportOptions, FinishedExport, ImageSelection, ListDestination, export,
+    EarlierExport, ExportOptions, FinishedExport, ImageSelection, LeftOutContent, ListDestination,
+    export,
 };
 pub use import::{FailedImage, FinishedImport, ImportOptions, KeptTag, import};
 pub use keys::{ListSigningKey, ListVerifyingKey};

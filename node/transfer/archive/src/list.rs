@@ -35,8 +35,8 @@ const ARCHIVE_BYTES_MAX: u64 = 1 << 60;
 /// much, and the import names what is missing.
 const SHORT_DIGITS: usize = 16;
 
-/// The tags of a repository, each with the short digests of its manifest and then of everything
-/// that belongs to it, between spaces.
+/// The tags of a repository and the digests of its pinned images, each with the short digests of its
+/// manifest and then of everything that belongs to it, between spaces.
 pub(crate) type DeliveredTags = BTreeMap<String, String>;
 
 /// The content of an archive, and what a registry has after it was imported.
@@ -80,6 +80,14 @@ pub(crate) struct ListedManifest {
     pub(crate) size: u64,
     #[serde(with = "text")]
     pub(crate) media_type: MediaType,
+    /// When the manifest and each of its tags were pushed, as far as the registry knew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pushed: Option<ExportTime>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tags_pushed: BTreeMap<String, ExportTime>,
+    /// Whether the image is exported by its digest, so that the other side keeps it without a tag.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) pinned: bool,
 }
 
 /// Content that the importing registry is expected to have.

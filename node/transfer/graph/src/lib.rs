@@ -19,6 +19,7 @@ mod error;
 mod needs;
 mod options;
 mod registry;
+mod set;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -28,4 +29,5 @@ pub use error::{GraphError, OmissionReason, OmittedContent};
 pub use needs::{GraphManifest, ManifestNeeds, cosign_tags};
 pub use options::{ChildFilter, GraphOptions, ReferrerFilter, RootWrite};
 pub use registry::{BlobSource, RegistryRepository};
+pub use set::ManifestSet;
 pub use walk::{GraphSource, ImageGraph, MANIFEST_BYTES_MAX, MANIFESTS_MAX, walk_graph};

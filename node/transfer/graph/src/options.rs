@@ -2,7 +2,7 @@
 
 use zot_oci::Descriptor;
 
-use crate::needs::GraphManifest;
+use crate::{MANIFESTS_MAX, needs::GraphManifest};
 
 /// Returns the child manifests of an index that are wanted, such as those of some platforms.
 pub type ChildFilter<'a> = &'a (dyn Fn(&GraphManifest) -> Vec<Descriptor> + Send + Sync);
@@ -26,6 +26,8 @@ pub struct GraphOptions<'a> {
     /// Whether a copy also checks the config and layers of manifests that the destination has.
     /// Otherwise, it trusts that a registry keeps the blobs of its manifests.
     pub repairs_blobs: bool,
+    /// The most manifests below one index, and the most attachments of one image.
+    pub manifests_max: usize,
 }
 
 /// The point at which a copy stores its root, with the root's tags.
@@ -49,6 +51,7 @@ impl Default for GraphOptions<'_> {
             parts_at_a_time: 4,
             root: RootWrite::BeforeAttachments,
             repairs_blobs: false,
+            manifests_max: MANIFESTS_MAX,
         }
     }
 }
@@ -57,5 +60,11 @@ impl GraphOptions<'_> {
     /// Returns the default options, without referrers and cosign's tags.
     pub fn without_attachments() -> Self {
         Self { follows_attachments: false, ..Self::default() }
+    }
+
+    /// Lifts the limit on the number of manifests, for content that this registry has accepted. One
+    /// huge index must not keep a backup or an export from everything else.
+    pub fn unlimited(self) -> Self {
+        Self { manifests_max: usize::MAX, ..self }
     }
 }

@@ -281,6 +281,23 @@ impl GraphSource for EndlessSource {
 }
 
 #[tokio::test]
+async fn a_set_reaches_all_that_belongs_to_a_root_beyond_the_limits() {
+    let read = |manifest: &ManifestBuilder| {
+        let push = manifest.push(&[]);
+        GraphManifest::new(push.digest, push.media_type, push.bytes).unwrap()
+    };
+    let (index, other) =
+        (ManifestBuilder::index(&invented_manifests()), ManifestBuilder::index(&[]));
+    let [index, referrer, other] =
+        [&index, &other.clone().subject(&index.descriptor()), &other].map(read);
+    let (root, attached, apart) = (index.digest, referrer.digest, other.digest);
+    let set = ManifestSet::from_iter([index, referrer, other]);
+    let reached = set.reachable([root].into()).await.unwrap();
+    assert_eq!(reached.len(), MANIFESTS_MAX + 3);
+    assert!(reached.contains(&attached) && !reached.contains(&apart));
+}
+
+#[tokio::test]
 async fn limits_are_reported() {
     let walk = async |children: &[Descriptor]| {
         let push = ManifestBuilder::index(children).push(&[]);

@@ -135,8 +135,8 @@ impl<'a, S: GraphSource + ?Sized> GraphWalk<'a, S> {
         let mut level = self.wanted_children(top);
         while !level.is_empty() {
             level.retain(|(_, it)| !self.seen.contains(&it.digest) && requested.insert(it.digest));
-            if requested.len() > MANIFESTS_MAX {
-                return Err(too_large(MANIFESTS_MAX, "manifests").into());
+            if requested.len() > self.options.manifests_max {
+                return Err(too_large(self.options.manifests_max, "manifests").into());
             }
             let mut reads = Vec::new();
             for (parent, child) in std::mem::take(&mut level) {
@@ -205,10 +205,10 @@ impl<'a, S: GraphSource + ?Sized> GraphWalk<'a, S> {
     /// Counts an attachment. Returns whether it is within the limit.
     fn admit(&mut self, digest: Digest, subject: Digest) -> bool {
         self.attachments += 1;
-        if self.attachments > MANIFESTS_MAX {
+        if self.attachments > self.options.manifests_max {
             self.omit(digest, subject, OmissionReason::TooManyAttachments);
         }
-        self.attachments <= MANIFESTS_MAX
+        self.attachments <= self.options.manifests_max
     }
 
     /// Returns the children of an index that the options select, each with the index.

@@ -30,7 +30,6 @@ use crate::{
 };
 pub use lost_tags::RestoredTags;
 pub use received::{ReceivedChange, ReceivedOutcome};
-pub(crate) use restore::RestoredManifest;
 pub(crate) use rows::PushRows;
 
 /// How much longer than others a manifest stays that a client pushed without a tag, in

@@ -1,9 +1,7 @@
 //! Pushes manifests of a backup again, with the times and users of their first push.
 
-use zot_contract::{
-    CallContext, ManifestOrigin, ManifestPush, OriginalPush, RegistryError, Result, TagRule,
-};
-use zot_oci::{Digest, MediaType, RepositoryName, Tag};
+use zot_contract::{CallContext, ManifestPush, OriginalPush, RegistryError, Result, TagRule};
+use zot_oci::{Digest, RepositoryName, Tag};
 
 use crate::{
     attempts::ConflictRetries,
@@ -14,14 +12,6 @@ use crate::{
     replication::ChangeSource,
 };
 
-/// A manifest that is being restored.
-#[derive(Debug, Clone)]
-pub(crate) struct RestoredManifest {
-    pub(crate) digest: Digest,
-    pub(crate) media_type: MediaType,
-    pub(crate) bytes: bytes::Bytes,
-}
-
 impl Engine {
     /// Stores a manifest, with a tag if there is one. Everything that it needs has to be in the
     /// repository. Returns whether it could: a tag that exists stays as it is, unless the tag
@@ -30,28 +20,19 @@ impl Engine {
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
-        restored: &RestoredManifest,
+        restored: ManifestPush,
         origin: &PushOrigin,
         tag: Option<(&Tag, bool)>,
     ) -> Result<bool> {
-        let RestoredManifest { digest, media_type, bytes } = restored.clone();
+        let digest = restored.digest;
         let rule = |may_move| if may_move { TagRule::Any } else { TagRule::New };
         let tags = tag.map(|(tag, may_move)| zot_contract::TagPush {
             tag: tag.clone(),
             rule: rule(may_move),
         });
-        let mut push = ManifestPush {
-            digest,
-            tags: tags.into_iter().collect(),
-            media_type,
-            bytes,
-            origin: ManifestOrigin::Registry,
-            original: Some(OriginalPush {
-                unix_ms: origin.unix_ms,
-                is_exact: origin.is_exact,
-                is_pinned: origin.is_pinned,
-            }),
-        };
+        let PushOrigin { unix_ms, is_exact, is_pinned, .. } = *origin;
+        let original = Some(OriginalPush { unix_ms, is_exact, is_pinned });
+        let mut push = ManifestPush { tags: tags.into_iter().collect(), original, ..restored };
         let manifest = push.parse()?;
         let _name = self.content.storing(&digest).await;
         let row = self.place_manifest(cx, repository, &manifest, &push).await?;

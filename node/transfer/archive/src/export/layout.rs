@@ -3,10 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use serde_json::{Value, json};
+use zot_contract::DescribedImage;
+use zot_graph::{GraphManifest, ManifestNeeds};
 use zot_oci::{Digest, Manifest, RepositoryName, media_types};
 
-use super::{plan::ExportPlan, repository::ExportedManifest};
-use crate::list::{ListedManifest, blob_name};
+use super::plan::ExportPlan;
+use crate::{
+    ArchiveError, RegistryAccess, Result,
+    list::{ListedManifest, blob_name},
+};
 
 /// The types of the configs of images that Docker can run.
 const IMAGE_CONFIGS: [&str; 2] =
@@ -17,18 +22,49 @@ const IMAGE_LAYERS: [&str; 2] =
     ["application/vnd.oci.image.layer.v1.tar", "application/vnd.docker.image.rootfs.diff.tar"];
 
 /// Returns the files of [`LAYOUT_NAMES`](crate::list::LAYOUT_NAMES).
-pub(super) fn files(plan: &ExportPlan<'_>) -> [Vec<u8>; 3] {
-    [json!({ "imageLayoutVersion": "1.0.0" }), index(plan), docker_images(plan)]
+pub(super) fn files(plan: &ExportPlan<'_>, foreign: &HashSet<Digest>) -> [Vec<u8>; 3] {
+    [json!({ "imageLayoutVersion": "1.0.0" }), index(plan), docker_images(plan, foreign)]
         .map(|file| file.to_string().into_bytes())
+}
+
+/// Returns the tagged images whose config names another operating system than Linux.
+pub(super) async fn foreign_images(
+    access: &RegistryAccess,
+    plan: &ExportPlan<'_>,
+) -> Result<HashSet<Digest>> {
+    let (mut tagged, mut foreign) = (HashMap::<_, Vec<Digest>>::new(), HashSet::new());
+    for (listed, manifest) in plan.manifests.iter().filter(|(listed, _)| !listed.tags.is_empty()) {
+        let config = manifest.needs.blobs.first();
+        if config.is_some_and(|config| IMAGE_CONFIGS.contains(&config.media_type.as_str())) {
+            tagged.entry(&listed.repository).or_default().push(listed.digest);
+        }
+    }
+    for (name, digests) in tagged {
+        let take = |digest, image: Option<DescribedImage>| {
+            let config =
+                image.and_then(|image| serde_json::from_slice::<Value>(&image.config).ok());
+            if config
+                .is_some_and(|config| !matches!(config["os"].as_str(), None | Some("" | "linux")))
+            {
+                foreign.insert(digest);
+            }
+        };
+        let described = access.describe(name, &digests, take).await;
+        described.map_err(|error| {
+            ArchiveError::registry(format!("read the configs of {name}"), error)
+        })?;
+    }
+    Ok(foreign)
 }
 
 /// Returns `index.json`. It has an entry for each tag, and for each manifest that no index lists:
 /// clients look for referrers among these.
 fn index(plan: &ExportPlan<'_>) -> Value {
     let children = plan.manifests.iter().flat_map(|(_, manifest)| &manifest.needs.children);
+    let children = children.map(|child| &child.digest);
     let (mut reached, mut entries) = (children.collect::<HashSet<_>>(), Vec::new());
     for (listed, _) in &plan.manifests {
-        let ListedManifest { repository, tags, digest, size, media_type } = listed;
+        let ListedManifest { repository, tags, digest, size, media_type, .. } = listed;
         let entry =
             json!({ "mediaType": media_type.as_str(), "digest": digest.to_string(), "size": size });
         for tag in tags {
@@ -57,17 +93,18 @@ fn docker_name(repository: &RepositoryName) -> String {
 
 /// Returns `manifest.json`, which Docker reads unless it keeps its images in containerd. One entry
 /// that it cannot load would end the whole `docker load`.
-fn docker_images(plan: &ExportPlan<'_>) -> Value {
-    let manifests: HashMap<Digest, &ExportedManifest> =
+fn docker_images(plan: &ExportPlan<'_>, foreign: &HashSet<Digest>) -> Value {
+    let manifests: HashMap<Digest, &GraphManifest> =
         plan.manifests.iter().map(|(listed, manifest)| (listed.digest, *manifest)).collect();
-    let entry = |(listed, manifest): &(ListedManifest, &ExportedManifest)| {
+    let entry = |(listed, manifest): &(ListedManifest, &GraphManifest)| {
         let image = platform(manifest, &manifests).unwrap_or(manifest);
-        let image = Manifest::parse(&image.media_type, &image.bytes).ok()?;
+        let image = ManifestNeeds::of(&Manifest::parse(&image.media_type, &image.bytes).ok()?);
         let (config, layers) = image.blobs.split_first()?;
         let is_layer = |found: &str| IMAGE_LAYERS.iter().any(|start| found.starts_with(start));
         let is_loadable = IMAGE_CONFIGS.contains(&config.media_type.as_str())
             && layers.iter().all(|layer| is_layer(&layer.media_type))
-            && image.non_distributable.is_empty()
+            && !foreign.contains(&listed.digest)
+            && image.optional.is_empty()
             && image.blobs.iter().all(|blob| plan.has_blob(&blob.digest));
         let tags = listed.tags.iter().map(|tag| format!("{}:{tag}", listed.repository));
         is_loadable.then(|| {
@@ -84,9 +121,9 @@ fn docker_images(plan: &ExportPlan<'_>) -> Value {
 /// Returns the image of an index for Linux on this machine's architecture, or else the first one
 /// for Linux. `manifest.json` has room for one.
 fn platform<'a>(
-    index: &ExportedManifest,
-    manifests: &HashMap<Digest, &'a ExportedManifest>,
-) -> Option<&'a ExportedManifest> {
+    index: &GraphManifest,
+    manifests: &HashMap<Digest, &'a GraphManifest>,
+) -> Option<&'a GraphManifest> {
     let own = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

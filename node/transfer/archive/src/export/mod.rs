@@ -18,6 +18,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
+use zot_oci::ManifestReference;
 
 use self::{
     plan::{DeliveredRepositories, ExportPlan},
@@ -73,6 +74,8 @@ pub struct FinishedExport {
     pub repositories: usize,
     /// The tags in it.
     pub tags: usize,
+    /// The images in it that the other side keeps without a tag.
+    pub pinned_images: usize,
     /// The signatures, SBOMs and other referrers in it.
     pub referrers: usize,
     /// The chosen tags that it leaves out, because the other side has them.
@@ -81,10 +84,21 @@ pub struct FinishedExport {
     pub sparse_indexes: usize,
     /// The tags that it lacks, because their manifests were deleted meanwhile or are lost.
     pub lost_tags: Vec<String>,
+    /// All other content of the chosen images that it lacks.
+    pub left_out: Vec<LeftOutContent>,
     /// The size of the archive.
     pub bytes: u64,
     /// The new files.
     pub files: Vec<String>,
+}
+
+/// An untagged image, or a part of an image, that an archive lacks.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LeftOutContent {
+    /// The repository and the digest.
+    pub content: String,
+    /// The reason.
+    pub reason: String,
 }
 
 /// The file for a copy of the list. It is replaced only after the archive is complete.
@@ -142,8 +156,8 @@ pub async fn export(
             (Some(time.into()), plan::delivered_until(&repositories, time.into()))
         }
     };
-    let plan = ExportPlan::new(&repositories, &delivered);
-    let layout = layout::files(&plan);
+    let plan = ExportPlan::new(&repositories, &delivered, since);
+    let layout = layout::files(&plan, &layout::foreign_images(access, &plan).await?);
     let list = ArchiveList {
         version: VERSION,
         created,
@@ -226,18 +240,21 @@ fn finished(
 ) -> FinishedExport {
     let listed = || plan.manifests.iter().map(|(listed, _)| listed);
     let tags = listed().map(|listed| listed.tags.len()).sum();
-    let chosen: usize = repositories.iter().map(|repository| repository.tags.len()).sum();
+    let images = repositories.iter().flat_map(|repository| &repository.images);
+    let chosen = images.filter(|(name, _)| matches!(name, ManifestReference::Tag(_))).count();
     let lost = repositories.iter().flat_map(|repository| {
-        repository.lost.iter().map(|image| format!("{}:{}", repository.name, image.tag))
+        repository.lost.iter().map(|tag| format!("{}:{tag}", repository.name))
     });
     FinishedExport {
         created: created.to_string(),
         repositories: listed().map(|listed| &listed.repository).collect::<HashSet<_>>().len(),
         tags,
+        pinned_images: listed().filter(|listed| listed.pinned).count(),
         referrers: plan.manifests.iter().filter(|(_, found)| found.needs.subject.is_some()).count(),
         unchanged_tags: chosen - tags,
         sparse_indexes: repositories.iter().map(ExportedRepository::sparse_indexes).sum(),
         lost_tags: lost.collect(),
+        left_out: repositories.iter().flat_map(|it| it.left_out.iter().cloned()).collect(),
         bytes,
         files: files.iter().map(|path| path.display().to_string()).collect(),
     }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use zot_contract::TaggedImage;
-use zot_oci::{Digest, RepositoryName, Tag};
+use zot_graph::GraphManifest;
+use zot_oci::{Digest, ManifestReference, RepositoryName};
 
-use super::repository::{ExportedManifest, ExportedRepository};
+use super::repository::ExportedRepository;
 use crate::list::{BaseContent, DeliveredTags, ExportTime, ListedManifest, short};
 
 /// The tags that the other side has, by repository.
@@ -14,7 +15,7 @@ pub(super) type DeliveredRepositories = BTreeMap<String, DeliveredTags>;
 /// The content of an archive.
 #[derive(Debug, Default)]
 pub(super) struct ExportPlan<'a> {
-    pub(super) manifests: Vec<(ListedManifest, &'a ExportedManifest)>,
+    pub(super) manifests: Vec<(ListedManifest, &'a GraphManifest)>,
     /// Each blob with a repository that has it, in the order in which manifests need them.
     pub(super) blobs: Vec<(Digest, &'a RepositoryName)>,
     pub(super) base: Vec<BaseContent>,
@@ -24,10 +25,12 @@ pub(super) struct ExportPlan<'a> {
 }
 
 impl<'a> ExportPlan<'a> {
-    /// Plans an archive with everything that is not `delivered`.
+    /// Plans an archive with everything that is not `delivered`, and the tags that were pushed again
+    /// `since`.
     pub(super) fn new(
         repositories: &'a [ExportedRepository],
         delivered: &DeliveredRepositories,
+        since: Option<ExportTime>,
     ) -> Self {
         let mut holders: HashMap<&str, RepositoryName> = HashMap::new();
         for (name, tags) in delivered {
@@ -37,7 +40,7 @@ impl<'a> ExportPlan<'a> {
         let (mut plan, none) = (Self::default(), DeliveredTags::new());
         for repository in repositories {
             let tags = delivered.get(repository.name.as_str()).unwrap_or(&none);
-            plan.add(repository, tags, &holders);
+            plan.add(repository, tags, since, &holders);
         }
         plan
     }
@@ -46,35 +49,58 @@ impl<'a> ExportPlan<'a> {
         &mut self,
         repository: &'a ExportedRepository,
         delivered: &DeliveredTags,
+        since: Option<ExportTime>,
         holders: &HashMap<&str, RepositoryName>,
     ) {
         let (name, had) = (&repository.name, content_of(delivered).collect::<HashSet<_>>());
         let is_had = |digest: &Digest| had.contains(short(digest).as_str());
-        let mut new_tags: HashMap<Digest, Vec<Tag>> = HashMap::new();
-        for TaggedImage { tag, digest, .. } in &repository.tags {
-            let before = delivered.get(tag.as_str()).and_then(|content| content.split(' ').next());
-            if before != Some(short(digest).as_str()) {
-                new_tags.entry(*digest).or_default().push(tag.clone());
+        let mut new: HashMap<Digest, Vec<&(ManifestReference, TaggedImage)>> = HashMap::new();
+        for named @ (reference, image) in &repository.images {
+            let before =
+                delivered.get(&reference.to_string()).and_then(|all| all.split(' ').next());
+            if before != Some(short(&image.digest).as_str()) || pushed(image) > since {
+                new.entry(image.digest).or_default().push(named);
             }
         }
-        let roots = repository.tags.iter().map(|image| image.digest);
-        for (digest, manifest) in repository.walk(roots.chain(repository.untagged.clone()), true) {
-            let tags = new_tags.remove(&digest).unwrap_or_default();
-            if tags.is_empty() && is_had(&digest) {
+        let mut seen = HashSet::new();
+        let all = repository.images.iter().flat_map(|(_, image)| repository.graph(image.digest));
+        for manifest in all.filter(|manifest| seen.insert(manifest.digest)) {
+            let (GraphManifest { digest, needs, .. }, new) =
+                (manifest, new.remove(&manifest.digest));
+            if new.is_none() && is_had(digest) {
                 continue;
             }
-            let others = manifest.needs.children.iter().chain(&manifest.needs.subject);
+            let others = needs.children.iter().map(|child| &child.digest).chain(&needs.subject);
             others.filter(|other| is_had(other)).for_each(|other| self.leave_out(other, name));
-            for blob in manifest.needs.all_blobs() {
+            for blob in needs.all_blobs().map(|blob| &blob.digest) {
                 match holders.get(short(blob).as_str()) {
                     Some(holder) => self.leave_out(blob, if is_had(blob) { name } else { holder }),
                     None if self.in_blobs.insert(*blob) => self.blobs.push((*blob, name)),
                     None => {}
                 }
             }
-            let (size, media_type) = (manifest.bytes.len() as u64, manifest.media_type.clone());
-            let listed =
-                ListedManifest { repository: name.clone(), tags, digest, size, media_type };
+            let mut listed = ListedManifest {
+                repository: name.clone(),
+                tags: Vec::new(),
+                digest: *digest,
+                size: manifest.bytes.len() as u64,
+                media_type: manifest.media_type.clone(),
+                pushed: repository.stored.get(digest).and_then(pushed),
+                tags_pushed: BTreeMap::new(),
+                pinned: false,
+            };
+            for (reference, image) in new.into_iter().flatten() {
+                match reference {
+                    ManifestReference::Tag(tag) => {
+                        listed.tags.push(tag.clone());
+                        listed
+                            .tags_pushed
+                            .extend(pushed(image).map(|time| (tag.to_string(), time)));
+                    }
+                    // Referrers stay anyway.
+                    ManifestReference::Digest(_) => listed.pinned = needs.subject.is_none(),
+                }
+            }
             self.manifests.push((listed, manifest));
         }
     }
@@ -91,28 +117,34 @@ impl<'a> ExportPlan<'a> {
     }
 }
 
+/// Returns when an image was pushed, if the registry knows.
+fn pushed(image: &TaggedImage) -> Option<ExportTime> {
+    image.is_push_time_exact.then_some(ExportTime { unix_ms: image.pushed_unix_ms })
+}
+
 fn content_of(tags: &DeliveredTags) -> impl Iterator<Item = &str> {
     tags.values().flat_map(|content| content.split(' '))
 }
 
-/// Returns the tags that have not changed since a time. The registry does not report when a
-/// referrer was pushed, so none counts as delivered.
+/// Returns the images that the registry had at a time. No referrer of these counts as delivered.
 pub(super) fn delivered_until(
     repositories: &[ExportedRepository],
     time: ExportTime,
 ) -> DeliveredRepositories {
-    // Zero is an unknown time.
-    let is_old = |image: &&TaggedImage| (1..time.unix_ms).contains(&image.pushed_unix_ms);
+    // Zero is an unknown time. An imported image arrives later than it was pushed.
+    let is_old = |image: &TaggedImage| {
+        (1..time.unix_ms).contains(&image.pushed_unix_ms.max(image.arrived_unix_ms))
+    };
     let old = |repository: &ExportedRepository| {
-        let tags = repository.tags.iter().filter(is_old);
-        let tags = tags.map(|image| delivered_tag(repository, image, false)).collect();
-        (repository.name.to_string(), tags)
+        let images = repository.images.iter().filter(|(_, image)| is_old(image));
+        let images = images.map(|image| delivered_image(repository, image, false)).collect();
+        (repository.name.to_string(), images)
     };
     repositories.iter().map(old).collect()
 }
 
-/// Returns what the other side has after this export. Content counts only while a tag needs it:
-/// garbage collection removes the rest there.
+/// Returns what the other side has after this export. Content counts only while a tag or a pinned
+/// image needs it: garbage collection removes the rest there.
 pub(super) fn delivered_after(
     repositories: &[ExportedRepository],
     mut delivered: DeliveredRepositories,
@@ -122,25 +154,28 @@ pub(super) fn delivered_after(
         if repository.is_whole {
             tags.clear();
         }
-        tags.extend(repository.tags.iter().map(|image| delivered_tag(repository, image, true)));
+        tags.extend(repository.images.iter().map(|image| delivered_image(repository, image, true)));
     }
     delivered.retain(|_, tags| !tags.is_empty());
     delivered
 }
 
-fn delivered_tag(
+fn delivered_image(
     repository: &ExportedRepository,
-    image: &TaggedImage,
-    has_referrers: bool,
+    (reference, image): &(ManifestReference, TaggedImage),
+    has_attachments: bool,
 ) -> (String, String) {
     let (mut text, mut seen) = (short(&image.digest), HashSet::from([image.digest]));
-    for (digest, manifest) in repository.walk([image.digest], has_referrers) {
-        for content in manifest.needs.all_blobs().chain([&digest]) {
+    for GraphManifest { digest, needs, .. } in repository.graph(image.digest) {
+        for content in needs.all_blobs().map(|blob| &blob.digest).chain([digest]) {
             if seen.insert(*content) {
                 text.push(' ');
                 text.push_str(&short(content));
             }
         }
+        if *digest == image.digest && !has_attachments {
+            break;
+        }
     }
-    (image.tag.to_string(), text)
+    (reference.to_string(), text)
 }

@@ -1,155 +1,273 @@
-//! Reads the manifests of the chosen images of a repository, with their signatures and SBOMs.
+//! Decides which images of a repository are exported, and reads their manifests.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
-use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zot_contract::{RegistryError, TaggedImage};
-use zot_oci::{Digest, Manifest, ManifestReference, MediaType, RepositoryName};
+use zot_contract::{RegistryError, Result, TaggedImage};
+use zot_graph::{
+    GraphManifest, GraphOptions, GraphSource, ImageGraph, OmissionReason, OmittedContent,
+    walk_graph,
+};
+use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName, Tag};
 
-use super::selection::ChosenImages;
-use crate::{ArchiveError, RegistryAccess, Result, access::CALLS_AT_A_TIME, needs::ManifestNeeds};
+use super::{LeftOutContent, selection::ChosenImages};
+use crate::{
+    ArchiveError, RegistryAccess,
+    access::{CALLS_AT_A_TIME, is_manifest},
+};
 
 /// The chosen images of a repository.
 #[derive(Debug)]
 pub(super) struct ExportedRepository {
     pub(super) name: RepositoryName,
-    /// Whether all its tags are chosen.
+    /// Whether all its images are chosen.
     pub(super) is_whole: bool,
-    /// The chosen tags, and those under which cosign keeps signatures of their images.
-    pub(super) tags: Vec<TaggedImage>,
-    /// The images that are chosen by their digests.
-    pub(super) untagged: Vec<Digest>,
-    pub(super) manifests: HashMap<Digest, ExportedManifest>,
+    /// The images by tag or by digest, in the order of their pushes. They include the tags under
+    /// which cosign keeps their signatures.
+    pub(super) images: Vec<(ManifestReference, TaggedImage)>,
+    /// All manifests that the registry lists.
+    pub(super) stored: HashMap<Digest, TaggedImage>,
     /// The tags that were deleted meanwhile, or whose manifests are lost.
-    pub(super) lost: Vec<TaggedImage>,
+    pub(super) lost: Vec<Tag>,
+    pub(super) left_out: BTreeSet<LeftOutContent>,
+    /// The manifests of each image, in the order of a copy.
+    graphs: HashMap<Digest, Vec<Digest>>,
+    /// The optional blobs of these manifests are those that the repository has.
+    manifests: HashMap<Digest, GraphManifest>,
 }
 
-/// A manifest, with what belongs to it.
-#[derive(Debug)]
-pub(super) struct ExportedManifest {
-    pub(super) media_type: MediaType,
-    pub(super) bytes: Bytes,
-    /// Its optional blobs are those that the repository has.
-    pub(super) needs: ManifestNeeds,
-    pub(super) referrers: Vec<Digest>,
+/// A repository as the source of a walk.
+struct StoredRepository<'a> {
+    access: &'a RegistryAccess,
+    name: RepositoryName,
+    /// The tags that are not chosen, by the digest in their name.
+    attached: HashMap<Digest, Vec<TaggedImage>>,
 }
 
 impl ExportedRepository {
     pub(super) async fn read(
         access: &RegistryAccess,
         name: RepositoryName,
-        chosen: ChosenImages,
-    ) -> Result<Self> {
+        ChosenImages { is_whole, references }: ChosenImages,
+    ) -> crate::Result<Self> {
         let failed = |error| ArchiveError::registry(format!("read the repository {name}"), error);
         let absent = |what: String| ArchiveError::Refused(format!("the registry has no {what}"));
-        let all = access.tags(&name).await.map_err(failed)?;
-        let all = all.ok_or_else(|| absent(format!("repository {name}")))?;
-        let mut untagged = Vec::new();
-        for reference in &chosen.references {
+        let tags = access.images(&name, false).await.map_err(failed)?;
+        let tags = tags.ok_or_else(|| absent(format!("repository {name}")))?;
+        let mut source = StoredRepository { access, name: name.clone(), attached: HashMap::new() };
+        let mut images = Vec::new();
+        for image in tags {
+            let reference = image.tag.clone().into();
+            if is_whole || references.contains(&reference) {
+                images.push((reference, image));
+            } else if let Some(subject) = image.tag.digest_in_name() {
+                source.attached.entry(subject).or_default().push(image);
+            }
+        }
+        let mut repository = Self {
+            name: name.clone(),
+            is_whole,
+            images,
+            stored: HashMap::new(),
+            lost: Vec::new(),
+            left_out: BTreeSet::new(),
+            graphs: HashMap::new(),
+            manifests: HashMap::new(),
+        };
+        repository.read_images(&source, &references).await.map_err(failed)?;
+        for reference in &references {
+            let is_found = repository.images.iter().any(|(found, _)| found == reference);
             match reference {
-                ManifestReference::Digest(digest) => untagged.push(*digest),
-                ManifestReference::Tag(tag) if all.iter().any(|image| image.tag == *tag) => {}
-                ManifestReference::Tag(tag) => return Err(absent(format!("image {name}:{tag}"))),
+                ManifestReference::Tag(tag) if !is_found && !repository.lost.contains(tag) => {
+                    return Err(absent(format!("image {name}:{tag}")));
+                }
+                ManifestReference::Digest(digest) if !is_found => {
+                    return Err(absent(format!("image {name}@{digest}")));
+                }
+                _ => {}
             }
         }
-        let (mut tags, mut others): (Vec<_>, Vec<_>) = all.into_iter().partition(|image| {
-            chosen.is_whole || chosen.references.contains(&image.tag.clone().into())
-        });
-        let mut next: BTreeSet<Digest> =
-            tags.iter().map(|image| image.digest).chain(untagged.iter().copied()).collect();
-        let (mut manifests, mut seen) = (HashMap::new(), HashSet::new());
-        while !next.is_empty() {
-            seen.extend(next.iter().copied());
-            let found = read_all(access, &name, std::mem::take(&mut next)).await?;
-            for (digest, manifest) in found {
-                next.extend(manifest.needs.children.iter().chain(&manifest.referrers));
-                manifests.insert(digest, manifest);
-            }
-            let is_attached = |image: &mut TaggedImage| {
-                image.tag.digest_in_name().is_some_and(|of| manifests.contains_key(&of))
-            };
-            for attached in others.extract_if(.., is_attached) {
-                next.insert(attached.digest);
-                tags.push(attached);
-            }
-            next.retain(|digest| !seen.contains(digest));
-        }
-        if let Some(digest) = untagged.iter().find(|digest| !manifests.contains_key(digest)) {
-            return Err(absent(format!("image {name}@{digest}")));
-        }
-        let (tags, lost) =
-            tags.into_iter().partition(|image| manifests.contains_key(&image.digest));
-        Ok(Self { name, is_whole: chosen.is_whole, tags, untagged, manifests, lost })
+        Ok(repository)
     }
 
-    /// Returns these manifests with all that they list, each after those that it lists. With
-    /// `has_referrers`, the referrers of an image follow it.
-    pub(super) fn walk(
-        &self,
-        roots: impl IntoIterator<Item = Digest>,
-        has_referrers: bool,
-    ) -> Vec<(Digest, &ExportedManifest)> {
-        let (mut roots, mut seen) = (VecDeque::from_iter(roots), HashSet::new());
-        let (mut path, mut ordered) = (Vec::new(), Vec::new());
-        while let Some((digest, is_ready)) =
-            path.pop().or_else(|| Some((roots.pop_front()?, false)))
-        {
-            let Some(manifest) = self.manifests.get(&digest) else { continue };
-            if is_ready {
-                ordered.push((digest, manifest));
-                let referrers = manifest.referrers.iter().filter(|_| has_referrers);
-                referrers.for_each(|referrer| roots.push_front(*referrer));
-            } else if seen.insert(digest) {
-                path.push((digest, true));
-                path.extend(manifest.needs.children.iter().rev().map(|child| (*child, false)));
+    async fn read_images(
+        &mut self,
+        source: &StoredRepository<'_>,
+        references: &[ManifestReference],
+    ) -> Result<()> {
+        let stored = source.access.images(&self.name, true).await?.unwrap_or_default();
+        if stored.iter().all(is_manifest) {
+            self.stored = stored.into_iter().map(|image| (image.digest, image)).collect();
+        } else if self.is_whole {
+            self.leave_out("*", "the registry runs an earlier release, which does not list untagged images; name them");
+        }
+        for reference in references {
+            if let ManifestReference::Digest(digest) = reference {
+                self.pin(*digest);
             }
         }
-        ordered
+        self.read_graphs(source).await?;
+        // The walks have found the tags of signatures.
+        let attached = source.attached.iter().filter(|(of, _)| self.manifests.contains_key(of));
+        let attached = attached.flat_map(|(_, tags)| tags);
+        self.images.extend(attached.map(|image| (image.tag.clone().into(), image.clone())));
+        if self.is_whole {
+            self.pin_untagged(source.access).await?;
+        }
+        self.read_graphs(source).await?;
+        let is_lost = |(_, image): &mut (_, TaggedImage)| !self.graphs.contains_key(&image.digest);
+        for (reference, _) in self.images.extract_if(.., is_lost).collect::<Vec<_>>() {
+            match reference {
+                ManifestReference::Tag(tag) => self.lost.push(tag),
+                ManifestReference::Digest(digest) => self.leave_out(digest, "it was just removed"),
+            }
+        }
+        self.images.sort_by_key(|(reference, image)| (image.pushed_unix_ms, reference.to_string()));
+        self.images.dedup_by(|one, other| one.0 == other.0);
+        Ok(())
+    }
+
+    /// Reads the graphs of the images that have none yet.
+    async fn read_graphs(&mut self, source: &StoredRepository<'_>) -> Result<()> {
+        let roots = self.images.iter().map(|(_, image)| image.digest);
+        let roots: HashSet<Digest> = roots.filter(|root| !self.graphs.contains_key(root)).collect();
+        let reading = stream::iter(roots)
+            .map(|root| async move { source.graph(root).await.map(|graph| (root, graph)) });
+        let mut reading = reading.buffer_unordered(CALLS_AT_A_TIME);
+        while let Some((root, graph)) = reading.try_next().await? {
+            let Some(ImageGraph { manifests, omitted }) = graph else { continue };
+            self.graphs.insert(root, manifests.iter().map(|manifest| manifest.digest).collect());
+            self.manifests
+                .extend(manifests.into_iter().map(|manifest| (manifest.digest, manifest)));
+            for OmittedContent { digest, parent, .. } in omitted {
+                self.leave_out(
+                    digest,
+                    &format!("it belongs to {parent}, but the registry does not store it"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the untagged images that belong to no other image. One that lost its tag is usually
+    /// garbage, or was withdrawn, unless clients have pulled it since.
+    async fn pin_untagged(&mut self, access: &RegistryAccess) -> Result<()> {
+        let (mut roots, mut others, mut damaged) = (Vec::new(), Vec::new(), Vec::new());
+        for (digest, image) in &self.stored {
+            if image.is_pinned {
+                roots.push(*digest);
+            } else if !self.manifests.contains_key(digest) {
+                others.push(*digest);
+            }
+        }
+        let mut untagged = Vec::new();
+        let take = |digest, described: Option<zot_contract::DescribedImage>| {
+            let manifest = described.and_then(|found| {
+                let manifest = GraphManifest::new(digest, found.media_type, found.manifest).ok()?;
+                Some((manifest.needs, found.indexes))
+            });
+            let Some((needs, indexes)) = manifest else { return damaged.push(digest) };
+            let is_child = |subject| needs.children.iter().any(|child| child.digest == subject);
+            let is_attached =
+                needs.subject.is_some_and(|of| self.stored.contains_key(&of) && !is_child(of));
+            if indexes.is_empty() && !is_attached {
+                untagged.push((digest, needs.blobs));
+            }
+        };
+        access.describe(&self.name, &others, take).await?;
+        let past =
+            if untagged.is_empty() { Vec::new() } else { access.past_tags(&self.name).await? };
+        for (digest, blobs) in untagged {
+            let pulled = self.stored.get(&digest).map_or(0, |image| image.pulled_unix_ms);
+            let last = past.iter().find(|past| past.digest == digest);
+            if let Some(last) = last.filter(|last| pulled <= last.replaced_unix_ms) {
+                self.leave_out(digest, &format!("it lost its tag {}, and no client has pulled it since; name it to export it", last.tag));
+            } else if has_blobs(access, &self.name, &blobs).await? {
+                roots.push(digest);
+            } else {
+                damaged.push(digest);
+            }
+        }
+        for digest in damaged {
+            self.leave_out(
+                digest,
+                "it has no tag, and is damaged or very large; name it to export it",
+            );
+        }
+        roots.into_iter().for_each(|digest| self.pin(digest));
+        Ok(())
+    }
+
+    fn pin(&mut self, digest: Digest) {
+        let unknown = || TaggedImage::new(Tag::of_digest(&digest), digest);
+        self.images
+            .push((digest.into(), self.stored.get(&digest).cloned().unwrap_or_else(unknown)));
+    }
+
+    fn leave_out(&mut self, digest: impl std::fmt::Display, reason: &str) {
+        let content = format!("{}@{digest}", self.name);
+        self.left_out.insert(LeftOutContent { content, reason: reason.to_owned() });
+    }
+
+    /// Returns the manifests of an image: those that it lists, itself, and then its attachments.
+    pub(super) fn graph(&self, root: Digest) -> impl Iterator<Item = &GraphManifest> {
+        self.graphs.get(&root).into_iter().flatten().filter_map(|digest| self.manifests.get(digest))
     }
 
     /// Returns the number of indexes that list a manifest which the repository lacks.
     pub(super) fn sparse_indexes(&self) -> usize {
-        let is_absent = |child: &Digest| !self.manifests.contains_key(child);
+        let is_absent = |child: &Descriptor| !self.manifests.contains_key(&child.digest);
         self.manifests.values().filter(|index| index.needs.children.iter().any(is_absent)).count()
     }
 }
 
-/// Reads those of the manifests that the repository has.
-async fn read_all(
+async fn has_blobs(
     access: &RegistryAccess,
     name: &RepositoryName,
-    digests: BTreeSet<Digest>,
-) -> Result<Vec<(Digest, ExportedManifest)>> {
-    let reading = stream::iter(digests).map(|digest| async move {
-        let found = read_one(access, name, digest).await;
-        let found = found
-            .map_err(|error| ArchiveError::registry(format!("read {name}@{digest}"), error))?;
-        Ok(found.map(|manifest| (digest, manifest)))
-    });
-    let found: Result<Vec<_>> = reading.buffer_unordered(CALLS_AT_A_TIME).try_collect().await;
-    Ok(found?.into_iter().flatten().collect())
+    blobs: &[Descriptor],
+) -> Result<bool> {
+    let sizes = stream::iter(blobs).map(|blob| access.blob_size(name, &blob.digest));
+    sizes.buffer_unordered(CALLS_AT_A_TIME).try_all(async |size| size.is_some()).await
 }
 
-async fn read_one(
-    access: &RegistryAccess,
-    name: &RepositoryName,
-    digest: Digest,
-) -> zot_contract::Result<Option<ExportedManifest>> {
-    let Some(stored) = access.manifest(name, digest).await? else { return Ok(None) };
-    let (media_type, bytes) = (stored.info.media_type, stored.bytes);
-    let found = Digest::of(digest.algorithm(), &bytes);
-    if found != digest {
-        return Err(RegistryError::DigestMismatch { expected: digest, found });
+impl StoredRepository<'_> {
+    /// Returns the graph of an image, if the repository has it.
+    async fn graph(&self, root: Digest) -> Result<Option<ImageGraph>> {
+        let Some(root) = self.access.manifest(&self.name, root).await? else { return Ok(None) };
+        let mut graph = walk_graph(self, vec![root], GraphOptions::default().unlimited()).await?;
+        for GraphManifest { digest: parent, needs, .. } in &mut graph.manifests {
+            for blob in std::mem::take(&mut needs.optional) {
+                if self.access.blob_size(&self.name, &blob.digest).await?.is_some() {
+                    needs.optional.push(blob);
+                } else {
+                    let (digest, parent, reason) =
+                        (blob.digest, *parent, OmissionReason::AbsentBlob);
+                    graph.omitted.push(OmittedContent { digest, parent, reason });
+                }
+            }
+        }
+        Ok(Some(graph))
     }
-    let manifest = Manifest::parse_served(&media_type, &bytes)
-        .map_err(|reason| RegistryError::ManifestInvalid { reason })?;
-    let mut needs = ManifestNeeds::of(&manifest);
-    for blob in std::mem::take(&mut needs.optional) {
-        needs.optional.extend(access.blob_size(name, &blob).await?.map(|_| blob));
+}
+
+#[async_trait::async_trait]
+impl GraphSource for StoredRepository<'_> {
+    type Error = RegistryError;
+
+    async fn manifest(&self, listed: &Descriptor) -> Result<Option<GraphManifest>> {
+        self.access.manifest(&self.name, listed.digest).await
     }
-    let referrers = access.referrers(name, &digest).await?;
-    // A copy, because the bytes may keep the whole buffer of a connection in memory.
-    let bytes = Bytes::copy_from_slice(&bytes);
-    Ok(Some(ExportedManifest { media_type, bytes, needs, referrers }))
+
+    async fn referrers(&self, subject: &Digest) -> Result<Vec<Descriptor>> {
+        self.access.referrers(&self.name, subject).await
+    }
+
+    async fn tagged_attachments(&self, subject: &Digest) -> Result<Vec<GraphManifest>> {
+        let mut found = Vec::new();
+        for image in self.attached.get(subject).map(Vec::as_slice).unwrap_or_default() {
+            let manifest = self.access.manifest(&self.name, image.digest).await?;
+            found.extend(manifest.map(|manifest| manifest.tagged(image.tag.clone())));
+        }
+        Ok(found)
+    }
 }

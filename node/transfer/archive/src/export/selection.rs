@@ -10,9 +10,9 @@ use crate::{ArchiveError, RegistryAccess, Result};
 /// Images as users write them: `app`, `app:v1`, `app@sha256:…`, or `team/**`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImageSelection {
-    /// All tags of the repositories that match.
+    /// All images of the repositories that match.
     Pattern(RepositoryPattern),
-    /// All tags of a repository.
+    /// All images of a repository.
     Repository(RepositoryName),
     /// One image.
     Image(RepositoryName, ManifestReference),
@@ -21,7 +21,7 @@ pub enum ImageSelection {
 /// The chosen images of a repository.
 #[derive(Debug, Default)]
 pub(super) struct ChosenImages {
-    /// Whether all its tags are chosen.
+    /// Whether all its images are chosen.
     pub(super) is_whole: bool,
     pub(super) references: Vec<ManifestReference>,
 }

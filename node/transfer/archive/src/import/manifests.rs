@@ -1,8 +1,8 @@
 //! Pushes the manifests of an archive, each as soon as its blobs are stored.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use zot_contract::{ManifestOrigin, ManifestPush, RegistryError, TagPush, TagRule};
+use zot_contract::{ManifestPush, OriginalPush, RegistryError, TagPush, TagRule};
 use zot_oci::{RepositoryName, Tag};
 use zot_runtime::telemetry::AUDITED;
 
@@ -12,11 +12,16 @@ use super::{
     plan::{ManifestStep, RepositoryContent},
     tags::{KeptTag, TagChange},
 };
-use crate::{RegistryAccess, Result, list::ListedManifest};
+use crate::{
+    RegistryAccess, Result,
+    list::{ExportTime, ListedManifest},
+};
 
 /// Pushes manifests, and notes the outcome.
 pub(super) struct ManifestImporter<'a> {
     pub(super) access: &'a RegistryAccess,
+    /// The time of the export.
+    pub(super) created: ExportTime,
     pub(super) is_dry_run: bool,
     /// The blobs and manifests that did not get into their repositories, with the reasons.
     pub(super) failed: HashMap<RepositoryContent<'a>, String>,
@@ -27,7 +32,7 @@ impl<'a> ManifestImporter<'a> {
     /// Imports a manifest whose blobs have had their turn.
     pub(super) async fn import(&mut self, step: &ManifestStep<'a>) -> Result<()> {
         let (name, _) = step.key();
-        let failed_part = (step.needs.all_blobs().chain(step.other_manifests()))
+        let failed_part = (step.blobs().chain(step.other_manifests()))
             .find_map(|part| self.failed.get(&(name, *part)));
         let reason = match (step.missing.first(), failed_part) {
             (Some(first), _) => {
@@ -49,19 +54,36 @@ impl<'a> ManifestImporter<'a> {
     }
 
     async fn push(&mut self, step: &ManifestStep<'a>) -> zot_contract::Result<()> {
-        let ListedManifest { repository: name, digest, media_type, .. } = step.listed;
+        let ListedManifest { repository: name, pushed, tags_pushed, .. } = step.listed;
         for (holder, blob) in step.borrowed.iter().filter(|_| !self.is_dry_run) {
             self.access.share_blob(name, blob, holder).await?;
         }
-        let mut push = ManifestPush {
-            digest: *digest,
-            tags: self.tags_to_write(step).await?,
-            media_type: media_type.clone(),
-            bytes: step.bytes.clone(),
-            origin: ManifestOrigin::Client,
-            original: None,
-        };
-        while !self.is_dry_run && (!step.is_there || !push.tags.is_empty()) {
+        let mut pushes: BTreeMap<Option<ExportTime>, Vec<TagPush>> = BTreeMap::new();
+        for tag in self.tags_to_write(step).await? {
+            pushes.entry(tags_pushed.get(tag.tag.as_str()).copied()).or_default().push(tag);
+        }
+        if pushes.is_empty() {
+            pushes.insert(*pushed, Vec::new());
+        }
+        for (pushed, tags) in pushes {
+            self.push_at(step, pushed, tags).await?;
+        }
+        self.finished.manifests += usize::from(!step.is_there);
+        Ok(())
+    }
+
+    /// Pushes a manifest with the tags that the other side got at one time, or at an unknown one.
+    async fn push_at(
+        &mut self,
+        step: &ManifestStep<'a>,
+        pushed: Option<ExportTime>,
+        tags: Vec<TagPush>,
+    ) -> zot_contract::Result<()> {
+        let ListedManifest { repository: name, digest, pinned, .. } = step.listed;
+        let unix_ms = pushed.unwrap_or(self.created).unix_ms;
+        let original = OriginalPush { unix_ms, is_exact: pushed.is_some(), is_pinned: *pinned };
+        let mut push = ManifestPush { tags, original: Some(original), ..step.manifest.to_push() };
+        while !self.is_dry_run && (!step.is_there || *pinned || !push.tags.is_empty()) {
             match self.access.push(name, &push).await {
                 // A client, or another import, has just created the tag.
                 Err(RegistryError::TagExists { tag, .. })
@@ -80,8 +102,7 @@ impl<'a> ManifestImporter<'a> {
                 }
             }
         }
-        self.finished.manifests += usize::from(!step.is_there);
-        for TagPush { tag, rule } in &push.tags {
+        for TagPush { tag, rule } in push.tags.iter().filter(|it| it.rule != TagRule::Existing) {
             let FinishedImport { created_tags, moved_tags, .. } = &mut self.finished;
             if *rule == TagRule::New { created_tags } else { moved_tags }.push(image(name, tag));
             if !self.is_dry_run {
@@ -102,6 +123,11 @@ impl<'a> ManifestImporter<'a> {
             match change {
                 TagChange::Keep => {}
                 TagChange::Unchanged => self.finished.unchanged_tags += 1,
+                TagChange::Redate => {
+                    self.finished.unchanged_tags += 1;
+                    let now = self.access.resolve(name, tag.clone().into()).await?;
+                    tags.extend((now == Some(digest)).then(|| with(TagRule::Existing)));
+                }
                 TagChange::Create => tags.push(with(TagRule::New)),
                 TagChange::Move(from) => match self.access.resolve(name, tag.clone().into()).await?
                 {

@@ -47,7 +47,7 @@ pub struct FinishedImport {
     pub unchanged_tags: usize,
     /// The tags that stay, although the archive has other images for them.
     pub kept_tags: Vec<KeptTag>,
-    /// The tags of earlier archives that the registry lacks.
+    /// The tags and pinned images of earlier archives that the registry lacks.
     pub absent_earlier_tags: Vec<String>,
     /// The number of new manifests.
     pub manifests: usize,
@@ -93,7 +93,9 @@ pub async fn import(
         absent_earlier_tags,
         ..FinishedImport::default()
     };
-    let mut importer = ManifestImporter { access, is_dry_run, failed: HashMap::new(), finished };
+    let created = list.created;
+    let mut importer =
+        ManifestImporter { access, created, is_dry_run, failed: HashMap::new(), finished };
     let (read, all) = (AtomicU64::new(0), list.blobs.iter().map(|blob| blob.size).sum());
     let advance = |bytes| {
         progress("reading the archive", read.fetch_add(bytes, Ordering::Relaxed) + bytes, all);

@@ -4,13 +4,14 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zot_contract::TaggedImage;
-use zot_oci::{Digest, Manifest, RepositoryName, Tag};
+use zot_contract::{RegistryError, TaggedImage};
+use zot_graph::{GraphManifest, ManifestSet};
+use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
 use super::tags::{KeptTag, TagChange};
 use crate::{
     ArchiveError, ArchiveList, ArchiveProgress, RegistryAccess, Result, access::CALLS_AT_A_TIME,
-    list::ListedManifest, needs::ManifestNeeds,
+    list::ListedManifest,
 };
 
 /// Content of a repository.
@@ -27,7 +28,7 @@ pub(super) struct ImportPlan<'a> {
     /// The repositories that lack each blob of the archive.
     pub(super) wanted: Vec<Vec<&'a RepositoryName>>,
     pub(super) kept: Vec<KeptTag>,
-    /// The tags of earlier archives that the registry lacks.
+    /// The tags and pinned images of earlier archives that the registry lacks.
     pub(super) absent_earlier_tags: Vec<String>,
 }
 
@@ -35,8 +36,7 @@ pub(super) struct ImportPlan<'a> {
 #[derive(Debug)]
 pub(super) struct ManifestStep<'a> {
     pub(super) listed: &'a ListedManifest,
-    pub(super) bytes: Bytes,
-    pub(super) needs: ManifestNeeds,
+    pub(super) manifest: GraphManifest,
     pub(super) tags: Vec<(&'a Tag, TagChange)>,
     pub(super) is_there: bool,
     /// The blobs of the base that another repository has.
@@ -61,7 +61,9 @@ impl<'a> ImportPlan<'a> {
             let mut step = ManifestStep::new(listed, manifests)?;
             for tag in &listed.tags {
                 let here = current.get(&listed.repository).and_then(|tags| tags.get(tag));
-                let change = TagChange::decide(here, &listed.digest, list.created, replaces_tags);
+                let pushed = listed.tags_pushed.get(tag.as_str()).copied();
+                let change =
+                    TagChange::decide(here, &listed.digest, pushed, list.created, replaces_tags);
                 let stays = here.filter(|_| change == TagChange::Keep);
                 kept.extend(stays.map(|here| KeptTag::of(&listed.repository, here)));
                 step.tags.push((tag, change));
@@ -69,10 +71,10 @@ impl<'a> ImportPlan<'a> {
             steps.push(step);
         }
         let mut plan = Self {
-            steps: without_kept(steps),
+            steps: without_kept(steps).await?,
             wanted: vec![Vec::new(); list.blobs.len()],
             kept,
-            absent_earlier_tags: absent_earlier_tags(list, &current),
+            absent_earlier_tags: absent_earlier_images(access, list, &current, progress).await?,
         };
         plan.compare(access, list, progress).await?;
         Ok(plan)
@@ -96,7 +98,7 @@ impl<'a> ImportPlan<'a> {
             let name = &step.listed.repository;
             let others = step.other_manifests().filter(|other| base.contains_key(other));
             manifests.extend(others.map(|other| (name, *other)));
-            blobs.extend(step.needs.all_blobs().map(|blob| (name, *blob)));
+            blobs.extend(step.blobs().map(|blob| (name, *blob)));
         }
         let manifests = present(access, manifests, true, progress).await?;
         let asked = blobs.clone();
@@ -113,13 +115,15 @@ impl<'a> ImportPlan<'a> {
             };
             step.missing = step.other_manifests().copied().filter(is_missing).collect();
             let mut from_archive = Vec::new();
-            for blob in step.needs.all_blobs().filter(|blob| !blobs.contains(&(name, **blob))) {
+            let needed = step.manifest.needs.all_blobs().map(|blob| &blob.digest);
+            for blob in needed.filter(|blob| !blobs.contains(&(name, **blob))) {
                 match (places.get(blob), base.get(blob)) {
                     (Some(place), _) => from_archive.push(*place),
                     (None, Some(holder)) if elsewhere.contains(&(*holder, *blob)) => {
                         step.borrowed.push((*holder, *blob));
                     }
-                    (None, None) if step.needs.optional.contains(blob) => {}
+                    (None, None)
+                        if step.manifest.needs.blobs.iter().all(|it| it.digest != *blob) => {}
                     (None, _) => step.missing.extend([*blob]),
                 }
             }
@@ -138,16 +142,16 @@ impl<'a> ImportPlan<'a> {
 impl<'a> ManifestStep<'a> {
     fn new(listed: &'a ListedManifest, manifests: &HashMap<Digest, Bytes>) -> Result<Self> {
         let bytes = manifests.get(&listed.digest).cloned().unwrap_or_default();
-        let manifest = Manifest::parse_served(&listed.media_type, &bytes).map_err(|_| {
-            ArchiveError::Refused(format!(
-                "the archive has no valid manifest for {}",
-                listed.name()
-            ))
-        })?;
+        let manifest = GraphManifest::new(listed.digest, listed.media_type.clone(), bytes)
+            .map_err(|_| {
+                ArchiveError::Refused(format!(
+                    "the archive has no valid manifest for {}",
+                    listed.name()
+                ))
+            })?;
         Ok(Self {
             listed,
-            bytes,
-            needs: ManifestNeeds::of(&manifest),
+            manifest,
             tags: Vec::new(),
             is_there: false,
             borrowed: Vec::new(),
@@ -162,36 +166,41 @@ impl<'a> ManifestStep<'a> {
 
     /// Returns the manifests that it lists, and its subject.
     pub(super) fn other_manifests(&self) -> impl Iterator<Item = &Digest> {
-        self.needs.children.iter().chain(&self.needs.subject)
+        let needs = &self.manifest.needs;
+        needs.children.iter().map(|child| &child.digest).chain(&needs.subject)
+    }
+
+    pub(super) fn blobs(&self) -> impl Iterator<Item = &Digest> {
+        self.manifest.needs.all_blobs().map(|blob| &blob.digest)
+    }
+
+    /// Returns whether it has tags, and the import writes none of them.
+    fn is_kept(&self) -> bool {
+        !self.tags.is_empty() && self.tags.iter().all(|(_, change)| *change == TagChange::Keep)
     }
 }
 
 /// Removes the manifests that only kept tags lead to. Without a tag, garbage collection would
 /// remove them, and each import would import them again.
-fn without_kept(steps: Vec<ManifestStep<'_>>) -> Vec<ManifestStep<'_>> {
-    let listed: HashSet<RepositoryContent<'_>> = steps.iter().map(ManifestStep::key).collect();
-    let mut belonging: HashMap<RepositoryContent<'_>, Vec<RepositoryContent<'_>>> = HashMap::new();
-    for step in &steps {
-        let (name, _) = step.key();
-        let children = step.needs.children.iter().map(|child| (name, *child));
-        belonging.entry(step.key()).or_default().extend(children);
-        if let Some(subject) = step.needs.subject.filter(|of| listed.contains(&(name, *of))) {
-            belonging.entry((name, subject)).or_default().push(step.key());
-        }
+async fn without_kept(mut steps: Vec<ManifestStep<'_>>) -> Result<Vec<ManifestStep<'_>>> {
+    let kept = steps.iter().filter(|step| step.is_kept()).map(|step| step.key().0);
+    for name in kept.collect::<BTreeSet<_>>() {
+        let failed = |error| {
+            ArchiveError::registry(format!("plan the import of {name}"), RegistryError::from(error))
+        };
+        let own: Vec<_> = steps.iter().filter(|step| step.key().0 == name).collect();
+        let set: ManifestSet = own.iter().map(|step| step.manifest.clone()).collect();
+        let kept = own.iter().filter(|step| step.is_kept()).map(|step| step.listed.digest);
+        let of_kept = set.reachable(kept.collect()).await.map_err(failed)?;
+        let roots = own.iter().filter(|step| {
+            let is_written = !step.tags.is_empty() && !step.is_kept();
+            is_written || step.listed.pinned || !of_kept.contains(&step.listed.digest)
+        });
+        let needed =
+            set.reachable(roots.map(|step| step.listed.digest).collect()).await.map_err(failed)?;
+        steps.retain(|step| step.key().0 != name || needed.contains(&step.listed.digest));
     }
-    let dependent: HashSet<_> = belonging.values().flatten().collect();
-    let is_root = |step: &&ManifestStep<'_>| {
-        step.tags.iter().any(|(_, change)| *change != TagChange::Keep)
-            || step.tags.is_empty() && !dependent.contains(&step.key())
-    };
-    let mut next: Vec<_> = steps.iter().filter(is_root).map(ManifestStep::key).collect();
-    let mut needed = HashSet::new();
-    while let Some(key) = next.pop() {
-        if needed.insert(key) {
-            next.extend(belonging.get(&key).into_iter().flatten());
-        }
-    }
-    steps.into_iter().filter(|step| needed.contains(&step.key())).collect()
+    Ok(steps)
 }
 
 async fn current_tags(access: &RegistryAccess, list: &ArchiveList) -> Result<CurrentTags> {
@@ -199,7 +208,7 @@ async fn current_tags(access: &RegistryAccess, list: &ArchiveList) -> Result<Cur
     let earlier = list.delivered.keys().filter_map(|name| name.parse().ok());
     let reading = stream::iter(listed.chain(earlier).collect::<BTreeSet<RepositoryName>>());
     let reading = reading.map(|name| async move {
-        let tags = access.tags(&name).await;
+        let tags = access.images(&name, false).await;
         let tags = tags
             .map_err(|error| ArchiveError::registry(format!("list the tags of {name}"), error))?;
         Ok((
@@ -213,18 +222,33 @@ async fn current_tags(access: &RegistryAccess, list: &ArchiveList) -> Result<Cur
     reading.buffer_unordered(CALLS_AT_A_TIME).try_collect().await
 }
 
-fn absent_earlier_tags(list: &ArchiveList, current: &CurrentTags) -> Vec<String> {
-    let listed: HashSet<(&RepositoryName, &Tag)> = (list.manifests.iter())
-        .flat_map(|manifest| manifest.tags.iter().map(|tag| (&manifest.repository, tag)))
-        .collect();
-    let mut absent = Vec::new();
-    for (name, tags) in &list.delivered {
-        let Some((name, here)) = current.get_key_value(name.as_str()) else { continue };
-        let tags = tags.keys().filter_map(|tag| tag.parse::<Tag>().ok());
-        let tags = tags.filter(|tag| !here.contains_key(tag) && !listed.contains(&(name, tag)));
-        absent.extend(tags.map(|tag| format!("{name}:{tag}")));
+async fn absent_earlier_images(
+    access: &RegistryAccess,
+    list: &ArchiveList,
+    current: &CurrentTags,
+    progress: ArchiveProgress<'_>,
+) -> Result<Vec<String>> {
+    let mut listed = HashSet::new();
+    for ListedManifest { repository, tags, digest, .. } in &list.manifests {
+        let references = tags.iter().cloned().map(Into::into).chain([(*digest).into()]);
+        listed.extend(references.map(|reference: ManifestReference| (repository, reference)));
     }
-    absent
+    let (mut absent, mut pinned) = (Vec::new(), BTreeSet::new());
+    for (name, images) in &list.delivered {
+        let Some((name, here)) = current.get_key_value(name.as_str()) else { continue };
+        for reference in images.keys().filter_map(|text| text.parse::<ManifestReference>().ok()) {
+            match &reference {
+                _ if listed.contains(&(name, reference.clone())) => {}
+                ManifestReference::Tag(tag) if here.contains_key(tag) => {}
+                ManifestReference::Tag(tag) => absent.push(format!("{name}:{tag}")),
+                ManifestReference::Digest(digest) => pinned.extend([(name, *digest)]),
+            }
+        }
+    }
+    let found = present(access, pinned.iter().copied().collect(), true, progress).await?;
+    let lacking = pinned.into_iter().filter(|image| !found.contains(image));
+    absent.extend(lacking.map(|(name, digest)| format!("{name}@{digest}")));
+    Ok(absent)
 }
 
 /// Returns those of the manifests, or of the blobs, that the registry has.

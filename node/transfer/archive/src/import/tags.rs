@@ -18,6 +18,8 @@ const USER: &str = "zot import of ";
 pub(super) enum TagChange {
     /// It points to the manifest of the archive already.
     Unchanged,
+    /// The same, but an older archive gave it another push time.
+    Redate,
     Create,
     /// It points to this manifest so far.
     Move(Digest),
@@ -44,19 +46,25 @@ fn export_of(image: &TaggedImage) -> Option<ExportTime> {
 }
 
 impl TagChange {
-    /// Decides about a tag that the export of `created` points to `digest`.
+    /// Decides about a tag that the export of `created` points to `digest`, with the time when it
+    /// was `pushed`.
     pub(super) fn decide(
         current: Option<&TaggedImage>,
         digest: &Digest,
+        pushed: Option<ExportTime>,
         created: ExportTime,
         replaces_tags: bool,
     ) -> Self {
+        let is_older = |current| export_of(current).is_some_and(|at| at < created);
         match current {
             None => Self::Create,
-            Some(current) if current.digest == *digest => Self::Unchanged,
-            Some(current) if replaces_tags || export_of(current).is_some_and(|at| at < created) => {
-                Self::Move(current.digest)
-            }
+            Some(current) if current.digest == *digest => match pushed {
+                Some(time) if time.unix_ms != current.pushed_unix_ms && is_older(current) => {
+                    Self::Redate
+                }
+                _ => Self::Unchanged,
+            },
+            Some(current) if replaces_tags || is_older(current) => Self::Move(current.digest),
             Some(_) => Self::Keep,
         }
     }

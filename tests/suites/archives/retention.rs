@@ -1,0 +1,61 @@
+//! Imported images under retention and garbage collection: their push times, and pins by digest.
+
+use super::*;
+
+async fn has_tags(client: &Client, tags: [&str; 2]) {
+    wait::until(&format!("retention keeps {tags:?}"), async || client.tags("app").await == tags)
+        .await;
+}
+
+in_each_shape!(retention_keeps_the_same_tags_after_an_import_and_pinned_images_too, same_images);
+
+async fn same_images(shape: Shape) {
+    let (from, medium) = (shape.start(Settings::default()).await, Medium::new());
+    let (source, first, second) = (from.client(), medium.file("1"), medium.file("2"));
+    for (seed, tag) in [(1, "1.8"), (2, "1.9"), (3, "1.10"), (1, "1.11")] {
+        source.push_image("app", tag, &Image::small(seed)).await;
+    }
+    let (pinned, withdrawn) = (Image::small(4), Image::small(5));
+    source.push_image("app", &pinned.digest(), &pinned).await;
+    source.push_image("app", "withdrawn", &withdrawn).await;
+    source.delete("/v2/app/manifests/withdrawn").await.expect(202);
+    let exported = result(&from, "export", &["--output", &first]);
+    assert_eq!(exported["pinned_images"], 1);
+    assert_eq!(exported["left_out"][0]["content"], format!("app@{}", withdrawn.digest()));
+
+    // This registry is newer than all pushes.
+    let policy = json!({ "repositories": ["**"], "keepTags": [{ "mostRecentlyPushedCount": 2 }] });
+    let settings = Settings::default().set("/storage/gc", true).set("/storage/gcInterval", "1s");
+    let retention = json!({ "holdFor": "0s", "policies": [policy] });
+    let to = shape.start(settings.set("/storage/retention", retention)).await;
+    result(&to, "import", &[&first]);
+    has_tags(&to.client(), ["1.10", "1.11"]).await;
+    assert_serves(&to.client(), "app", &pinned.digest(), &pinned).await;
+    to.client().get_manifest("app", &withdrawn.digest()).await.expect(404);
+    if shape == Shape::AllInOne {
+        let plan = to.run("retention plan", &["app"]).stdout;
+        assert!(plan.contains("imported by digest") && !plan.contains("unknown"), "{plan}");
+    }
+
+    // A push of the same image makes its tag a recent one.
+    source.push_image("app", "1.10", &Image::small(3)).await;
+    source.push_image("app", "1.12", &Image::small(6)).await;
+    let exported = result(&from, "export", &["--since", &first, "--output", &second]);
+    assert_eq!((&exported["tags"], &exported["pinned_images"]), (&json!(2), &json!(0)));
+    assert_eq!(
+        result(&to, "import", &[&second])["absent_earlier_tags"],
+        json!(["app:1.8", "app:1.9"])
+    );
+    has_tags(&to.client(), ["1.10", "1.12"]).await;
+}
+
+#[tokio::test]
+async fn a_date_does_not_leave_out_an_older_image_that_was_imported_later() {
+    let (from, between, medium) = (alone().await, alone().await, Medium::new());
+    let archive = medium.file("images.tar");
+    from.client().push_image("app", "v1", &Image::small(1)).await;
+    result(&from, "export", &["--output", &archive]);
+    let date = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+    result(&between, "import", &[&archive]);
+    assert_eq!(result(&between, "export", &["--since", &date, "--dry-run"])["tags"], 1);
+}
