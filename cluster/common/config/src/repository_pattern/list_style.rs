@@ -5,13 +5,12 @@
 //! - `\` in a class is a character of it.
 //! - `**` beside a brace or a comma, as in `{**,a}`, stays in one component, like `*`.
 //!
-//! The rest of the engine knows none of this: such a pattern is rewritten as one that means the
-//! same by its rules.
+//! Such a pattern is rewritten as an access control pattern that means the same.
 
 /// Means the same as `*`, and never becomes `**` together with a star beside it.
 const SINGLE_STAR: [char; 3] = ['*'; 3];
 
-/// Rewrites a pattern of a list. Mistakes stay in it, for the engine to find.
+/// Rewrites a pattern of a list. Mistakes stay in it, for the translation to find.
 pub(super) fn rewrite(pattern: &[char]) -> Vec<char> {
     if pattern == ['*', '*', '/'] {
         return vec!['*', '*'];
@@ -86,7 +85,7 @@ impl ListedClass {
         Some((Self { negated, ranges }, end + 1))
     }
 
-    /// Writes the class by the rules of the engine, in which no class matches a slash.
+    /// Writes the class by the rules of access control, in which no class matches a slash.
     fn write(&self, written: &mut Vec<char>) {
         let has_slash =
             self.ranges.iter().any(|(first, last)| (*first..=*last).contains(&'/')) != self.negated;

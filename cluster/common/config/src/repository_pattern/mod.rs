@@ -11,13 +11,17 @@
 //! | `${username}`, `${group}` as a whole component | in access rules: the user's name, or one of the user's groups |
 //!
 //! [`PatternUse`] says where keys of the configuration differ.
+//!
+//! `globset` does the matching. Its rules differ from these, so `braces` expands a pattern,
+//! `translation` writes each alternative as a glob, and `matcher` compiles the globs.
 
 mod braces;
-mod component;
 mod list_style;
+mod matcher;
 pub(crate) mod placeholder;
+mod translation;
 
-use self::component::PatternComponent;
+use self::matcher::NameMatcher;
 pub use self::placeholder::Placeholder;
 
 /// The key that a pattern is for, which decides how it is read. The differences are those that
@@ -34,14 +38,23 @@ pub enum PatternUse {
 }
 
 /// A compiled pattern.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct RepositoryPattern {
     text: Box<str>,
     /// The bytes of the text without its placeholders.
     literal_bytes: usize,
-    /// The pattern without braces: a name matches if it matches one of these.
-    alternatives: Vec<PatternAlternative>,
+    /// The translated alternatives of its braces: a name matches if it matches one of these.
+    globs: Vec<String>,
+    matchers: Vec<NameMatcher>,
 }
+
+impl PartialEq for RepositoryPattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text && self.globs == other.globs
+    }
+}
+
+impl Eq for RepositoryPattern {}
 
 /// Several patterns. A name matches if it matches one of them.
 #[derive(Debug, Clone)]
@@ -71,16 +84,13 @@ pub enum InvalidRepositoryPattern {
     /// The pattern is too long.
     #[error("it has more than {0} characters")]
     TooLong(usize),
+    /// The automaton for the pattern is too large.
+    #[error("it is too large to compile: use fewer alternatives or wildcards")]
+    TooLarge,
     /// A placeholder is only a part of a component. With `${username}-*`, the user `a` would get
     /// the repositories of the user `a-b`.
     #[error("`{0}` must be a whole path component, as in `home/{0}/**`")]
     Placeholder(&'static str),
-}
-
-/// A pattern without braces, as components.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct PatternAlternative {
-    components: Vec<PatternComponent>,
 }
 
 impl PatternUse {
@@ -125,11 +135,12 @@ impl RepositoryPattern {
             PatternUse::AccessRule => placeholder::strip(&text).len(),
             PatternUse::KeyScope | PatternUse::List => text.len(),
         };
-        let alternatives = braces::expand(&characters, pattern_use.alternatives_max())?
+        let globs: Vec<String> = braces::expand(&characters, pattern_use.alternatives_max())?
             .iter()
-            .map(|characters| PatternAlternative::parse(characters))
+            .map(|characters| translation::translate(characters))
             .collect::<Result<_, _>>()?;
-        Ok(Self { text: text.into(), literal_bytes, alternatives })
+        let matchers = NameMatcher::compile(&globs)?;
+        Ok(Self { text: text.into(), literal_bytes, globs, matchers })
     }
 
     /// The pattern as it was written; a rule of `http.accessControl` in lower case.
@@ -158,24 +169,20 @@ impl RepositoryPattern {
         name: &str,
         stands_for: &impl Fn(Placeholder, &str) -> bool,
     ) -> Option<usize> {
-        let replaced = self
-            .alternatives
-            .iter()
-            .find_map(|alternative| alternative.matches(name, stands_for))?;
+        let replaced =
+            self.matchers.iter().find_map(|matcher| matcher.matches(name, stands_for))?;
         Some(self.literal_bytes + replaced)
     }
 
     /// Whether the pattern matches every name.
     #[must_use]
     pub fn matches_everything(&self) -> bool {
-        self.alternatives
-            .iter()
-            .any(|alternative| alternative.components == [PatternComponent::AnyDepth])
+        self.globs.iter().any(|glob| glob == "**")
     }
 
     /// The beginnings of all matching names, one for each alternative.
     pub fn prefixes(&self) -> impl Iterator<Item = String> {
-        self.alternatives.iter().map(PatternAlternative::prefix)
+        self.globs.iter().map(|glob| translation::prefix(glob).to_owned())
     }
 }
 
@@ -196,71 +203,6 @@ impl RepositoryPatternList {
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| pattern.matches(name))
-    }
-}
-
-impl PatternAlternative {
-    fn parse(characters: &[char]) -> Result<Self, InvalidRepositoryPattern> {
-        let (mut components, mut from) = (Vec::new(), 0);
-        while let Some(slash) = braces::find(characters, from, '/')? {
-            components.push(PatternComponent::parse(&characters[from..slash])?);
-            from = slash + 1;
-        }
-        components.push(PatternComponent::parse(&characters[from..])?);
-        Ok(Self { components })
-    }
-
-    /// The beginning that all matching names have.
-    fn prefix(&self) -> String {
-        let mut prefix = String::new();
-        for (index, component) in self.components.iter().enumerate() {
-            let PatternComponent::Of(tokens) = component else { return prefix };
-            if index > 0 {
-                prefix.push('/');
-            }
-            for token in tokens {
-                let Some(character) = token.literal() else { return prefix };
-                prefix.push(character);
-            }
-        }
-        prefix
-    }
-
-    /// If the name matches, returns the bytes of it that placeholders stand for.
-    ///
-    /// When a component does not match, only the last `**` takes one more component: trying the
-    /// earlier ones again cannot find more matches.
-    fn matches(
-        &self,
-        name: &str,
-        stands_for: &impl Fn(Placeholder, &str) -> bool,
-    ) -> Option<usize> {
-        let parts: Vec<&str> = name.split('/').collect();
-        let (mut component, mut part, mut replaced, mut again) = (0, 0, 0, None);
-        while part < parts.len() {
-            match self.components.get(component) {
-                Some(PatternComponent::AnyDepth) => {
-                    again = Some((component + 1, part, replaced));
-                    component += 1;
-                    continue;
-                }
-                Some(PatternComponent::Of(tokens)) if component::matches(tokens, parts[part]) => {
-                    (component, part) = (component + 1, part + 1);
-                    continue;
-                }
-                Some(PatternComponent::Placeholder(kind)) if stands_for(*kind, parts[part]) => {
-                    replaced += parts[part].len();
-                    (component, part) = (component + 1, part + 1);
-                    continue;
-                }
-                _ => {}
-            }
-            let (after, from, before) = again?;
-            again = Some((after, from + 1, before));
-            (component, part, replaced) = (after, from + 1, before);
-        }
-        let rest = &self.components[component..];
-        rest.iter().all(|rest| *rest == PatternComponent::AnyDepth).then_some(replaced)
     }
 }
 

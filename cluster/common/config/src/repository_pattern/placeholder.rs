@@ -32,6 +32,10 @@ impl Placeholder {
         }
     }
 
+    pub(super) fn is_marker(character: char) -> bool {
+        Self::of_marker(character).is_some()
+    }
+
     pub(super) fn of_marker(character: char) -> Option<Self> {
         Self::ALL.into_iter().find(|placeholder| placeholder.marker() == character)
     }
@@ -46,5 +50,5 @@ pub(super) fn mark(pattern: &str) -> String {
 
 /// The pattern without its placeholders.
 pub(crate) fn strip(pattern: &str) -> String {
-    mark(pattern).replace(|character| Placeholder::of_marker(character).is_some(), "")
+    mark(pattern).replace(Placeholder::is_marker, "")
 }

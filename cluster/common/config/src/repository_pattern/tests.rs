@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 
-use super::component::PatternToken;
 use super::*;
 
 fn written(pattern: &str) -> RepositoryPattern {
@@ -34,6 +33,19 @@ fn patterns_match_as_zots_do() {
         ("{a,b}/**", &["a", "b/c/d"], &["c"]),
         ("a.b", &["a.b"], &["axb"]),
         ("", &[], &["a"]),
+        ("**/", &[], &["a", "a/b"]),
+        ("**/**", &["a", "a/b"], &[]),
+        ("a/**/**", &["a", "a/b"], &["b"]),
+        ("**/a/**", &["a", "b/a", "b/a/c"], &["ba", "b"]),
+        ("a/***", &["a/b"], &["a", "a/b/c"]),
+        (r"a\/b", &[], &["a/b"]),
+        (r"a\*", &[], &["a", "ab"]),
+        (r"a[\-x]b", &["a-b", "axb"], &["a_b"]),
+        (r"[\]a]", &["a"], &["b"]),
+        ("[a-b-d]", &["a", "b", "d"], &["c"]),
+        ("a[.-0]b", &["a.b", "a0b"], &["a/b"]),
+        ("a[^x]b", &["a-b"], &["a/b"]),
+        ("[[:digit:]]", &[], &["1"]),
         ("/a", &[], &["a"]),
     ] {
         for name in matched {
@@ -56,6 +68,7 @@ fn what_is_no_pattern_is_refused() {
         ("a\\", InvalidRepositoryPattern::Escape),
         (&"{a,b,c,d}".repeat(6), InvalidRepositoryPattern::TooMany(1024)),
         (&"a".repeat(1025), InvalidRepositoryPattern::TooLong(1024)),
+        (&format!("{}{}", "{a,b}".repeat(8), "?".repeat(980)), InvalidRepositoryPattern::TooLarge),
         ("a}b{c}", InvalidRepositoryPattern::Unopened),
         (&format!("{}a{}", "{".repeat(20), "}".repeat(20)), InvalidRepositoryPattern::TooDeep(16)),
     ] {
@@ -118,40 +131,104 @@ fn a_list_may_have_a_pattern_with_many_names() {
     assert!(!RepositoryPatternList::new(&[]).unwrap().matches("team/app-1"));
 }
 
-/// Tries every way to split the name: slow, and easy to see as correct.
-fn naive(pattern: &[PatternComponent], parts: &[&str]) -> bool {
-    match (pattern.split_first(), parts.split_first()) {
-        (None, None) => true,
-        (Some((PatternComponent::AnyDepth, rest)), _) => {
-            (0..=parts.len()).any(|taken| naive(rest, &parts[taken..]))
+#[test]
+fn many_alternatives_with_wildcards_can_be_compiled() {
+    let teams: Vec<String> = (0..1000).map(|number| format!("team-{number}")).collect();
+    let list = RepositoryPatternList::new(&[format!("{{{}}}/*", teams.join(","))]).unwrap();
+    assert!(list.matches("team-999/app") && !list.matches("team-1000/app"));
+}
+
+#[test]
+fn the_name_of_a_client_is_literal_text() {
+    let pattern = RepositoryPattern::new("home/${username}/**", PatternUse::AccessRule).unwrap();
+    let length = |user: &str, name| pattern.expanded_match(name, &|_, found| found == user);
+    assert_eq!(length("anna", "home/anna/app"), Some("home/anna/**".len()));
+    for user in ["*", "**", "a*", "{anna,bob}", "anna/app", ""] {
+        assert_eq!(length(user, "home/anna/app"), None, "{user}");
+    }
+}
+
+/// The client of the model is the user `a`, in the groups `b` and `ab`.
+fn stands_for(placeholder: Placeholder, component: &str) -> bool {
+    match placeholder {
+        Placeholder::Username => component == "a",
+        Placeholder::Group => ["b", "ab"].contains(&component),
+    }
+}
+
+/// Tries every way to split the name: slow, and easy to see as correct. Returns the bytes that
+/// placeholders stand for. It reads the pattern itself, and knows the classes that the tests write.
+fn naive(pattern: &[&[char]], parts: &[&str]) -> Option<usize> {
+    match (pattern, parts) {
+        ([], []) => Some(0),
+        ([['*', '*'], rest @ ..], _) => {
+            (0..=parts.len()).find_map(|taken| naive(rest, &parts[taken..]))
         }
-        (Some((PatternComponent::Of(tokens), rest)), Some((part, parts))) => {
-            naive_component(tokens, &part.chars().collect::<Vec<_>>()) && naive(rest, parts)
+        ([component, rest @ ..], [part, parts @ ..]) => {
+            let replaced = match component.first().copied().and_then(Placeholder::of_marker) {
+                Some(placeholder) => stands_for(placeholder, part).then_some(part.len()),
+                None => naive_component(component, &part.chars().collect::<Vec<_>>()).then_some(0),
+            };
+            Some(replaced? + naive(rest, parts)?)
+        }
+        _ => None,
+    }
+}
+
+fn naive_component(pattern: &[char], text: &[char]) -> bool {
+    match (pattern, text) {
+        ([], []) => true,
+        (['*', rest @ ..], _) => {
+            (0..=text.len()).any(|taken| naive_component(rest, &text[taken..]))
+        }
+        (['[', '^', other, ']', rest @ ..], [found, text @ ..]) => {
+            found != other && naive_component(rest, text)
+        }
+        (['[', one, other, ']', rest @ ..], [found, text @ ..]) => {
+            [one, other].contains(&found) && naive_component(rest, text)
+        }
+        ([wanted, rest @ ..], [found, text @ ..]) => {
+            (*wanted == '?' || wanted == found) && naive_component(rest, text)
         }
         _ => false,
     }
 }
 
-fn naive_component(tokens: &[PatternToken], text: &[char]) -> bool {
-    match (tokens.split_first(), text.split_first()) {
-        (None, None) => true,
-        (Some((PatternToken::AnyChars, rest)), _) => {
-            (0..=text.len()).any(|taken| naive_component(rest, &text[taken..]))
-        }
-        (Some((token, rest)), Some((character, text))) => {
-            token.is(*character) && naive_component(rest, text)
-        }
-        _ => false,
+/// Compares an access rule with the model.
+fn assert_matches_as_the_model(text: &str, names: &[String]) {
+    let pattern = RepositoryPattern::new(text, PatternUse::AccessRule).unwrap();
+    let marked: Vec<char> = placeholder::mark(text).chars().collect();
+    let alternatives = braces::expand(&marked, usize::MAX).unwrap();
+    for name in names {
+        let parts: Vec<&str> = name.split('/').collect();
+        let replaced = alternatives.iter().find_map(|alternative| {
+            naive(&alternative.split(|found| *found == '/').collect::<Vec<_>>(), &parts)
+        });
+        let expected = replaced.map(|replaced| placeholder::strip(text).len() + replaced);
+        let found = pattern.expanded_match(name, &stands_for);
+        assert_eq!(found, expected, "{text} for {name}");
+        assert!(found.is_none() || pattern.prefixes().any(|prefix| name.starts_with(&prefix)));
     }
 }
 
 proptest! {
     #[test]
-    fn trying_the_last_star_again_is_enough(pattern in "([ab*?/]|\\*\\*/|\\[ab\\]|\\{a,b/\\*\\}){0,8}", name in "[ab]{1,3}(/[ab]{1,3}){0,4}") {
-        let pattern = written(&pattern);
-        let parts: Vec<&str> = name.split('/').collect();
-        let expected = pattern.alternatives.iter().any(|alternative| naive(&alternative.components, &parts));
-        prop_assert_eq!(pattern.matches(&name), expected);
+    fn globs_match_as_the_model_does(
+        pattern in "([ab.*?/]|\\*\\*/|/\\*\\*|\\[ab\\]|\\[\\^a\\]|\\{a,b/\\*\\}|\\{,\\*\\}){0,7}",
+        names in prop::collection::vec("[ab](\\.?[ab]){0,2}(/[ab](\\.?[ab])?){0,3}", 50),
+    ) {
+        assert_matches_as_the_model(&pattern, &names);
+    }
+
+    #[test]
+    fn placeholders_match_as_the_model_does(
+        components in prop::collection::vec(
+            prop::sample::select(&["**", "*", "a", "?b", "${username}", "${group}", "{a,${group}}"][..]),
+            1..6,
+        ),
+        names in prop::collection::vec("(a|b|ab)(/(a|b|ab)){0,5}", 50),
+    ) {
+        assert_matches_as_the_model(&components.join("/"), &names);
     }
 
     #[test]
