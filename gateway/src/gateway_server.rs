@@ -35,13 +35,12 @@ use crate::{
     announcement::Announcement,
     audit_reports::report_changes,
     cluster_registry::{ClusterOptions, ClusterRegistry, OwnNode, RedisMemory, ViewMemory},
-    http::{
-        Gateway, GatewayOptions, GatewayServices, Health, ImageSignatureVerifier, RequestLogs,
-        SearchExtension, internal, internal_for,
-    },
+    http::{Gateway, GatewayOptions, GatewayServices, Health, RequestLogs, SearchExtension},
+    internal_context::{internal, internal_for},
     pull_rules::PullRuleJudge,
     served_registry::ServedRegistry,
     server::{DrainResult, HttpServer, ServerOptions},
+    signature_verifier::{ImageSignatureVerifier, trust},
 };
 
 /// How long the background tasks of old access rules may take to stop after new ones apply.
@@ -332,11 +331,6 @@ fn finder(
         stop.run_until_cancelled(following).await;
     });
     SearchExtension { search, accounts }
-}
-
-/// Verifies the signatures of the signing tools that the configuration names.
-pub(crate) fn trust(config: &Config) -> anyhow::Result<SignatureVerifier> {
-    SignatureVerifier::configured(config).context("read extensions.trust.trustedRoot")
 }
 
 /// The endpoints and rules of signatures, if any are verified.

@@ -14,9 +14,7 @@ use futures::{
 };
 use zot_cluster::UsedStores;
 use zot_config::{Config, extensions::SyncConfig, storage::StoreConfig};
-use zot_contract::{
-    BoxError, CallContext, PAGE_ENTRIES_MAX, PageRequest, Registry, RegistryChanges,
-};
+use zot_contract::{BoxError, Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_runtime::{
@@ -27,6 +25,7 @@ use zot_storage::{Engine, Progress, RepositoryLimit, blobs::BlobCache, metadata:
 use zot_sync::{HeldBackImages, PullThrough, RegistryCopier};
 use zot_trust::SignatureVerifier;
 
+use crate::repositories::all_repositories;
 use crate::{
     OpenStoreError, RepositoryOwnership,
     control::{self, ControlExecutor},
@@ -252,17 +251,8 @@ impl StorageNode {
 
     /// The repositories that this node has.
     pub(crate) async fn repositories(&self) -> Result<Vec<RepositoryName>, BoxError> {
-        let (mut names, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        loop {
-            let page = self.registry.list_repositories(&CallContext::internal(), &request).await?;
-            let last =
-                page.entries.last().map(|last| PageRequest::after(last.as_str(), PAGE_ENTRIES_MAX));
-            names.extend(page.entries.into_iter().filter(|name| self.owns(name)));
-            match last.filter(|_| page.more) {
-                Some(next) => request = next,
-                None => return Ok(names),
-            }
-        }
+        let names = all_repositories(&*self.registry).await?;
+        Ok(names.into_iter().filter(|name| self.owns(name)).collect())
     }
 
     /// Whether this node has a repository. Outside a cluster it has all.

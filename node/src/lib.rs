@@ -20,6 +20,7 @@ mod program;
 mod quotas;
 mod rebuild;
 pub mod replication;
+mod repositories;
 mod retention;
 mod routed_registry;
 mod scans;

@@ -8,9 +8,8 @@ use tokio::time::{Instant, timeout};
 use zot_cluster::{ContentLossPolicy, Member, MemberState, MemberStorage, NodeId, UsedStores};
 
 use crate::{
-    consensus::ClusterParticipation,
     error::{ConsensusError, NodeContact},
-    node::ConsensusNode,
+    node::{ClusterParticipation, ConsensusNode},
     raft::{Membership, RaftPeer, name_of},
     state::{RaftCommand, RaftCommandOutcome},
     wire::{ConsensusRequest, ConsensusResponse},

@@ -20,7 +20,7 @@ use zot_runtime::tasks::BackgroundTasks;
 use crate::{
     clock::LeaderContact,
     error::{BoxError, ConsensusError, ConsensusOpenError},
-    node::ConsensusNode,
+    node::{ClusterParticipation, ConsensusNode},
     options::{ConsensusOptions, ConsensusTransport},
     outbound::RaftConnector,
     raft::{Raft, name_of},
@@ -36,22 +36,6 @@ use crate::{
 /// It works in the background until [`Consensus::close`].
 #[derive(Clone)]
 pub struct Consensus(pub(crate) Arc<ConsensusNode>);
-
-/// Whether a node takes part in a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClusterParticipation {
-    /// It belongs to no cluster yet. The text says what it waits for.
-    Waiting(String),
-    /// It is a member, or about to become one.
-    Member,
-    /// It was removed while its process ran, and takes no part. At the next start of its process it
-    /// asks to join as a new node; a cluster with local storage refuses that.
-    Removed,
-    /// It was removed before its process started, and takes no part until the next start.
-    Forgotten,
-    /// Its disk failed. It takes no part until its process starts again.
-    Failed(String),
-}
 
 impl Consensus {
     /// Opens the node's directory and starts the node. It returns before the node belongs to a

@@ -28,9 +28,10 @@ mod state;
 mod store;
 mod wire;
 
-pub use consensus::{ClusterParticipation, Consensus};
+pub use consensus::Consensus;
 pub use error::{ConsensusError, ConsensusOpenError, NodeContact};
 pub use lease::JobLease;
+pub use node::ClusterParticipation;
 pub use options::{ConsensusOptions, ConsensusTimings, ConsensusTransport, TransportError};
 pub use roles::ClusterRoles;
 pub use store::BeforeWrites;

@@ -15,7 +15,6 @@ use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
     clock::{LeaderContact, MemberLiveness},
-    consensus::ClusterParticipation,
     error::{ConsensusError, NodeContact},
     options::{ConsensusOptions, ConsensusTimings},
     outbound::ConsensusSender,
@@ -27,6 +26,22 @@ use crate::{
 
 /// How long a node waits before it looks for the leader again.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// Whether a node takes part in a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ClusterParticipation {
+    /// It belongs to no cluster yet. The text says what it waits for.
+    Waiting(String),
+    /// It is a member, or about to become one.
+    Member,
+    /// It was removed while its process ran, and takes no part. At the next start of its process it
+    /// asks to join as a new node; a cluster with local storage refuses that.
+    Removed,
+    /// It was removed before its process started, and takes no part until the next start.
+    Forgotten,
+    /// Its disk failed. It takes no part until its process starts again.
+    Failed(String),
+}
 
 /// The state that the tasks of a node share.
 pub(crate) struct ConsensusNode {

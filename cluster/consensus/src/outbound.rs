@@ -19,6 +19,7 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use zot_cluster::{ClusterId, NodeId};
+use zot_timing::ExponentialBackoff;
 
 use crate::{
     error::{ConsensusError, NodeContact},
@@ -27,9 +28,9 @@ use crate::{
     wire::{self, ConsensusMessage, ConsensusRequest, ConsensusResponse},
 };
 
-/// The first and the longest pause before replication tries a node again that does not respond, in
-/// milliseconds.
-const BACKOFF_MILLIS: (u64, u64) = (100, 1000);
+/// The pauses before replication tries a node again that does not respond.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
 /// Sends messages in this node's name.
 #[derive(Debug)]
@@ -255,9 +256,7 @@ impl RaftNetwork<Types> for RaftConnection {
     }
 
     fn backoff(&self) -> Backoff {
-        let (first, last) = BACKOFF_MILLIS;
-        let growing =
-            std::iter::successors(Some(first), move |millis| Some((millis * 2).min(last)));
-        Backoff::new(growing.map(Duration::from_millis))
+        let mut backoff = BACKOFF;
+        Backoff::new(std::iter::repeat_with(move || backoff.next_pause()))
     }
 }

@@ -7,9 +7,8 @@ use tokio::time::{Instant, sleep};
 use zot_cluster::NodeId;
 
 use crate::{
-    consensus::ClusterParticipation,
     error::{ConsensusError, NodeContact},
-    node::ConsensusNode,
+    node::{ClusterParticipation, ConsensusNode},
     wire::{ConsensusRequest, ConsensusResponse},
 };
 

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
 
-use crate::{consensus::ClusterParticipation, node::ConsensusNode, raft::name_of};
+use crate::{
+    node::{ClusterParticipation, ConsensusNode},
+    raft::name_of,
+};
 
 impl ConsensusNode {
     /// Logs once that no leader has been at work for a while, and once that one is again.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use zot_cluster::NodeId;
 
-use crate::state::{RaftCommand, RaftCommandOutcome};
+use crate::state::command::{RaftCommand, RaftCommandOutcome};
 
 openraft::declare_raft_types!(
     pub(crate) Types:

@@ -40,15 +40,20 @@ mod starting_node;
 mod status;
 mod transport;
 
+use std::time::Duration;
+
 pub use client::{
-    ClusterClient, DEADLINE, LostNodes, PeerError, PeerTransport, READ_IDLE_MAX, RemoteRegistry,
-    fetch_views,
+    ClusterClient, DEADLINE, LostNodes, PeerError, PeerTransport, RemoteRegistry, fetch_views,
 };
 pub use plane::{ClusterPlane, PlaneError, updates, views_of};
-pub use serve::{PlaneServices, ServeError, ServeOutcome, serve, serve_connections};
-pub use starting_node::{StartingNode, serve_start};
-pub use status::UnreachablePeer;
+pub use serve::{ServeError, ServeOutcome, serve, serve_connections};
+pub use server::PlaneServices;
+pub use starting_node::serve_start;
+pub use status::{StartingNode, UnreachablePeer};
 pub use transport::{
     InvalidAddress, MANIFEST_BYTES_MAX, MESSAGE_BYTES_MAX, NodeDialer, PIECE_BYTES_MAX,
     PlaneConnection, PlaneNetwork,
 };
+
+/// How long the next piece of a download may take.
+pub const READ_IDLE_MAX: Duration = Duration::from_secs(60);

@@ -6,23 +6,17 @@ use futures::{Stream, StreamExt as _, future, stream::BoxStream};
 use tokio::{net::TcpListener, sync::mpsc, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tower::util::MapRequest;
-use zot_contract::Registry;
 use zot_macros::boxed;
 use zot_runtime::tls::TlsSource;
 
-use crate::{ClusterPlane, PlaneConnection, lanes, legacy_paths, server, transport};
+use crate::{
+    PlaneConnection, lanes, legacy_paths,
+    server::{self, PlaneServices},
+    transport,
+};
 
 /// The most lanes that wait to be served. Starting one takes little time.
 const LANES_WAITING_MAX: usize = 64;
-
-/// The services of the internal plane.
-#[derive(Clone)]
-pub struct PlaneServices {
-    /// Serves images.
-    pub registry: Arc<dyn Registry>,
-    /// Serves the cluster, if there is one.
-    pub cluster: Option<Arc<dyn ClusterPlane>>,
-}
 
 /// Serving ended by itself.
 #[derive(Debug, thiserror::Error)]

@@ -7,37 +7,13 @@ use tokio::{net::TcpListener, sync::mpsc, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::service_fn;
-use zot_contract::{BoxError, RegistryError};
 use zot_macros::boxed;
 use zot_runtime::tls::TlsSource;
 
-use crate::{UnreachablePeer, status, transport};
+use crate::{status, transport};
 
 /// How long callers may take to close their connections. They have a response already.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
-
-/// The other process is a node that starts. It did nothing that it was asked.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the node is starting: {doing}")]
-pub struct StartingNode {
-    /// The current step of the start.
-    pub doing: String,
-}
-
-impl StartingNode {
-    /// The start that `error` speaks of, if it does.
-    pub fn behind(error: &RegistryError) -> Option<&Self> {
-        let RegistryError::Unavailable { source, .. } = error else { return None };
-        source.downcast_ref().or_else(|| UnreachablePeer::of(error)?.cause().downcast_ref())
-    }
-}
-
-impl From<StartingNode> for RegistryError {
-    fn from(starting: StartingNode) -> Self {
-        let source: BoxError = Box::new(starting);
-        Self::Unavailable { what: "storage node", retry_after: status::RETRY_AFTER, source }
-    }
-}
 
 /// Responds to every call with what `doing` returns, until `stop` is cancelled.
 #[boxed]

@@ -7,11 +7,9 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use reqwest::{Client, ClientBuilder, Request, redirect::Policy};
-use zot_runtime::{
-    loopback::is_this_host,
-    tls::{TlsError, TrustedCertificates},
-};
+use reqwest::{Client, Request};
+use zot_http_client::{ProxyUse, client_builder, is_this_host};
+use zot_runtime::tls::{TlsError, TrustedCertificates};
 
 /// The timeout of connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,8 +17,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response, in bytes: keys, tokens and user information are small.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
-/// The `User-Agent`; some services reject requests without one.
-const USER_AGENT: &str = concat!("zot/", env!("CARGO_PKG_VERSION"));
 
 /// A request failed that the registry itself sent.
 #[derive(Debug, thiserror::Error)]
@@ -75,18 +71,11 @@ impl Egress {
     /// The client cannot be made.
     pub fn trusting(certificates: TrustedCertificates) -> Result<Self, EgressError> {
         let tls = certificates.client()?.with_no_client_auth();
-        let made = |client: ClientBuilder| {
-            let client = client
-                .connect_timeout(CONNECT_TIMEOUT)
-                .timeout(REQUEST_TIMEOUT)
-                .redirect(Policy::none());
-            client
-                .user_agent(USER_AGENT)
-                .tls_backend_preconfigured(tls.clone())
-                .build()
-                .map_err(EgressError::Client)
+        let made = |proxy| {
+            let client = client_builder(tls.clone(), proxy).connect_timeout(CONNECT_TIMEOUT);
+            client.timeout(REQUEST_TIMEOUT).build().map_err(EgressError::Client)
         };
-        Ok(Self { client: made(Client::builder())?, local: made(Client::builder().no_proxy())? })
+        Ok(Self { client: made(ProxyUse::Environment)?, local: made(ProxyUse::Direct)? })
     }
 
     /// Sends a request and reads the whole response, whatever its status is.

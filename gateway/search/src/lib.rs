@@ -17,7 +17,6 @@ mod index;
 mod manifest_facts;
 mod scans;
 mod schema;
-mod untagged_images;
 mod workers;
 
 use std::{
@@ -54,10 +53,9 @@ pub use self::{
         SearchTarget, TagGroup,
     },
     files::{FileChange, FileChanges, FileComparisonError},
-    find::{ReaderRights, pasted},
+    find::{ReaderRights, UntaggedImages, pasted},
     scans::SeverityCounts,
     schema::{GraphqlOutcome, GraphqlQuery, GraphqlResponse},
-    untagged_images::UntaggedImages,
 };
 
 /// The maximum number of different manifests in the index. Each takes about 2 KiB of memory.

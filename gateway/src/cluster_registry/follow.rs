@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use zot_cluster::{ClusterId, ClusterView, MemberState};
 use zot_rpc::{ClusterClient, NodeDialer, PlaneError, fetch_views};
 use zot_runtime::telemetry::chain;
+use zot_timing::ExponentialBackoff;
 
 use super::{
     census,
@@ -94,7 +95,8 @@ pub(super) async fn follow(
 
 /// Returns the pause after this one. `has_view` says whether clients can be served meanwhile.
 fn longer(pause: Duration, has_view: bool) -> Duration {
-    (pause * 2).min(if has_view { PAUSE_MAX } else { PAUSE_UNKNOWN_MAX })
+    let longest = if has_view { PAUSE_MAX } else { PAUSE_UNKNOWN_MAX };
+    ExponentialBackoff::new(PAUSE_FIRST, longest).after(pause)
 }
 
 /// Returns the first node that names its view, and whether another one named a different cluster

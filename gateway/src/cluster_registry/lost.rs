@@ -4,16 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{sync::mpsc, time::timeout};
+use zot_timing::ExponentialBackoff;
 
 use super::{
     members::{MemberBackend, PONG_WITHIN},
     owner_directory::OwnerDirectory,
 };
 
-/// The pause before a member is tried again. It doubles each time.
-const PAUSE_FIRST: Duration = Duration::from_millis(250);
-/// The longest pause. A new view ends it, because it may contain the returned member.
-const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// The pauses before a member is tried again. A new view ends a pause, because it may contain the
+/// returned member.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(250), Duration::from_secs(8));
 
 /// Probes every lost member until it is dropped.
 pub(super) async fn probe_lost_members(
@@ -42,12 +43,10 @@ async fn probe_member(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
             backend.address
         );
     }
-    let mut pause = PAUSE_FIRST;
+    let mut backoff = BACKOFF;
     while backend.is_lost() && directory.has_member(&backend.address) {
-        if timeout(pause, directory.changed()).await.is_ok() {
-            pause = PAUSE_FIRST;
-        } else {
-            pause = (pause * 2).min(PAUSE_MAX);
+        if timeout(backoff.next_pause(), directory.changed()).await.is_ok() {
+            backoff.reset();
         }
         if backend.answers(PONG_WITHIN).await {
             directory.note_welcome(&backend.address);

@@ -72,15 +72,10 @@ use self::{
     uri::host::host,
 };
 
-pub(crate) use self::{
-    access::vouch::{internal, internal_for},
-    search::management,
-};
+pub(crate) use self::search::management;
 
 pub use self::{
-    context::{
-        GatewayOptions, GatewayServices, ImageSignatureVerifier, PageSettings, SearchExtension,
-    },
+    context::{GatewayOptions, GatewayServices, PageSettings, SearchExtension},
     health::{Health, HealthStage, Lacks},
     request_logger::{LoggedBody, RequestLogs},
     response::cors::AllowedOrigins,

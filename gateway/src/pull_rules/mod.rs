@@ -12,9 +12,9 @@ mod report;
 mod verdicts;
 mod vulnerabilities;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::Mutex, time::Instant};
+use tokio::sync::Mutex;
 use zot_config::http::pull_rules::{
     CalendarDate, NotScannedPolicy, PullRule, PullRules, VulnerabilityRule,
 };
@@ -22,6 +22,7 @@ use zot_contract::{CallContext, Registry, RegistryError, Result, StoredManifest}
 use zot_findings::ScanReport;
 use zot_macros::boxed;
 use zot_oci::{Digest, MediaType, RepositoryName, Tag};
+use zot_timing::ExpiringCache;
 use zot_trust::{
     SignatureRejection, SignedRepository, SignerVerdict, TrustedSigner, WantedSigner, key_label,
 };
@@ -31,7 +32,7 @@ use self::{
     verdicts::{VerdictCache, VerdictKey},
     vulnerabilities::{RefusingVulnerabilities, ScanFindings},
 };
-use crate::http::ImageSignatureVerifier;
+use crate::signature_verifier::ImageSignatureVerifier;
 
 pub use self::report::{CheckedRule, PullRuleReport, RefusedImage};
 pub(crate) use self::verdicts::LastPass;
@@ -96,16 +97,29 @@ impl RuleVerdict {
 }
 
 /// Judges images, and remembers the verdicts.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct PullRuleJudge {
     verdicts: VerdictCache,
     notices: RuleNotices,
-    /// The newest allowed tag of repositories, and when it was searched for.
-    allowed_tags: Mutex<HashMap<RepositoryName, (Instant, Option<Tag>)>>,
+    /// The newest allowed tag of repositories.
+    allowed_tags: Mutex<ExpiringCache<RepositoryName, Option<Tag>>>,
 }
 
 /// How long the search for a tag that is allowed may take. Without one, the refusal names none.
 const TAG_FOUND_WITHIN: Duration = Duration::from_secs(2);
+
+/// The most repositories whose newest allowed tag is remembered.
+const ALLOWED_TAGS_MAX: usize = 10_000;
+
+impl Default for PullRuleJudge {
+    fn default() -> Self {
+        Self {
+            verdicts: VerdictCache::default(),
+            notices: RuleNotices::default(),
+            allowed_tags: Mutex::new(ExpiringCache::new(ALLOWED_TAGS_MAX)),
+        }
+    }
+}
 
 impl PullRuleJudge {
     /// Returns what a rule says about an image, if that is known from a moment ago.
@@ -176,15 +190,14 @@ impl PullRuleJudge {
     async fn allowed_tag(&self, repository: &RuledRepository<'_>) -> Option<Tag> {
         let looking = async {
             let mut known = self.allowed_tags.lock().await;
-            known.retain(|_, (found, _)| found.elapsed() < verdicts::REFUSED_FOR);
-            if let Some((_, tag)) = known.get(repository.name) {
+            if let Some(tag) = known.get(repository.name) {
                 return tag.clone();
             }
             let found = repository.newest_allowed_tag().await.unwrap_or_else(|error| {
                 tracing::debug!(repository = %repository.name, %error, "could not search for a tag that can be pulled");
                 None
             });
-            known.insert(repository.name.clone(), (Instant::now(), found.clone()));
+            known.insert(repository.name.clone(), found.clone(), verdicts::REFUSED_FOR);
             found
         };
         tokio::time::timeout(TAG_FOUND_WITHIN, looking).await.unwrap_or_default()

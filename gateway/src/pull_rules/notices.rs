@@ -1,19 +1,18 @@
 //! Logs and counts what pull policies refuse, or would refuse if they were not a dry run.
 
-use std::{num::NonZeroUsize, time::Duration};
+use std::time::Duration;
 
-use lru::LruCache;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use zot_config::http::pull_rules::PullRule;
 use zot_metrics::Counters;
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::ExpiringCache;
 
 /// How long nothing more is logged about an image and a rule. Clusters retry again and again.
 const QUIET_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// The notices that are remembered. Further ones are repeated sooner.
-const NOTICES_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
+const NOTICES_MAX: usize = 10_000;
 
 static REFUSED: Counters<2> = Counters::new(
     "zot_pull_rule_refused_images_total",
@@ -23,11 +22,11 @@ static REFUSED: Counters<2> = Counters::new(
 
 /// The images and rules that were logged recently.
 #[derive(Debug)]
-pub(super) struct RuleNotices(Mutex<LruCache<(RepositoryName, Digest, PullRule), Instant>>);
+pub(super) struct RuleNotices(Mutex<ExpiringCache<(RepositoryName, Digest, PullRule), ()>>);
 
 impl Default for RuleNotices {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(NOTICES_MAX)))
+        Self(Mutex::new(ExpiringCache::new(NOTICES_MAX)))
     }
 }
 
@@ -42,10 +41,10 @@ impl RuleNotices {
     ) {
         let key = (repository.clone(), image, rule);
         let mut reported = self.0.lock();
-        if reported.get(&key).is_some_and(|at| at.elapsed() < QUIET_FOR) {
+        if reported.get(&key).is_some() {
             return;
         }
-        reported.put(key, Instant::now());
+        reported.insert(key, (), QUIET_FOR);
         drop(reported);
         let rule = rule.as_str();
         REFUSED.of([rule, if is_dry_run { "true" } else { "false" }]).add(1);

@@ -6,13 +6,14 @@ use std::{
 };
 
 use anyhow::Context as _;
+use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zot_auth::{accounts::UserRecordStore, authz::AccessPolicy};
 use zot_cluster::{ClaimSealer, GrantedActions, GrantedRights};
 use zot_config::{Config, extensions::TrustConfig, http::pull_rules::PullRules};
 use zot_contract::{
-    CallContext, PAGE_ENTRIES_MAX, PageRequest, Registry, RegistryError, TaggedImage,
+    CallContext, PAGE_ENTRIES_MAX, PageRequest, Registry, RegistryError, TaggedImage, list_pages,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
@@ -20,8 +21,8 @@ use zot_process::claim_keys;
 
 use super::{RuledRepository, images::StoredImage};
 use crate::{
-    gateway_server::trust,
-    http::{ImageSignatureVerifier, internal, internal_for},
+    internal_context::{internal, internal_for},
+    signature_verifier::{ImageSignatureVerifier, trust},
 };
 
 /// The rules of a configuration, with the registry to whose images they apply.
@@ -123,19 +124,17 @@ impl PullRuleReport {
     /// The registry does not respond.
     #[boxed]
     pub async fn refused(&self) -> anyhow::Result<Vec<RefusedImage>> {
-        let catalog = internal_for(self.claims.as_deref(), || GrantedRights::Catalog);
-        let (mut refused, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        loop {
-            let page = self.registry.list_repositories(&catalog, &request).await?;
-            for name in &page.entries {
+        let catalog = &internal_for(self.claims.as_deref(), || GrantedRights::Catalog);
+        let mut pages = list_pages(PageRequest::first(PAGE_ENTRIES_MAX), |page| async move {
+            self.registry.list_repositories(catalog, &page).await
+        });
+        let mut refused = Vec::new();
+        while let Some(names) = pages.try_next().await? {
+            for name in &names {
                 if let Some(rules) = self.policy.pull_rules(name.as_str()) {
                     let found = self.refused_in(name, rules).await;
                     refused.extend(found.with_context(|| format!("read {name}"))?);
                 }
-            }
-            match page.entries.last().filter(|_| page.more) {
-                Some(last) => request = PageRequest::after(last.as_str(), PAGE_ENTRIES_MAX),
-                None => break,
             }
         }
         refused.sort_by_key(|image| std::cmp::Reverse(image.pulled_unix_ms));
@@ -147,27 +146,25 @@ impl PullRuleReport {
         name: &RepositoryName,
         rules: &Arc<PullRules>,
     ) -> anyhow::Result<Vec<RefusedImage>> {
-        let cx = self.reading(name);
-        let repository = self.ruled(&cx, name, rules);
+        let cx = &self.reading(name);
+        let repository = self.ruled(cx, name, rules);
         let (mut refused, mut known) = (Vec::new(), BTreeMap::new());
-        let mut request = PageRequest::first(PAGE_ENTRIES_MAX);
+        let mut pages = list_pages(PageRequest::first(PAGE_ENTRIES_MAX), |page| async move {
+            self.registry.list_images(cx, name, &page).await
+        });
         loop {
-            let page = match self.registry.list_images(&cx, name, &request).await {
-                Ok(page) => page,
-                // It was deleted a moment ago.
-                Err(RegistryError::NameUnknown { .. }) => return Ok(refused),
+            let page = match pages.try_next().await {
+                Ok(Some(page)) => page,
+                // An unknown repository was deleted a moment ago.
+                Ok(None) | Err(RegistryError::NameUnknown { .. }) => return Ok(refused),
                 Err(error) => return Err(error.into()),
             };
-            for image in page.entries.iter().filter(|image| image.pulled_unix_ms > 0) {
+            for image in page.iter().filter(|image| image.pulled_unix_ms > 0) {
                 let refusal = match known.entry(image.digest) {
                     Entry::Occupied(entry) => entry.into_mut(),
                     Entry::Vacant(entry) => entry.insert(repository.refusal(image.digest).await?),
                 };
                 refused.extend(refusal.iter().map(|rule| refused_image(name, image, rule)));
-            }
-            match page.entries.last().filter(|_| page.more) {
-                Some(last) => request = PageRequest::after(last.tag.as_str(), PAGE_ENTRIES_MAX),
-                None => return Ok(refused),
             }
         }
     }

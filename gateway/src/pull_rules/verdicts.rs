@@ -1,12 +1,11 @@
 //! Verdicts on images, cached for a few seconds.
 
-use std::{num::NonZeroUsize, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use lru::LruCache;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use zot_config::http::pull_rules::{PullRule, PullRules};
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_timing::ExpiringCache;
 
 use super::{RuleVerdict, RuledRepository, keys};
 
@@ -21,7 +20,7 @@ pub(super) const REFUSED_FOR: Duration = Duration::from_secs(10);
 const UNCHECKED_FOR: Duration = Duration::from_millis(100);
 
 /// The verdicts that are kept: about 8 MiB.
-const VERDICTS_MAX: NonZeroUsize = NonZeroUsize::new(20_000).expect("not zero");
+const VERDICTS_MAX: usize = 20_000;
 
 /// A rule, and the image of a repository that it judges.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -36,7 +35,6 @@ struct CachedVerdict {
     /// The rules and the trusted keys that it depends on.
     rules: Arc<PullRules>,
     keys: u64,
-    found: Instant,
     verdict: Arc<RuleVerdict>,
 }
 
@@ -46,7 +44,6 @@ struct PassedPull {
     manifest: Digest,
     rules: Arc<PullRules>,
     keys: u64,
-    at: Instant,
 }
 
 /// When the manifest of a tag or digest has passed the rules.
@@ -63,16 +60,16 @@ pub(crate) enum LastPass {
 /// The verdicts that were used last.
 #[derive(Debug)]
 pub(super) struct VerdictCache {
-    verdicts: Mutex<LruCache<VerdictKey, CachedVerdict>>,
+    verdicts: Mutex<ExpiringCache<VerdictKey, CachedVerdict>>,
     /// Tags and digests whose manifests were allowed.
-    passed: Mutex<LruCache<(RepositoryName, ManifestReference), PassedPull>>,
+    passed: Mutex<ExpiringCache<(RepositoryName, ManifestReference), PassedPull>>,
 }
 
 impl Default for VerdictCache {
     fn default() -> Self {
         Self {
-            verdicts: Mutex::new(LruCache::new(VERDICTS_MAX)),
-            passed: Mutex::new(LruCache::new(VERDICTS_MAX)),
+            verdicts: Mutex::new(ExpiringCache::new(VERDICTS_MAX)),
+            passed: Mutex::new(ExpiringCache::new(VERDICTS_MAX)),
         }
     }
 }
@@ -86,9 +83,7 @@ impl VerdictCache {
     ) -> Option<Arc<RuleVerdict>> {
         let mut verdicts = self.verdicts.lock();
         let known = verdicts.get(key)?;
-        let limit = if known.verdict.is_refused { REFUSED_FOR } else { ALLOWED_FOR };
-        let holds =
-            Arc::ptr_eq(&known.rules, rules) && known.keys == keys && known.found.elapsed() < limit;
+        let holds = Arc::ptr_eq(&known.rules, rules) && known.keys == keys;
         holds.then(|| Arc::clone(&known.verdict))
     }
 
@@ -99,8 +94,8 @@ impl VerdictCache {
         keys: u64,
         verdict: Arc<RuleVerdict>,
     ) {
-        let found = Instant::now();
-        self.verdicts.lock().put(key, CachedVerdict { rules, keys, found, verdict });
+        let life = if verdict.is_refused { REFUSED_FOR } else { ALLOWED_FOR };
+        self.verdicts.lock().insert(key, CachedVerdict { rules, keys, verdict }, life);
     }
 }
 
@@ -113,13 +108,12 @@ impl super::PullRuleJudge {
     ) -> LastPass {
         let (pull, keys) = ((repository.name.clone(), reference.clone()), keys(repository));
         let mut passed = self.verdicts.passed.lock();
-        let Some(last) = passed.get(&pull) else { return LastPass::Unknown };
+        let Some((last, age)) = passed.get_with_age(&pull) else { return LastPass::Unknown };
         let is_unchanged = Arc::ptr_eq(&last.rules, repository.rules) && last.keys == keys;
-        match last.at.elapsed() {
-            age if age < UNCHECKED_FOR && is_unchanged => LastPass::JustNow(last.manifest),
-            age if age < ALLOWED_FOR => LastPass::Recently,
-            _ => LastPass::Unknown,
+        if age < UNCHECKED_FOR && is_unchanged {
+            return LastPass::JustNow(last.manifest);
         }
+        LastPass::Recently
     }
 
     /// Notes that every client may pull the manifest of a tag or digest.
@@ -130,7 +124,8 @@ impl super::PullRuleJudge {
         manifest: Digest,
     ) {
         let (rules, keys) = (Arc::clone(repository.rules), keys(repository));
-        let pull = PassedPull { manifest, rules, keys, at: Instant::now() };
-        self.verdicts.passed.lock().put((repository.name.clone(), reference.clone()), pull);
+        let key = (repository.name.clone(), reference.clone());
+        let pull = PassedPull { manifest, rules, keys };
+        self.verdicts.passed.lock().insert(key, pull, ALLOWED_FOR);
     }
 }

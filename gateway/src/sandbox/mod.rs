@@ -35,12 +35,10 @@ pub(crate) use self::{
 };
 use crate::{
     Overlook, StorageOverview,
-    http::{
-        Gateway, GatewayOptions, GatewayServices, Health, ImageSignatureVerifier, RequestLogs,
-        SearchExtension,
-    },
+    http::{Gateway, GatewayOptions, GatewayServices, Health, RequestLogs, SearchExtension},
     pull_rules::PullRuleJudge,
     server::{DrainResult, HttpServer, ServerOptions},
+    signature_verifier::ImageSignatureVerifier,
 };
 
 /// The longest wait of a test for anything.

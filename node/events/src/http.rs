@@ -11,20 +11,16 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::{
     Client, Proxy, RequestBuilder, StatusCode,
     header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER},
-    redirect::Policy,
 };
 use url::Url;
 use zot_config::extensions::{EventCredentials, EventSink};
-use zot_runtime::loopback::is_this_host;
+use zot_http_client::{ProxyUse, client_builder};
 
 use crate::{
     BoxError, CloudEvent, CloudEventSink, OpenSinkError, SendError,
     event::{DATA_TYPE, SPEC_VERSION},
     tls,
 };
-
-/// The `User-Agent`.
-const USER_AGENT: &str = concat!("zot/", env!("CARGO_PKG_VERSION"));
 
 /// The most bytes of a response that are read, so that the connection can be used again.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
@@ -63,12 +59,7 @@ impl HttpSink {
         let address = address.ok_or(OpenSinkError::Address { expected: "http:// or https://" })?;
         let mut tls = tls::client(settings.tls.as_ref())?;
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // The credentials are for this address alone, so redirects are not followed.
-        let builder = Client::builder()
-            .tls_backend_preconfigured(tls)
-            .redirect(Policy::none())
-            .timeout(timeout)
-            .user_agent(USER_AGENT);
+        let builder = client_builder(tls, ProxyUse::towards(&address)).timeout(timeout);
         // As zot writes them: simple receivers look for `Ce-Type` only. HTTP/2 has lower case in
         // any case.
         let builder = builder.http1_title_case_headers();
@@ -79,8 +70,6 @@ impl HttpSink {
                     |_| OpenSinkError::Setting { key: "proxy", source: "it is not a URL".into() };
                 builder.proxy(Proxy::all(proxy.reveal()).map_err(malformed)?)
             }
-            // The proxy of the environment cannot reach this machine's loopback addresses.
-            None if is_this_host(&address) => builder.no_proxy(),
             None => builder,
         };
         let client = builder.build().map_err(unusable("address"))?;

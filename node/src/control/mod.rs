@@ -10,6 +10,7 @@
 mod backup;
 mod client;
 mod copies;
+mod error;
 mod execute;
 mod garbage;
 mod here;
@@ -36,8 +37,9 @@ pub use backup::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RegistryOrigin, RestoreRequest,
     RestoredRepository, back_up, list_backups, verify_backups,
 };
-pub use client::{ControlError, send_request};
+pub use client::send_request;
 pub use copies::{CopiedRepository, CopyResult, WaitingTag};
+pub use error::ControlError;
 pub(crate) use execute::ControlExecutor;
 pub use garbage::{CollectedRepository, PlannedContent};
 pub use here::{check_owners, create_stores};

@@ -1,20 +1,17 @@
 //! `zot retention`: retention decisions on request.
 
 use serde::{Deserialize, Serialize};
-use zot_contract::{CallContext, Catalog, PageRequest};
 use zot_oci::RepositoryName;
 use zot_runtime::telemetry::AUDITED;
-use zot_storage::{Engine, RetentionHold, TagDecision};
+use zot_storage::{RetentionHold, TagDecision};
 
 use super::{
     ControlProgress,
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
+use crate::repositories::all_repositories;
 use crate::stores::OpenedStore;
-
-/// Repositories listed at a time.
-const PAGE: usize = 1000;
 
 /// The decision about a tag, or about a manifest without tags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,19 +129,7 @@ impl ControlExecutor {
         match only {
             Some(name) if std::ptr::eq(self.node.store_of(name), store) => Ok(vec![name.clone()]),
             Some(_) => Ok(Vec::new()),
-            None => repositories(&store.engine).await,
-        }
-    }
-}
-
-async fn repositories(engine: &Engine) -> Result<Vec<RepositoryName>, BoxError> {
-    let (mut names, mut request) = (Vec::new(), PageRequest::first(PAGE));
-    loop {
-        let page = engine.list_repositories(&CallContext::internal(), &request).await?;
-        names.extend(page.entries);
-        match (page.more, names.last()) {
-            (true, Some(last)) => request = PageRequest::after(last.as_str(), PAGE),
-            _ => return Ok(names),
+            None => Ok(all_repositories(&store.engine).await?),
         }
     }
 }

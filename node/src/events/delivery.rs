@@ -25,12 +25,13 @@ use zot_events::SendError;
 use zot_oci::RepositoryName;
 use zot_runtime::{schedule::BoxError, telemetry::chain};
 use zot_storage::{ContentStore, Event, EventPlace};
+use zot_timing::ExponentialBackoff;
 
 use super::{EventReceiver, message, metrics};
 
-/// The pause after a failed round. It doubles with each further one, up to the longest.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pauses after failed rounds.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// The pause after a round that sent something, in which further events accumulate.
 const PAUSE_TO_GATHER: Duration = Duration::from_millis(200);
@@ -84,13 +85,13 @@ impl EventDelivery {
     /// Sends events until the future is dropped.
     pub(super) async fn run(self) {
         let Some(mut written) = self.content.new_event_signal() else { return };
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         loop {
             self.receiver.ready().await;
             written.mark_unchanged();
             let (sent, outcome) = self.round().await;
             if sent > 0 {
-                pause = PAUSE_MIN;
+                backoff.reset();
             }
             match outcome {
                 Ok(()) => {
@@ -106,6 +107,7 @@ impl EventDelivery {
                 }
                 Err(_) if self.receiver.is_gone() => {}
                 Err(error) => {
+                    let pause = backoff.next_pause();
                     if !self.receiver.is_failing.swap(true, Relaxed) {
                         let (sink, error) = (&self.receiver.place, chain(error.as_ref()));
                         let retry_in = pause.max(self.receiver.pause());
@@ -120,7 +122,6 @@ impl EventDelivery {
                         // The sink may take those of other repositories.
                         timeout(rest, written.changed()).await.ok();
                     }
-                    pause = (pause * 2).min(PAUSE_MAX);
                 }
             }
         }

@@ -2,7 +2,6 @@
 //! second, so the log is rate-limited.
 
 use std::{
-    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -10,6 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use zot_cluster::{CallerKnows, UntrustedCaller};
+use zot_timing::ExpiringCache;
 
 /// The least time between two log lines about refused calls.
 const REFUSALS_LOGGED_EVERY: Duration = Duration::from_secs(60);
@@ -19,10 +19,15 @@ const OLD_SECRETS_LOGGED_EVERY: Duration = Duration::from_secs(3600);
 const HOSTS_MAX: usize = 1024;
 
 /// The callers that were logged lately.
-#[derive(Default)]
 pub(super) struct CallerLog {
     refused: Mutex<Option<Instant>>,
-    outdated: Mutex<BTreeMap<IpAddr, Instant>>,
+    outdated: Mutex<ExpiringCache<IpAddr, ()>>,
+}
+
+impl Default for CallerLog {
+    fn default() -> Self {
+        Self { refused: Mutex::default(), outdated: Mutex::new(ExpiringCache::new(HOSTS_MAX)) }
+    }
 }
 
 impl CallerLog {
@@ -43,9 +48,7 @@ impl CallerLog {
     }
 
     fn is_due(&self, host: IpAddr) -> bool {
-        let mut outdated = self.outdated.lock();
-        outdated.retain(|_, logged| logged.elapsed() < OLD_SECRETS_LOGGED_EVERY);
-        outdated.len() < HOSTS_MAX && outdated.insert(host, Instant::now()).is_none()
+        self.outdated.lock().insert_if_room(host, (), OLD_SECRETS_LOGGED_EVERY)
     }
 
     fn refuse(&self, caller: Option<SocketAddr>, why: UntrustedCaller) {

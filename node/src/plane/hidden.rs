@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use zot_cluster::{NodeId, RepositoryPlacement};
-use zot_contract::{CallContext, PAGE_ENTRIES_MAX, PageRequest, Registry, Result};
+use zot_contract::{Registry, Result};
 use zot_oci::RepositoryName;
 use zot_runtime::telemetry::chain;
+
+use crate::repositories::all_repositories;
 
 /// The most repositories that the log names.
 const NAMED_MAX: usize = 10;
@@ -49,21 +51,9 @@ async fn hidden(
     node: NodeId,
     placement: &RepositoryPlacement,
 ) -> Result<Vec<RepositoryName>> {
-    let (mut hidden, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-    loop {
-        let page = registry.list_repositories(&CallContext::internal(), &request).await?;
-        let last =
-            page.entries.last().map(|last| PageRequest::after(last.as_str(), PAGE_ENTRIES_MAX));
-        hidden.extend(
-            page.entries
-                .into_iter()
-                .filter(|name| placement.owner(name).is_some_and(|owner| owner.id != node)),
-        );
-        match last.filter(|_| page.more) {
-            Some(next) => request = next,
-            None => return Ok(hidden),
-        }
-    }
+    let mut names = all_repositories(registry).await?;
+    names.retain(|name| placement.owner(name).is_some_and(|owner| owner.id != node));
+    Ok(names)
 }
 
 #[cfg(test)]

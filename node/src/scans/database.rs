@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use zot_runtime::telemetry::chain;
+use zot_timing::ExponentialBackoff;
 
 use super::ImageScanner;
 
@@ -16,7 +17,7 @@ pub(super) struct VulnerabilityDatabase {
     /// Its version, if there is one.
     pub(super) version: Option<String>,
     pub(super) next_update: Instant,
-    pause_after_failure: Duration,
+    backoff: ExponentialBackoff,
 }
 
 impl VulnerabilityDatabase {
@@ -25,7 +26,7 @@ impl VulnerabilityDatabase {
         Self {
             version: scans.scanner.database().await,
             next_update: Instant::now(),
-            pause_after_failure: UPDATE_AGAIN,
+            backoff: ExponentialBackoff::new(UPDATE_AGAIN, scans.update_every),
         }
     }
 
@@ -33,14 +34,12 @@ impl VulnerabilityDatabase {
     pub(super) async fn update(&mut self, scans: &ImageScanner) -> bool {
         let pause = match scans.update().await {
             Ok(()) => {
-                self.pause_after_failure = UPDATE_AGAIN;
+                self.backoff.reset();
                 scans.update_every
             }
             Err(error) => {
                 tracing::warn!(error = %chain(&*error), "could not update the vulnerability database, trying again");
-                let pause = self.pause_after_failure.min(scans.update_every);
-                self.pause_after_failure = pause * 2;
-                pause
+                self.backoff.next_pause()
             }
         };
         self.next_update = Instant::now() + pause;

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
+use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{Error, Result};
 
 /// The most attempts. They take some seconds in all; after that, the client is told to retry later.
 const ATTEMPTS_MAX: u32 = 32;
 
-/// The longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The pauses between attempts.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(4), Duration::from_millis(250));
 
 /// When a client should retry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -38,9 +39,7 @@ impl ConflictRetries {
         }
         // The other change of the first collision is done already.
         if self.made > 1 {
-            let most = PAUSE_MAX.min(Duration::from_millis(1) * (1 << self.made.min(8)));
-            let share = (Uuid::new_v4().as_u64_pair().0 >> 40) as u32;
-            tokio::time::sleep(most * (share >> 8) / (1 << 16)).await;
+            tokio::time::sleep(jitter(BACKOFF.pause(self.made - 2))).await;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, time::Duration};
 
 use zot_contract::{BoxError, OutOfReach};
 
-use crate::writers::WriterConflict;
+use crate::writers::conflict::WriterConflict;
 
 /// When a client should try again after a storage failure.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

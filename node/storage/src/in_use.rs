@@ -13,9 +13,8 @@ use zot_macros::boxed;
 
 use crate::{
     ContentStore, Result,
-    cleanup::SWEEP,
     error::chain,
-    metadata::{RowCondition, RowKey, Transaction, rows::ProgressRow},
+    metadata::{RowCondition, RowKey, Transaction, format::SWEEP, rows::ProgressRow},
 };
 
 /// The pause between two syncs of content that is not durable when it is committed.

@@ -51,11 +51,12 @@ pub mod testing {
     };
 }
 
+pub use blobs::StoredFile;
 pub use cleanup::{
     CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, GarbageCollector, ImageTimes,
     KnownTimes, ListedBytes, PlannedRemoval, RETENTION, RemovalReason, RetentionDecision,
-    RetentionHold, RetentionResult, RetentionRules, RulesInForce, StoredFile, SweepResult,
-    TagDecision, TrimmedCopies, UnreferencedBytes, UntaggedRules, rules_id,
+    RetentionHold, RetentionResult, RetentionRules, RulesInForce, SweepResult, TagDecision,
+    TrimmedCopies, UnreferencedBytes, UntaggedRules, rules_id,
 };
 pub use content::{ContentStore, CooldownRecord, NewWait};
 pub use engine::{

@@ -5,10 +5,9 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use prost::Message as _;
 use zot_macros::boxed;
 
 use crate::{
@@ -20,17 +19,14 @@ use crate::{
     layouts::{FilesystemLayouts, LayoutStore},
     lock::DirectoryLock,
     metadata::{
-        MetadataStore, RowCondition, RowKey, Transaction,
-        format::UpgradingMetadata,
+        MetadataStore, RowKey,
+        format::{UpgradingMetadata, forget_pulls, is_complete},
         redb::{RedbMetadata, keep_users},
-        rows::SchemaRow,
         watched::{ChangeWatchers, WatchedMetadata},
     },
     projection::Projector,
     rebuild::{RebuildWriter, rebuild, show},
     sessions::{FilesystemSessions, UploadSessionStore},
-    stores::is_complete,
-    wall::unix_ms,
 };
 
 /// How old the last change of the metadata can be while a process uses it: a garbage collection
@@ -128,18 +124,6 @@ impl LocalEngine {
 fn was_off(metadata: &Path) -> bool {
     let changed = fs::metadata(metadata).and_then(|file| file.modified());
     changed.is_ok_and(|changed| changed.elapsed().is_ok_and(|age| age > UNCHANGED_MAX))
-}
-
-/// Notes that earlier pulls do not show when an image was last used, because another tool served
-/// the directory meanwhile, or none did. Otherwise, retention would remove images that clients pull
-/// every day.
-pub(crate) async fn forget_pulls(metadata: &dyn MetadataStore) -> Result<()> {
-    let Some(row) = metadata.get(&RowKey::Schema).await? else { return Ok(()) };
-    let schema =
-        SchemaRow { pulls_since_unix_ms: unix_ms(SystemTime::now()), ..row.read(&RowKey::Schema)? };
-    let mut transaction = Transaction::new();
-    transaction.put(RowKey::Schema, RowCondition::Version(row.version), schema.encode_to_vec());
-    metadata.commit(transaction).await.map(drop)
 }
 
 fn lock(layout: &StoragePaths) -> Result<DirectoryLock> {

@@ -11,12 +11,12 @@ use uuid::Uuid;
 use zot_macros::boxed;
 
 use crate::{
-    Engine, Error, Progress, RebuildResult, Result,
+    Engine, Progress, RebuildResult, Result,
     blobs::BlobStore,
     layouts::LayoutStore,
     metadata::{
-        CommitOutcome, MetadataStore, Row, RowCondition, RowKey, Transaction,
-        format::{FormatCheck, SCHEMA_WITH_BLAKE3, UpgradingMetadata},
+        CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction,
+        format::{FormatCheck, UpgradingMetadata, is_complete},
         rows::SchemaRow,
         watched::{ChangeWatchers, WatchedMetadata},
     },
@@ -134,17 +134,6 @@ async fn try_claim(
     }
     let stored = metadata.get(&RowKey::Schema).await?.filter(|row| row.value == value);
     Ok(stored.map(|row| RebuildClaim { value, version: row.version }))
-}
-
-/// Whether a store with this schema row is complete. Fails if a newer release wrote it.
-pub(crate) fn is_complete(row: &Row) -> Result<bool> {
-    let SchemaRow { version, filler, .. } = row.read(&RowKey::Schema)?;
-    if version > SCHEMA_WITH_BLAKE3 {
-        return Err(Error::metadata("read")(format!(
-            "a newer release wrote it: its schema has version {version}, this release reads up to {SCHEMA_WITH_BLAKE3}"
-        )));
-    }
-    Ok(filler.is_empty())
 }
 
 impl std::fmt::Debug for SharedStores {

@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use zot_oci::{Descriptor, Digest, InvalidManifest, ManifestReference, RepositoryName, Tag};
 
-use crate::{UploadId, UserName, users::USER_RECORD_BYTES_MAX};
+use crate::{UploadId, UserName};
+
+/// The largest record of a user, in bytes as [`size_bytes`](crate::UserRecord::size_bytes) counts them. Every store
+/// has room for such a row.
+pub const USER_RECORD_BYTES_MAX: usize = 256 << 10;
 
 /// An error of any kind, boxed.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -33,10 +33,13 @@ mod images;
 mod manifests;
 #[cfg(any(test, feature = "testing"))]
 mod memory;
+mod paging;
 mod piece;
 #[cfg(any(test, feature = "testing"))]
 pub mod suite;
+mod upload_id;
 mod uploads;
+mod user_name;
 mod users;
 
 pub use blob_url::{BlobUrl, InvalidBlobUrl};
@@ -48,7 +51,7 @@ pub use context::{
     CallContext, CallRouting, CallSubject, ClientRequest, InvalidTraceParent, LastUploadWrite,
     OperationAttempt, OperationId, RequestId, SealedClaim, TraceParent,
 };
-pub use error::{BoxError, OutOfReach, RegistryError, Result};
+pub use error::{BoxError, OutOfReach, RegistryError, Result, USER_RECORD_BYTES_MAX};
 pub use images::{
     DESCRIBED_BYTES_MAX, DESCRIBED_INDEXES_MAX, DESCRIBED_MAX, DESCRIBED_REFERRERS_MAX,
     DESCRIPTIONS_BYTES_MAX, DescribedImage, PAST_TAGS_MAX, PastTag, TaggedImage,
@@ -60,12 +63,14 @@ pub use manifests::{
 };
 #[cfg(any(test, feature = "testing"))]
 pub use memory::MemoryRegistry;
+pub use paging::{PageEntry, list_all, list_pages};
 pub use piece::{
     BlobPiece, FilePart, GrowingFile, GrowingFileError, GrowingFileReader, HELD_BYTES_MAX,
     KernelBytes, PipePart, PipePool, in_memory,
 };
-pub use uploads::{UploadChunk, UploadId, UploadStatus};
+pub use upload_id::UploadId;
+pub use uploads::{UploadChunk, UploadStatus};
+pub use user_name::{InvalidUserName, USER_NAME_BYTES_MAX, UserName};
 pub use users::{
-    ApiKey, FoundUser, GatewayValue, InvalidUserName, SessionMark, TrustedKey, USER_NAME_BYTES_MAX,
-    USER_RECORD_BYTES_MAX, UserName, UserRecord, UserRevision,
+    ApiKey, FoundUser, GatewayValue, SessionMark, TrustedKey, UserRecord, UserRevision,
 };

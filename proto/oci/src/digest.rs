@@ -111,18 +111,6 @@ impl Digest {
         Self { algorithm, value }
     }
 
-    /// Returns the digest of `bytes`.
-    pub fn of(algorithm: DigestAlgorithm, bytes: &[u8]) -> Self {
-        let mut hasher = crate::DigestHasher::new(algorithm);
-        hasher.update(bytes);
-        hasher.finish()
-    }
-
-    /// Returns the SHA-256 digest of `bytes`.
-    pub fn sha256(bytes: &[u8]) -> Self {
-        Self::of(DigestAlgorithm::Sha256, bytes)
-    }
-
     /// Returns the algorithm.
     pub fn algorithm(&self) -> DigestAlgorithm {
         self.algorithm

@@ -1,107 +1,16 @@
-//! The clock that signs AWS requests. It corrects the skew between this machine and the service.
-//!
-//! AWS refuses signatures that are more than a quarter of an hour off (DynamoDB: five minutes).
-//! Without the correction, a machine with a wrong clock could not use AWS.
+//! Lets the SDK sign requests with a corrected clock.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicI64, Ordering},
-    },
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::SystemTime;
 
 use aws_smithy_async::time::TimeSource;
-use aws_smithy_types::date_time::{DateTime, Format};
+use zot_http_client::SigningClock;
 
-/// The smallest difference that is corrected, in seconds. A smaller one is not the reason of a
-/// refusal.
-const APART_SECONDS_MIN: i64 = 60;
+/// A signing clock as the SDK's source of time.
+#[derive(Debug)]
+pub struct SdkClock(pub SigningClock);
 
-/// A clock that can be corrected. Clones share the correction.
-#[derive(Debug, Clone)]
-pub struct SigningClock {
-    service: &'static str,
-    /// How many seconds it is ahead of this machine's clock.
-    ahead_seconds: Arc<AtomicI64>,
-}
-
-impl SigningClock {
-    /// Creates the clock for requests to a service.
-    #[must_use]
-    pub fn of(service: &'static str) -> Self {
-        Self { service, ahead_seconds: Arc::default() }
-    }
-
-    /// Returns how many seconds it is ahead of this machine's clock.
-    #[must_use]
-    pub fn ahead_seconds(&self) -> i64 {
-        self.ahead_seconds.load(Ordering::Relaxed)
-    }
-
-    /// Corrects the clock by the `Date` of a refusal. `ahead` is its value when the request was
-    /// signed. Returns whether to sign the request again.
-    #[must_use]
-    pub fn put_right(&self, date: &str, ahead: i64) -> bool {
-        let Ok(theirs) = DateTime::from_str(date, Format::HttpDate) else { return false };
-        let ours = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let right = theirs.secs() - ours.cast_signed();
-        if (right - self.ahead_seconds()).abs() >= APART_SECONDS_MIN {
-            let service = self.service;
-            tracing::warn!(
-                service,
-                ahead_seconds = right,
-                "clock skew between {service} and this machine: signing requests with the time of {service}"
-            );
-            self.ahead_seconds.store(right, Ordering::Relaxed);
-        }
-        (right - ahead).abs() >= APART_SECONDS_MIN
-    }
-}
-
-impl TimeSource for SigningClock {
+impl TimeSource for SdkClock {
     fn now(&self) -> SystemTime {
-        let (now, ahead) = (SystemTime::now(), self.ahead_seconds());
-        let apart = Duration::from_secs(ahead.unsigned_abs());
-        let there = if ahead < 0 { now.checked_sub(apart) } else { now.checked_add(apart) };
-        there.unwrap_or(now)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn date(seconds_ahead: i64) -> String {
-        let now = DateTime::from(SystemTime::now());
-        DateTime::from_secs(now.secs() + seconds_ahead).fmt(Format::HttpDate).unwrap()
-    }
-
-    fn ahead(clock: &SigningClock) -> i64 {
-        DateTime::from(clock.now()).secs() - DateTime::from(SystemTime::now()).secs()
-    }
-
-    #[test]
-    fn a_clock_that_is_far_off_is_put_right_and_back_again() {
-        let clock = SigningClock::of("a service");
-        for far in [3600, -3600, 0] {
-            let before = clock.ahead_seconds();
-            assert!(clock.put_right(&date(far), before), "{far}");
-            assert!(clock.put_right(&date(far), before), "{far}: for all that were signed before");
-            assert!(
-                !clock.put_right(&date(far), clock.ahead_seconds()),
-                "{far}: nothing is gained by asking again"
-            );
-            assert!((ahead(&clock) - far).abs() <= 2, "{far}: {}", ahead(&clock));
-        }
-    }
-
-    #[test]
-    fn small_differences_and_what_is_no_time_change_nothing() {
-        let clock = SigningClock::of("a service");
-        for date in [date(20), date(-20), String::new(), "yesterday".to_owned()] {
-            assert!(!clock.put_right(&date, 0), "{date}");
-        }
-        assert!(ahead(&clock).abs() <= 1);
+        self.0.now()
     }
 }

@@ -1,8 +1,6 @@
 //! The HTTP client below the SDK. It uses the proxies in `HTTPS_PROXY`, `HTTP_PROXY` and
 //! `NO_PROXY`.
 
-use std::net::{IpAddr, Ipv6Addr};
-
 use aws_smithy_http_client::{
     Builder, Connector,
     proxy::ProxyConfig,
@@ -21,24 +19,7 @@ use aws_smithy_runtime_api::{
 };
 use aws_smithy_types::config_bag::ConfigBag;
 use http::{Uri, uri::Scheme};
-
-/// The network in which machines at AWS reach their metadata and credentials by IPv6.
-const METADATA_NETWORK: [u16; 2] = [0xfd00, 0x0ec2];
-
-/// Returns whether a host is this machine, or provides it with metadata and credentials. Requests
-/// to it use no proxy: a proxy cannot reach it, and must not see the credentials.
-#[must_use]
-pub fn is_near(host: &str) -> bool {
-    match host.trim_matches(['[', ']']).parse() {
-        Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
-        Ok(IpAddr::V6(address)) => {
-            address == Ipv6Addr::LOCALHOST
-                || address.is_unicast_link_local()
-                || address.segments().starts_with(&METADATA_NETWORK)
-        }
-        Err(_) => host.eq_ignore_ascii_case("localhost"),
-    }
-}
+use zot_http_client::is_near;
 
 /// Creates a client for services of AWS and for the sources of this machine's credentials.
 #[must_use]
@@ -114,35 +95,5 @@ struct OnWays {
 impl HttpConnector for OnWays {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
         self.ways.to(request.uri()).http_connector(&self.settings, &self.components).call(request)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_gives_credentials_is_near_and_services_are_not() {
-        for host in [
-            "127.0.0.1",
-            "localhost",
-            "[::1]",
-            "169.254.169.254",
-            "169.254.170.2",
-            "169.254.170.23",
-            "[fd00:ec2::254]",
-            "[fe80::1]",
-        ] {
-            assert!(is_near(host), "{host}");
-        }
-        for host in [
-            "s3.eu-west-1.amazonaws.com",
-            "10.0.0.1",
-            "192.168.1.1",
-            "[fd00::1]",
-            "localhost.example",
-        ] {
-            assert!(!is_near(host), "{host}");
-        }
     }
 }

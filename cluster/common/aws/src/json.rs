@@ -7,15 +7,15 @@ use aws_sigv4::{
     http_request::{SignableBody, SignableRequest, SigningSettings, sign},
     sign::v4,
 };
-use aws_smithy_async::time::TimeSource as _;
 use aws_smithy_runtime_api::{box_error::BoxError, client::identity::Identity};
 use aws_types::service_config::ServiceConfigKey;
 use http::{
     HeaderMap, Request,
     header::{CONTENT_TYPE, DATE},
 };
+use zot_http_client::SigningClock;
 
-use crate::{SigningClock, http_client};
+use crate::http_client;
 
 /// Returns the domain of Amazon's services in a region.
 #[must_use]

@@ -61,3 +61,8 @@ impl fmt::Display for KeyPath {
         f.write_str(if self.0.is_empty() { "(root)" } else { &self.0 })
     }
 }
+
+/// The form in which keys are compared: lower case.
+pub(crate) fn fold(key: &str) -> String {
+    key.to_lowercase()
+}

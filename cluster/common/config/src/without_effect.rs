@@ -3,10 +3,9 @@
 use serde_json::Value;
 
 use crate::Config;
-use crate::key_path::KeyPath;
+use crate::key_path::{KeyPath, fold};
 use crate::report::ConfigReport;
 use crate::setting::boolean;
-use crate::setting::section::fold;
 
 /// The values of a key that turn its feature on.
 #[derive(Clone, Copy)]

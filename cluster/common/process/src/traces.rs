@@ -20,14 +20,14 @@ use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{Sampler, SdkTracerProvider, SpanData},
 };
-use reqwest::{Url, redirect::Policy};
+use reqwest::Url;
 use tokio::runtime::Handle;
 use zot_config::{
     Config, ConfigWarning, KeyPath, ServerProgram,
     extensions::{TraceCollector, TracesProtocol},
 };
+use zot_http_client::{ProxyUse, client_builder};
 use zot_runtime::{
-    loopback::is_this_host,
     telemetry::chain,
     tls::{TrustedCertificates, with_certificate},
 };
@@ -155,10 +155,6 @@ impl TraceHttpClient {
             (builder, Some((certificate, key))) => with_certificate(builder, certificate, key)?,
             (builder, None) => builder.with_no_client_auth(),
         };
-        let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .redirect(Policy::none())
-            .timeout(collector.timeout);
         let url = collector
             .endpoint
             .as_deref()
@@ -171,10 +167,9 @@ impl TraceHttpClient {
                 "the collector URL must begin with http:// or https://"
             );
         }
-        // The proxy of the environment cannot reach this machine's loopback addresses.
-        if url.is_none_or(|url| is_this_host(&url)) {
-            builder = builder.no_proxy();
-        }
+        // The default collector is on this machine.
+        let proxy = url.as_ref().map_or(ProxyUse::Direct, ProxyUse::towards);
+        let builder = client_builder(tls, proxy).timeout(collector.timeout);
         Ok(Self { client: builder.build()?, runtime: Handle::current() })
     }
 }

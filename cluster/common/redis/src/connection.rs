@@ -18,9 +18,9 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use zot_config::redis::RedisConfig;
 use zot_metrics::MeasuredStore;
+use zot_timing::jitter;
 
 use crate::{
-    backoff,
     dialer::RedisDialer,
     error::{RedisCommandError, RedisOpenError, Result, breaks},
     key::{DEFAULT_KEY_PREFIX, RedisKey, RedisKeyGroup},
@@ -280,8 +280,8 @@ impl SharedRedisConnection {
                 Ok((link, state.generation))
             }
             Err(error) => {
+                let rest = jitter(self.limits.backoff.pause(state.failures));
                 state.failures = state.failures.saturating_add(1);
-                let rest = backoff::pause(&self.limits, state.failures, backoff::chance());
                 state.resting = Some((Instant::now() + rest, error.clone()));
                 Err(error)
             }

@@ -7,7 +7,6 @@
 //! Redis may lose acknowledged writes when a replica takes over or the server restarts empty. Store
 //! only data that may be lost or that something else can restore.
 
-mod backoff;
 mod connection;
 mod dialer;
 mod error;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use zot_config::redis::RedisConfig;
+use zot_timing::ExponentialBackoff;
 
 /// The time to connect, for all servers of a list together, unless `dial_timeout` sets it.
 const DIAL: Duration = Duration::from_secs(2);
@@ -24,10 +25,8 @@ pub(crate) struct RedisLimits {
     pub(crate) answer: Duration,
     /// The most attempts of a command.
     pub(crate) attempts: u32,
-    /// The first pause after a failed attempt to connect.
-    pub(crate) pause_min: Duration,
-    /// The longest pause after a failed attempt to connect.
-    pub(crate) pause_max: Duration,
+    /// The pauses after failed attempts to connect.
+    pub(crate) backoff: ExponentialBackoff,
 }
 
 impl RedisLimits {
@@ -35,14 +34,12 @@ impl RedisLimits {
         let set = |time: Option<Duration>| time.filter(|time| !time.is_zero());
         let answer = set(settings.read_timeout).max(set(settings.write_timeout)).unwrap_or(ANSWER);
         let pause_min = set(settings.min_retry_backoff).unwrap_or(PAUSE_MIN).min(TIMEOUT_MAX);
+        let pause_max = set(settings.max_retry_backoff).unwrap_or(PAUSE_MAX);
         Self {
             dial: set(settings.dial_timeout).unwrap_or(DIAL).min(TIMEOUT_MAX),
             answer: answer.min(TIMEOUT_MAX),
             attempts: if settings.max_retries.is_some_and(|retries| retries < 0) { 1 } else { 2 },
-            pause_min,
-            pause_max: set(settings.max_retry_backoff)
-                .unwrap_or(PAUSE_MAX)
-                .clamp(pause_min, TIMEOUT_MAX),
+            backoff: ExponentialBackoff::new(pause_min, pause_max.clamp(pause_min, TIMEOUT_MAX)),
         }
     }
 
@@ -78,6 +75,13 @@ mod tests {
     }
 
     #[test]
+    fn pauses_double_up_to_the_limit() {
+        let backoff = RedisLimits::of(&RedisConfig::default()).backoff;
+        let pauses = [0, 1, 2, 3, 50, u32::MAX].map(|earlier| backoff.pause(earlier).as_millis());
+        assert_eq!(pauses, [20, 40, 80, 160, 1000, 1000]);
+    }
+
+    #[test]
     fn nothing_takes_for_ever() {
         let long = Some(Duration::from_secs(3600));
         let limits = RedisLimits::of(&RedisConfig {
@@ -87,7 +91,7 @@ mod tests {
             ..RedisConfig::default()
         });
         assert_eq!(
-            [limits.dial, limits.answer, limits.pause_min, limits.pause_max],
+            [limits.dial, limits.answer, limits.backoff.pause(0), limits.backoff.longest()],
             [TIMEOUT_MAX; 4]
         );
     }

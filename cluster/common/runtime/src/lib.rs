@@ -6,7 +6,6 @@ pub mod file_watch;
 pub mod fingerprint;
 pub mod listening;
 pub mod lookup;
-pub mod loopback;
 pub mod progress;
 pub mod schedule;
 pub mod shutdown;

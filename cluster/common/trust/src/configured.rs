@@ -1,10 +1,6 @@
 //! The verifier and the signers that a configuration names.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{fs, io, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
 use zot_config::{Config, http::pull_rules::PullRules};
@@ -16,7 +12,8 @@ use zot_runtime::{
 
 use crate::{
     InvalidTrustedRoot, KeylessSigner, SignatureVerifier, SigningTool, SigstoreRoots,
-    WantedProvenance, WantedSigner, keyring::SignatureKeyring,
+    WantedProvenance, WantedSigner,
+    keyring::{SignatureKeyring, TrustedRootFile},
 };
 
 /// The file of `extensions.trust.trustedRoot` cannot be used.
@@ -28,13 +25,6 @@ pub enum TrustedRootError {
     /// It has no CAs and logs.
     #[error(transparent)]
     Invalid(#[from] InvalidTrustedRoot),
-}
-
-/// The file of `extensions.trust.trustedRoot`, which is reloaded when it changes.
-#[derive(Debug)]
-pub(crate) struct TrustedRootFile {
-    path: PathBuf,
-    changes: Arc<FileWatch>,
 }
 
 fn trusted_root_path(config: &Config) -> Option<&Path> {

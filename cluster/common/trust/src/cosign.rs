@@ -7,7 +7,11 @@ use serde_json::Value;
 use x509_parser::{pem::Pem, prelude::FromDer as _, x509::SubjectPublicKeyInfo};
 use zot_oci::Digest;
 
-use crate::{InvalidTrustedKey, public_key::PublicKey, statement::DsseEnvelope};
+use crate::{
+    InvalidTrustedKey,
+    public_key::PublicKey,
+    statement::{DsseEnvelope, SIGNED_BYTES_MAX},
+};
 
 /// The media type of a payload, and the annotation of its layer that has the signature.
 pub(crate) const PAYLOAD: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
@@ -16,9 +20,6 @@ pub(crate) const SIGNATURE: &str = "dev.cosignproject.cosign/signature";
 /// The media type of a bundle.
 pub(crate) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 
-/// The maximum number of bytes that a signature can be about. cosign signs a few hundred, and each
-/// trusted key is tried with several hashes of them.
-pub(crate) const SIGNED_BYTES_MAX: usize = 64 << 10;
 
 /// A key that an administrator has uploaded.
 #[derive(Debug, Clone)]

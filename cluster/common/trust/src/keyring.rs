@@ -3,6 +3,7 @@
 use std::{
     collections::hash_map::DefaultHasher,
     hash::{Hash, Hasher},
+    path::PathBuf,
     sync::Arc,
 };
 
@@ -13,6 +14,7 @@ use x509_parser::{
 };
 use zot_contract::TrustedKey;
 use zot_oci::Digest;
+use zot_runtime::file_watch::FileWatch;
 
 use crate::{
     InvalidTrustedKey, SignatureRejection, SignerVerdict, SigstoreRoots, TrustStore, TrustedSigner,
@@ -24,6 +26,13 @@ use crate::{
 
 /// The length of a line in PEM.
 const PEM_LINE: usize = 64;
+
+/// The file of `extensions.trust.trustedRoot`, which is reloaded when it changes.
+#[derive(Debug)]
+pub(crate) struct TrustedRootFile {
+    pub(crate) path: PathBuf,
+    pub(crate) changes: Arc<FileWatch>,
+}
 
 /// Everything that administrators have uploaded, and the trusted root.
 #[derive(Debug, Clone, Default)]

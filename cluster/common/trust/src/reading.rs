@@ -1,9 +1,9 @@
 //! Reads signatures from a registry.
 
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use zot_contract::{
     CallContext, DESCRIBED_REFERRERS_MAX, DescribedImage, PAGE_ENTRIES_MAX, PageRequest, Registry,
-    RegistryError, Result, described_referrer,
+    RegistryError, Result, described_referrer, list_pages,
 };
 use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
@@ -61,18 +61,15 @@ pub async fn with_all_signatures(
     image: &Digest,
     mut referrers: Vec<Descriptor>,
 ) -> Result<Vec<Descriptor>> {
-    let mut last = referrers
-        .last()
-        .filter(|_| referrers.len() >= DESCRIBED_REFERRERS_MAX)
-        .map(|last| last.digest);
-    for _ in 0..PAGES_MAX {
-        let room = (DESCRIBED_REFERRERS_MAX + ADDED_MAX).saturating_sub(referrers.len());
-        let Some(after) = last.filter(|_| room > 0) else { break };
-        let request = PageRequest { after: Some(after), ..PageRequest::first(PAGE_ENTRIES_MAX) };
-        let page = registry.list_referrers(cx, repository, image, &request).await?;
-        last = page.entries.last().filter(|_| page.more).map(|last| last.digest);
-        let signatures =
-            page.entries.into_iter().filter(|referrer| SigningTool::of(referrer).is_some());
+    let last = referrers.last().filter(|_| referrers.len() >= DESCRIBED_REFERRERS_MAX);
+    let Some(after) = last.map(|last| last.digest) else { return Ok(referrers) };
+    let first = PageRequest { after: Some(after), ..PageRequest::first(PAGE_ENTRIES_MAX) };
+    let fetch = |page| async move { registry.list_referrers(cx, repository, image, &page).await };
+    let mut pages = list_pages(first, fetch).take(PAGES_MAX);
+    while let room @ 1.. = (DESCRIBED_REFERRERS_MAX + ADDED_MAX).saturating_sub(referrers.len())
+        && let Some(page) = pages.try_next().await?
+    {
+        let signatures = page.into_iter().filter(|referrer| SigningTool::of(referrer).is_some());
         referrers.extend(signatures.take(room).map(described_referrer));
     }
     Ok(referrers)

@@ -8,7 +8,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use zot_oci::Digest;
 
-use crate::{cosign::SIGNED_BYTES_MAX, provenance::Provenance};
+use crate::provenance::Provenance;
+
+/// The maximum number of bytes that a signature can be about. cosign signs a few hundred, and each
+/// trusted key is tried with several hashes of them.
+pub(crate) const SIGNED_BYTES_MAX: usize = 64 << 10;
 
 /// The media type of an envelope that is no part of a bundle.
 pub(crate) const ENVELOPE: &str = "application/vnd.dsse.envelope.v1+json";

@@ -16,8 +16,7 @@ use zot_oci::{Descriptor, Digest, Manifest, ReferrerKind, RepositoryName};
 
 use crate::{
     SignatureRejection, SignerVerdict, SigningTool, TrustedSigner, WantedSigner,
-    configured::TrustedRootFile,
-    keyring::SignatureKeyring,
+    keyring::{SignatureKeyring, TrustedRootFile},
     provenance::TYPES,
     reading::{SignedRepository, TaggedContent, VerifiedSignatures, with_all_signatures},
 };

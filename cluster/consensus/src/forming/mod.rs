@@ -10,17 +10,18 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::future::join_all;
 use tokio::time::sleep;
 use zot_cluster::{ClusterId, MemberStorage, NodeId};
+use zot_timing::{ExponentialBackoff, jitter_by};
 
 use crate::{
-    consensus::ClusterParticipation,
     error::{ConsensusError, NodeContact, do_not},
-    node::ConsensusNode,
+    node::{ClusterParticipation, ConsensusNode},
     raft::{ExpectedProofs, RaftPeer},
     wire::{ConsensusRequest, ConsensusResponse, NodeDescription},
 };
 
-/// The first and the longest pause between two attempts.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// The pauses between attempts.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// The responses of the configured nodes with their addresses, in the order of the configuration.
 pub(crate) type Seeds = Vec<(String, Result<NodeDescription, ConsensusError>)>;
@@ -39,7 +40,7 @@ enum FormingStep {
 impl ConsensusNode {
     /// Tries until this node is in a cluster.
     pub(crate) async fn find_cluster(self: Arc<Self>) {
-        let (mut pause, longest) = PAUSES;
+        let mut backoff = BACKOFF;
         while !self.is_in() {
             let reason = match self.next_step().await {
                 FormingStep::Join(addresses) => self.request_join(addresses).await,
@@ -47,8 +48,7 @@ impl ConsensusNode {
                 FormingStep::Wait(reason) => reason,
             };
             self.wait_for(reason);
-            sleep(pause.mul_f64(0.5 + self.random.fraction() / 2.0)).await;
-            pause = (pause * 2).min(longest);
+            sleep(jitter_by(backoff.next_pause(), self.random.fraction())).await;
         }
         *self.misplaced.lock() = None;
         if self.returns {

@@ -1,7 +1,7 @@
 //! The replicated state, computed from the log alone: which members are alive, which are draining,
 //! and which node runs each job.
 
-mod command;
+pub(crate) mod command;
 mod job;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,8 +12,8 @@ use zot_proto::{
     v1::{self, lane_request::Kind as Question, read_blob_response::Part},
 };
 
-use super::{READ_IDLE_MAX, RemoteRegistry};
-use crate::status;
+use super::RemoteRegistry;
+use crate::{READ_IDLE_MAX, status};
 
 #[async_trait::async_trait]
 impl Blobs for RemoteRegistry {

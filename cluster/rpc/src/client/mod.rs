@@ -49,8 +49,6 @@ pub const DEADLINE: Duration = Duration::from_secs(30);
 /// How long a node may take to store a manifest or to mount a blob. It first fetches blobs that
 /// only an upstream has, and copies a blob if repositories do not share their bytes.
 const COPIED_WITHIN: Duration = Duration::from_secs(60 * 60);
-/// How long the next piece of a download may take.
-pub const READ_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// The number of connections for streams. One connection uses one core at a time.
 const STREAM_CONNECTIONS: usize = 2;

@@ -24,7 +24,6 @@
 mod connection;
 mod frame;
 mod pool;
-mod response;
 mod served;
 
 use std::time::Duration;

@@ -23,12 +23,21 @@ use zot_proto::v1::{
 };
 
 use self::cluster::ServedCluster;
-use crate::{MESSAGE_BYTES_MAX, PlaneServices, status::Refusal};
+use crate::{ClusterPlane, MESSAGE_BYTES_MAX, status::Refusal};
 
 pub(crate) use self::cluster::VIEW_REPEATED_EVERY;
 
 /// The response stream of a call.
 type Answers<T> = BoxStream<'static, Result<T, Refusal>>;
+
+/// The services of the internal plane.
+#[derive(Clone)]
+pub struct PlaneServices {
+    /// Serves images.
+    pub registry: Arc<dyn Registry>,
+    /// Serves the cluster, if there is one.
+    pub cluster: Option<Arc<dyn ClusterPlane>>,
+}
 
 /// Returns the services. The registry and the cluster's plane check the callers themselves. Endless
 /// streams end with `stop`.

@@ -4,6 +4,8 @@
 //! The typed error travels in the details of the status. The code is for generic tools, and for
 //! readers that do not understand the details.
 
+mod starting;
+
 use std::{error::Error as StdError, io, time::Duration};
 
 use prost::Message as _;
@@ -16,7 +18,9 @@ use zot_proto::{
     v1,
 };
 
-use crate::{PlaneError, StartingNode};
+use crate::PlaneError;
+
+pub use starting::StartingNode;
 
 /// The response of a server.
 pub(crate) type Answer<T> = Result<Response<T>, Refusal>;

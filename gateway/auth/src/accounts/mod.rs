@@ -6,13 +6,15 @@ mod logins;
 
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
+use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use zot_contract::{
-    CallContext, ListPage, PageRequest, Registry, RegistryError, Result, UserName, UserRecord,
+    CallContext, PageRequest, Registry, RegistryError, Result, UserName, UserRecord, list_pages,
 };
 use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
+use zot_timing::jitter;
 
 use crate::now::now_unix_ms;
 
@@ -112,13 +114,11 @@ impl UserRecordStore {
         Ok(found.map(|found| found.record))
     }
 
-    /// A page of the names that have a record.
-    async fn list(&self, after: Option<&UserName>) -> Result<ListPage<UserName>> {
-        let page = match after {
-            Some(after) => PageRequest::after(after.as_str(), NAMES_PER_PAGE),
-            None => PageRequest::first(NAMES_PER_PAGE),
-        };
-        self.registry.list_users(&(self.internal)(), &page).await
+    /// The names that have a record, page by page.
+    fn list(&self) -> BoxStream<'_, Result<Vec<UserName>>> {
+        list_pages(PageRequest::first(NAMES_PER_PAGE), move |page| async move {
+            self.registry.list_users(&(self.internal)(), &page).await
+        })
     }
 
     /// Changes the record of a user. `change` returns a result, or `None` if there is nothing to
@@ -156,8 +156,7 @@ impl UserRecordStore {
                 Err(RegistryError::UserChanged { .. }) if attempts < ATTEMPTS_MAX => attempts += 1,
                 Err(error) => return Err(error),
             }
-            tokio::time::sleep(PAUSE_MAX.mul_f64(rand::random::<f64>() * f64::from(attempts)))
-                .await;
+            tokio::time::sleep(jitter(PAUSE_MAX * attempts)).await;
         }
     }
 

@@ -1,11 +1,11 @@
 //! Finds the users of an LDAP directory under every spelling of their names that it accepts. Their
 //! keys are stored under its own spelling.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use zot_contract::{BoxError, RegistryError, UserName};
+use zot_timing::ExpiringCache;
 
 use crate::identity::CanonicalNameLookup;
 
@@ -23,26 +23,20 @@ const NAMES_MAX: usize = 4096;
 
 /// The spellings of a directory, if there is one, with a cache.
 #[derive(Default)]
-pub(super) struct CanonicalNameCache {
-    directory: Option<Arc<dyn CanonicalNameLookup>>,
-    cached: Mutex<HashMap<UserName, (Instant, UserName)>>,
-}
+pub(super) struct CanonicalNameCache(Option<(Arc<dyn CanonicalNameLookup>, Spellings)>);
+
+type Spellings = Mutex<ExpiringCache<UserName, UserName>>;
 
 impl CanonicalNameCache {
     pub(super) fn of(directory: Arc<dyn CanonicalNameLookup>) -> Self {
-        Self { directory: Some(directory), cached: Mutex::default() }
+        Self(Some((directory, Mutex::new(ExpiringCache::new(NAMES_MAX)))))
     }
 
     /// The directory's own spelling of a name, if it differs from `name`.
     pub(super) async fn other(&self, name: &UserName) -> Result<Option<UserName>, BoxError> {
-        let Some(directory) = &self.directory else { return Ok(None) };
-        let cached = self
-            .cached
-            .lock()
-            .get(name)
-            .filter(|(since, _)| since.elapsed() < CACHED_MAX)
-            .map(|(_, own)| own.clone());
-        let own = match cached {
+        let Some((directory, cached)) = &self.0 else { return Ok(None) };
+        let known = cached.lock().get(name).cloned();
+        let own = match known {
             Some(own) => own,
             None => {
                 let own = directory.own_spelling(name.as_str()).await?;
@@ -50,19 +44,11 @@ impl CanonicalNameCache {
                 let Some(own) = own.and_then(|own| own.parse::<UserName>().ok()) else {
                     return Ok(None);
                 };
-                self.cache(name, &own);
+                cached.lock().insert(name.clone(), own.clone(), CACHED_MAX);
                 own
             }
         };
         Ok(Some(own).filter(|own| own != name))
-    }
-
-    fn cache(&self, name: &UserName, own: &UserName) {
-        let mut cached = self.cached.lock();
-        if cached.len() >= NAMES_MAX {
-            cached.clear();
-        }
-        cached.insert(name.clone(), (Instant::now(), own.clone()));
     }
 }
 

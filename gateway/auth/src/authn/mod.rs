@@ -4,7 +4,6 @@ pub mod bearer;
 mod certificate;
 mod check_limit;
 mod credentials;
-mod expiring_cache;
 mod hashing;
 pub mod htpasswd;
 pub mod ldap;

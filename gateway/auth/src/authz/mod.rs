@@ -2,9 +2,11 @@
 
 mod condition;
 mod policy;
+mod requested_action;
 mod rules;
 
-pub use policy::{AccessDecision, AccessPolicy, RequestedAction};
+pub use policy::{AccessDecision, AccessPolicy};
+pub use requested_action::RequestedAction;
 pub use zot_config::http::access_control::RepositoryAction;
 
 pub use crate::identity::{AccessScope, ActionSet, ScopeTarget};

@@ -10,12 +10,11 @@ use super::{
 };
 use crate::{
     find::{
-        ContentFilter, ImageFilter, LOOKED_UP_MAX, PageWindow, RepositoryMatch, WantedDigest,
-        contains_text, pasted, rank, without_address,
+        ContentFilter, ImageFilter, LOOKED_UP_MAX, PageWindow, RepositoryMatch, UntaggedImages,
+        WantedDigest, contains_text, pasted, rank, without_address,
     },
     index::{IndexedRepository, OrderedImage},
     manifest_facts::ManifestFacts,
-    untagged_images::UntaggedImages,
 };
 
 /// The maximum number of words of a sentence that are searched for as content.

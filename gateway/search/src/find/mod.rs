@@ -6,6 +6,7 @@ mod lineage;
 mod page;
 mod pasted;
 mod rank;
+mod untagged_images;
 
 use std::{cmp::Reverse, collections::HashMap};
 
@@ -19,11 +20,11 @@ pub(crate) use page::{InvalidPage, PageWindow};
 pub use pasted::pasted;
 pub(crate) use pasted::without_address;
 pub(crate) use rank::rank;
+pub use untagged_images::UntaggedImages;
 
 use crate::{
     index::{IndexedRepository, IndexedTag, SearchIndex},
     manifest_facts::IndexedPlatform,
-    untagged_images::UntaggedImages,
 };
 
 /// The person who searches.

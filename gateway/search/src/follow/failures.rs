@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use zot_oci::RepositoryName;
 
-use super::queue::StaleSubjects;
+use super::stale_subjects::StaleSubjects;
 
 /// The failures in a row after which a repository is read without the parts that cannot be read.
 const PATIENCE: u32 = 3;

@@ -3,6 +3,7 @@
 mod failures;
 mod queue;
 mod read;
+mod stale_subjects;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +18,10 @@ use zot_contract::{RegistryChanges, RegistryError};
 use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
 
-use self::queue::{IndexingQueue, IndexingTask, StaleSubjects};
+use self::{
+    queue::{IndexingQueue, IndexingTask},
+    stale_subjects::StaleSubjects,
+};
 use crate::ImageSearch;
 
 /// Repositories and users that are read at a time.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use zot_contract::{RegistryChanges, UserName};
 use zot_oci::{Digest, RepositoryName};
 
-use super::failures::IndexingFailures;
+use super::{failures::IndexingFailures, stale_subjects::StaleSubjects};
 
 /// The maximum number of repositories without which searches are served, because nothing of them
 /// can be read. More than these are an outage, and searches wait for its end.
@@ -20,14 +20,6 @@ pub(super) enum IndexingTask {
     User(UserName),
     /// The images of a repository.
     Repository(RepositoryName, StaleSubjects),
-}
-
-/// The manifests that are described anew although the index has them, because their referrers may
-/// have changed.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum StaleSubjects {
-    These(BTreeSet<Digest>),
-    All,
 }
 
 /// The result of a task.
@@ -61,28 +53,6 @@ pub(super) struct IndexingQueue {
     failures: IndexingFailures,
     /// Other tasks that failed, until [`Self::try_again`].
     failed: Vec<IndexingTask>,
-}
-
-impl StaleSubjects {
-    /// No manifest that the index has.
-    pub(super) fn none() -> Self {
-        Self::These(BTreeSet::new())
-    }
-
-    pub(super) fn has(&self, digest: &Digest) -> bool {
-        match self {
-            Self::These(subjects) => subjects.contains(digest),
-            Self::All => true,
-        }
-    }
-
-    pub(super) fn add(&mut self, more: Self) {
-        match (&mut *self, more) {
-            (Self::These(subjects), Self::These(more)) => subjects.extend(more),
-            (_, Self::All) => *self = Self::All,
-            (Self::All, _) => {}
-        }
-    }
 }
 
 impl IndexingQueue {

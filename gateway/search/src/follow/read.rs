@@ -7,12 +7,15 @@ use std::{
 };
 
 use zot_contract::{
-    DESCRIBED_MAX, PAGE_ENTRIES_MAX, PageRequest, RegistryError, Result, TaggedImage, UserName,
+    DESCRIBED_MAX, PageRequest, RegistryError, Result, TaggedImage, UserName, list_all,
 };
 use zot_oci::{Digest, RepositoryName};
 use zot_trust::{candidates, with_all_signatures};
 
-use super::queue::{IndexingOutcome, IndexingTask, StaleSubjects};
+use super::{
+    queue::{IndexingOutcome, IndexingTask},
+    stale_subjects::StaleSubjects,
+};
 use crate::{
     ImageSearch, RegistryCallScope, SearchedRegistry,
     index::{IndexedRepository, RepositoryManifest, SearchIndex},
@@ -142,34 +145,16 @@ impl ImageSearch {
 
     /// Lists all repositories and users. Repositories that are gone leave the index.
     async fn read_names(self: &Arc<Self>, subjects: &StaleSubjects) -> Result<Vec<IndexingTask>> {
-        let registry = &self.source.registry;
-        let (mut names, mut tasks, mut request) =
-            (BTreeSet::new(), Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        loop {
-            let page = registry
-                .list_repositories(&self.source.context(RegistryCallScope::Catalog), &request)
-                .await?;
-            let last =
-                page.entries.last().map(|last| PageRequest::after(last.as_str(), PAGE_ENTRIES_MAX));
-            names.extend(page.entries);
-            match last.filter(|_| page.more) {
-                Some(next) => request = next,
-                None => break,
-            }
-        }
-        let mut request = PageRequest::first(PAGE_ENTRIES_MAX);
-        loop {
-            let page = registry
-                .list_users(&self.source.context(RegistryCallScope::Users), &request)
-                .await?;
-            let last =
-                page.entries.last().map(|last| PageRequest::after(last.as_str(), PAGE_ENTRIES_MAX));
-            tasks.extend(page.entries.into_iter().map(IndexingTask::User));
-            match last.filter(|_| page.more) {
-                Some(next) => request = next,
-                None => break,
-            }
-        }
+        let source = &self.source;
+        let names = list_all(|page| async move {
+            let cx = source.context(RegistryCallScope::Catalog);
+            source.registry.list_repositories(&cx, &page).await
+        });
+        let names: BTreeSet<RepositoryName> = names.await?.into_iter().collect();
+        let users = list_all(|page| async move {
+            source.registry.list_users(&source.context(RegistryCallScope::Users), &page).await
+        });
+        let mut tasks: Vec<_> = users.await?.into_iter().map(IndexingTask::User).collect();
         let known: Vec<RepositoryName> =
             self.look_up(|index| index.repositories.keys().cloned().collect()).await?;
         // Those that are not listed may have been pushed a moment ago.
@@ -367,23 +352,11 @@ impl ImageSearch {
     }
 
     async fn read_tags(&self, name: &RepositoryName) -> Result<Vec<TaggedImage>> {
-        let (mut images, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        loop {
-            let page = self
-                .source
-                .registry
-                .list_images(
-                    &self.source.context(RegistryCallScope::Repository(name)),
-                    name,
-                    &request,
-                )
-                .await?;
-            images.extend(page.entries);
-            match images.last().filter(|_| page.more) {
-                Some(last) => request = PageRequest::after(last.tag.as_str(), PAGE_ENTRIES_MAX),
-                None => return Ok(images),
-            }
-        }
+        let images = list_all(|page| async move {
+            let cx = self.source.context(RegistryCallScope::Repository(name));
+            self.source.registry.list_images(&cx, name, &page).await
+        });
+        images.await
     }
 
     /// Describes manifests. One that cannot be read, and is left out, stays as it was `known`.

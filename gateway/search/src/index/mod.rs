@@ -6,6 +6,7 @@ mod ordered_images;
 mod ranking;
 mod repository;
 mod stars;
+mod tag;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -18,8 +19,9 @@ use self::manifests_by_digest::ManifestsByDigest;
 pub(crate) use self::{
     ordered_images::{OrderedImage, TagPlace},
     ranking::{RepositoryRanking, RepositorySum},
-    repository::{IndexedRepository, IndexedTag, RepositoryManifest},
+    repository::{IndexedRepository, RepositoryManifest},
     stars::Stars,
+    tag::IndexedTag,
 };
 use crate::manifest_facts::ManifestFacts;
 

@@ -9,7 +9,7 @@ use zot_contract::{DESCRIBED_MAX, TaggedImage};
 use zot_oci::{Descriptor, Digest, Tag};
 use zot_trust::ImageSignature;
 
-use super::OrderedImage;
+use super::{OrderedImage, tag::IndexedTag};
 use crate::{
     artifact_kind::ArtifactKind,
     manifest_facts::{ImageTexts, IndexedPlatform, ManifestFacts},
@@ -52,19 +52,6 @@ pub(crate) struct IndexedRepository {
 pub(crate) struct RepositoryManifest {
     pub(crate) summary: Arc<ManifestFacts>,
     pub(crate) referrers: Arc<[Descriptor]>,
-    pub(crate) signatures: Arc<[ImageSignature]>,
-}
-
-/// A tag, with what is known about the image that it points to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct IndexedTag {
-    pub(crate) digest: Digest,
-    pub(crate) pushed_unix_ms: i64,
-    pub(crate) pushed_by: String,
-    pub(crate) pulls: u64,
-    pub(crate) pulled_unix_ms: i64,
-    /// When the image was built, in milliseconds since the Unix epoch.
-    pub(crate) built_unix_ms: i64,
     pub(crate) signatures: Arc<[ImageSignature]>,
 }
 

@@ -15,10 +15,9 @@ use super::{
 use crate::{
     find::{
         ImageFilter, ImageLineage, IndexedImage, PageWindow, ReaderRights, RepositoryMatch,
-        SearchOrder, WantedDigest, ordered,
+        SearchOrder, UntaggedImages, WantedDigest, ordered,
     },
     index::SearchIndex,
-    untagged_images::UntaggedImages,
 };
 
 /// Lists repositories under some conditions, those that changed last first.

@@ -5,7 +5,6 @@ mod budget;
 mod cost;
 mod difference;
 mod execution;
-mod history;
 mod input;
 mod lists;
 mod output;
@@ -29,9 +28,8 @@ use self::{
 };
 use crate::{
     ImageSearch, SearchUnavailable,
-    find::{IndexedImage, InvalidPage, ReaderRights, may_see},
+    find::{IndexedImage, InvalidPage, ReaderRights, UntaggedImages, may_see},
     index::SearchIndex,
-    untagged_images::UntaggedImages,
 };
 
 /// The deepest nesting of a query. Those of zot's clients have 6 levels, and a request for the

@@ -4,7 +4,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use async_graphql::{Context, Object};
-use zot_contract::{PAGE_ENTRIES_MAX, PageRequest};
+use futures::{StreamExt as _, TryStreamExt as _};
+use zot_contract::{PAGE_ENTRIES_MAX, PageRequest, list_pages};
 use zot_oci::{Descriptor, Digest, RepositoryName};
 
 use super::{
@@ -301,17 +302,14 @@ async fn read_referrers(
     let is_wanted = |found: &Option<String>| {
         types.is_empty() || found.as_ref().is_some_and(|found| types.contains(found))
     };
-    let (mut referrers, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-    for _ in 0..REFERRERS_PAGES_MAX {
+    let pages = list_pages(PageRequest::first(PAGE_ENTRIES_MAX), |page| async move {
         let cx = search.source.context(RegistryCallScope::Repository(name));
-        let page = search.source.registry.list_referrers(&cx, name, &subject, &request).await?;
-        budget.add_loaded(page.entries.iter().map(Descriptor::json_bytes).sum())?;
-        request.after = page.entries.last().filter(|_| page.more).map(|last| last.digest);
-        let wanted = page.entries.into_iter().filter(|referrer| is_wanted(&referrer.artifact_type));
-        referrers.extend(wanted);
-        if request.after.is_none() {
-            break;
-        }
+        search.source.registry.list_referrers(&cx, name, &subject, &page).await
+    });
+    let (mut referrers, mut pages) = (Vec::new(), pages.take(REFERRERS_PAGES_MAX));
+    while let Some(page) = pages.try_next().await? {
+        budget.add_loaded(page.iter().map(Descriptor::json_bytes).sum())?;
+        referrers.extend(page.into_iter().filter(|referrer| is_wanted(&referrer.artifact_type)));
     }
     if referrers.len() > 1 {
         let cx = search.source.context(RegistryCallScope::Repository(name));

@@ -7,6 +7,7 @@ use async_graphql::{Context, SimpleObject};
 use tokio::time::sleep;
 use zot_findings::{self as findings, ScanReport, Severity};
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::ExponentialBackoff;
 
 use super::{
     GraphqlContext, Result, SearchQueryError,
@@ -26,9 +27,9 @@ use crate::{
 /// The response if images are not scanned, in the words that zot's clients know.
 pub(super) const DISABLED: &str = "cve search is disabled";
 
-/// The first pause before polling again for the result of a scan. Each further one is twice as
-/// long.
-const FIRST_POLL_DELAY: Duration = Duration::from_millis(250);
+/// The pauses before polling again for the result of a scan.
+const POLL_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(250), Duration::from_secs(8));
 
 /// The number of these pauses. They take 16 seconds together.
 const PAUSES: u32 = 6;
@@ -182,7 +183,7 @@ async fn wait_for_report(
         if found.is_some() || manifests.is_empty() {
             break;
         }
-        sleep(FIRST_POLL_DELAY * 2_u32.pow(pause)).await;
+        sleep(POLL_BACKOFF.pause(pause)).await;
         found = search.vulnerabilities(repository, manifests).await?;
     }
     match found.ok_or(SearchQueryError::Unscanned)? {

@@ -4,7 +4,7 @@
 use axum::http::request::Parts;
 use zot_auth::authz::RepositoryAction;
 use zot_cluster::{ClaimSealer, GrantedActions, GrantedRights};
-use zot_contract::{CallContext, SealedClaim};
+use zot_contract::SealedClaim;
 use zot_oci::RepositoryName;
 
 use super::client_rights::ClientRights;
@@ -61,18 +61,4 @@ fn mount_source(permit: &ClientRights<'_>, head: &Parts) -> Option<String> {
     query.one("mount").ok()??;
     let from: RepositoryName = query.one("from").ok()??.parse().ok()?;
     permit.may_read(&from).then(|| from.to_string())
-}
-
-/// The context for the gateway's own requests about users.
-pub(crate) fn internal(sealer: Option<&ClaimSealer>) -> CallContext {
-    internal_for(sealer, || GrantedRights::Users)
-}
-
-/// The context for the gateway's own requests that need some permissions.
-pub(crate) fn internal_for(
-    sealer: Option<&ClaimSealer>,
-    grants: impl FnOnce() -> GrantedRights,
-) -> CallContext {
-    let claim = sealer.map(|sealer| SealedClaim::new(sealer.seal("", grants())));
-    CallContext { claim, ..CallContext::internal() }
 }

@@ -6,7 +6,6 @@ mod options;
 mod page_settings;
 mod search_extension;
 mod services;
-mod signature_verifier;
 
 use std::sync::Arc;
 
@@ -15,12 +14,15 @@ use zot_auth::AuthService;
 use zot_contract::{CallContext, Registry};
 
 use super::{access::client_rights::ClientRights, error::HttpRefusal, uri::query::QueryParameters};
-use crate::{Overlook, pull_rules::PullRuleJudge, zero_copy_queue::ZeroCopyQueue};
+use crate::{
+    Overlook, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
+    zero_copy_queue::ZeroCopyQueue,
+};
 
 pub(crate) use self::brand_logo::BrandLogo;
 pub use self::{
     options::GatewayOptions, page_settings::PageSettings, search_extension::SearchExtension,
-    services::GatewayServices, signature_verifier::ImageSignatureVerifier,
+    services::GatewayServices,
 };
 
 /// One request, without its body.

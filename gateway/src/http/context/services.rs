@@ -7,8 +7,8 @@ use zot_auth::{AuthService, rate::RateLimits};
 use zot_cluster::ClaimSealer;
 use zot_contract::Registry;
 
-use super::{search_extension::SearchExtension, signature_verifier::ImageSignatureVerifier};
-use crate::{Overlook, pull_rules::PullRuleJudge};
+use super::search_extension::SearchExtension;
+use crate::{Overlook, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier};
 
 /// The parts of a gateway that it needs to serve requests, and that exist only after startup.
 pub struct GatewayServices {

@@ -12,13 +12,14 @@ use axum::{
 use serde_json::json;
 
 use super::{
-    context::{HandlerContext, ImageSignatureVerifier},
+    context::HandlerContext,
     error::HttpRefusal,
     header::JSON,
     request::body::RequestBody,
     response::render,
     route::{ExtensionEndpoint, Route, RouteError},
 };
+use crate::signature_verifier::ImageSignatureVerifier;
 
 pub(crate) use management::management;
 pub(crate) use reader::SearcherRights;

@@ -12,13 +12,16 @@ use zot_contract::{RegistryError, TrustedKey, UserName, UserRecord};
 use zot_oci::{Digest, ErrorCode};
 use zot_trust::{SigningTool, TrustStore, as_text, check};
 
-use crate::http::{
-    context::{HandlerContext, ImageSignatureVerifier},
-    error::HttpRefusal,
-    header::JSON,
-    request::body::RequestBody,
-    response::render::{empty, json},
-    route::RouteError,
+use crate::{
+    http::{
+        context::HandlerContext,
+        error::HttpRefusal,
+        header::JSON,
+        request::body::RequestBody,
+        response::render::{empty, json},
+        route::{RouteError, trusted_keys_path},
+    },
+    signature_verifier::ImageSignatureVerifier,
 };
 
 /// The largest body of a request, in bytes. All keys together have to fit into one record.
@@ -158,4 +161,22 @@ fn is_for(key: &TrustedKey, tool: SigningTool) -> bool {
 /// The identifier of a key: the digest of its upload, as zot names its file.
 fn id(content: &[u8]) -> String {
     Digest::sha256(content).to_string()
+}
+
+impl ImageSignatureVerifier {
+    /// The endpoint's signing tool at a path, if its signatures are verified.
+    pub(crate) fn at(&self, path: &str) -> Option<SigningTool> {
+        let path_of_tool = path.strip_suffix('/').unwrap_or(path);
+        [SigningTool::Cosign, SigningTool::Notation]
+            .into_iter()
+            .find(|tool| trusted_keys_path(*tool) == path_of_tool && self.trust.verifies(*tool))
+    }
+
+    /// The paths of all endpoints whose signatures are verified.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &'static str> {
+        [SigningTool::Notation, SigningTool::Cosign]
+            .into_iter()
+            .filter(|tool| self.trust.verifies(*tool))
+            .map(trusted_keys_path)
+    }
 }

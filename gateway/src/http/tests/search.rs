@@ -12,11 +12,9 @@ use zot_trust::{SignatureVerifier, SigningTool};
 
 use super::access::{access, known, password};
 use crate::{
-    http::{
-        GatewayOptions, GatewayServices, ImageSignatureVerifier, PageSettings, SearchExtension,
-        management,
-    },
+    http::{GatewayOptions, GatewayServices, PageSettings, SearchExtension, management},
     sandbox::{GatewaySandbox, SandboxResponse, SandboxSettings, opened},
+    signature_verifier::ImageSignatureVerifier,
 };
 
 const SEARCH: &str = "/v2/_zot/ext/search";

@@ -2,38 +2,38 @@
 
 use std::time::{Duration, SystemTime};
 
-use aws_smithy_async::time::TimeSource as _;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode,
     header::{AUTHORIZATION, CONTENT_LENGTH, DATE, RETRY_AFTER},
 };
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use zot_aws::SigningClock;
+use percent_encoding::utf8_percent_encode;
 use zot_bucket::{
     BoxError, BoxedBody, BucketLimits, RequestCounters, RequestKind, ResendableBody,
     SLOW_REQUEST_FACTOR, ServiceRefusal,
     http::{ReceivedBody, ServiceHttpClient, read_to_end},
     unanswered,
 };
+use zot_http_client::SigningClock;
 use zot_metrics::MeasuredStore;
 use zot_storage::Error;
+use zot_timing::ExponentialBackoff;
 
-use crate::{answers::error_message, login::AzureLogin, signature::signed_text};
+use crate::{
+    answers::error_message,
+    escaping::{ESCAPED, ESCAPED_IN_PATHS},
+    login::AzureLogin,
+    signature::signed_text,
+};
 
 /// The result of a request.
 pub(crate) type Answered<T> = Result<T, AzureFailure>;
 
-/// The characters that are escaped in a query, and with the slash excepted, in a path.
-pub(crate) const ESCAPED: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-pub(crate) const ESCAPED_IN_PATHS: &AsciiSet = &ESCAPED.remove(b'/');
-
 /// The version of the service that requests ask for.
 const VERSION: &str = "2021-12-02";
 
-/// The first pause before a request is sent again; it doubles. Azure may ask for a longer one.
-const PAUSE: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The pauses before a request is sent again. Azure may ask for a longer one.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(200), Duration::from_secs(3));
 const ASKED_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The largest response that is read into memory, in bytes. A list of 5,000 blobs is smaller.
@@ -141,7 +141,7 @@ impl AzureClient {
         &self,
         request: &AzureRequest,
     ) -> Result<Response<ReceivedBody>, AzureFailure> {
-        let (mut attempt, mut pause, mut has_new_token) = (1, PAUSE, false);
+        let (mut attempt, mut pause, mut has_new_token) = (1, BACKOFF.pause(0), false);
         loop {
             let signed = self.clock.ahead_seconds();
             let failure = match self.exchange(request).await {
@@ -174,7 +174,7 @@ impl AzureClient {
             }
             tokio::time::sleep(pause).await;
             attempt += 1;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = BACKOFF.after(pause);
             MeasuredStore::Azure.retries();
         }
     }

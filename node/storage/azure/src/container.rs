@@ -25,7 +25,8 @@ use zot_storage::{Error, Result};
 
 use crate::{
     answers::{BlobsPage, DelegationKey, blobs_page, delegation_key, iso},
-    client::{Answered, AzureClient, AzureFailure, AzureRequest, ESCAPED_IN_PATHS},
+    client::{Answered, AzureClient, AzureFailure, AzureRequest},
+    escaping::ESCAPED_IN_PATHS,
     link::{self, LENT_FOR, LentKey},
     login::AzureLogin,
     signature::AccountKey,

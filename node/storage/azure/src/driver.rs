@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use zot_aws::SigningClock;
 use zot_bucket::{
     BucketBackups, BucketBlobs, BucketLimits, RequestCounters,
     http::{CertificateTrust, ServiceHttpClient},
     prefix_of,
 };
 use zot_config::storage::AzureConfig;
+use zot_http_client::SigningClock;
 use zot_macros::boxed;
 use zot_storage::{
     Error, Result,

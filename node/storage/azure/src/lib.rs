@@ -15,6 +15,7 @@ mod answers;
 mod client;
 mod container;
 mod driver;
+mod escaping;
 mod link;
 mod login;
 mod signature;

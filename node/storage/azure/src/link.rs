@@ -7,7 +7,7 @@ use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     answers::{DelegationKey, iso},
-    client::ESCAPED,
+    escaping::ESCAPED,
     signature::AccountKey,
 };
 

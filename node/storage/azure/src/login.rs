@@ -13,7 +13,7 @@ use zot_bucket::{
 };
 use zot_config::storage::{AzureConfig, AzureCredentials};
 
-use crate::{client::ESCAPED, signature::AccountKey};
+use crate::{escaping::ESCAPED, signature::AccountKey};
 
 /// The service that tokens are for.
 const RESOURCE: &str = "https://storage.azure.com";

@@ -47,8 +47,9 @@ pub use layouts::BucketLayouts;
 pub use limits::{BucketLimits, SLOW_REQUEST_FACTOR};
 pub use listing::{IncompleteListing, ListingProgress};
 pub use object_store::{
-    BoxError, BoxedBody, BucketListEntry, MultipartCompletion, MultipartUpload, MultipartsPage,
+    BoxedBody, BucketListEntry, MultipartCompletion, MultipartUpload, MultipartsPage,
     ObjectResponse, ObjectStore,
 };
 pub use parts::PART_BYTES_DEFAULT;
 pub use requests::{RequestCounters, RequestCounts, RequestKind};
+pub use zot_contract::BoxError;

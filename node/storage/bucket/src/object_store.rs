@@ -12,10 +12,7 @@ use http_body::Body;
 use zot_oci::ByteRange;
 use zot_storage::Result;
 
-use crate::{RequestCounts, ResendableBody};
-
-/// An error of any type.
-pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+use crate::{BoxError, RequestCounts, ResendableBody};
 
 /// The body of a request or of a response.
 pub type BoxedBody = Pin<Box<dyn Body<Data = Bytes, Error = BoxError> + Send>>;

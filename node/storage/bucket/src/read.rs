@@ -9,6 +9,7 @@ use zot_storage::{
     Error, Result,
     blobs::{PIECE_BYTES, Pieces},
 };
+use zot_timing::ExponentialBackoff;
 
 use crate::{BoxError, ObjectResponse, store::BucketStore};
 
@@ -18,8 +19,9 @@ const BREAKS_MAX: u32 = 4;
 /// The number of bytes that count as progress.
 const PROGRESS_BYTES: u64 = 64 << 10;
 
-/// The pause before the first resumption. It doubles with each interruption without progress.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The pauses before resumptions. They grow with each interruption without progress.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
 /// When a client should try again after too many interruptions.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -129,7 +131,7 @@ impl ObjectReader {
             error = &*broken as &dyn std::error::Error,
             "reading an object was interrupted: requesting the rest"
         );
-        tokio::time::sleep(PAUSE * 2_u32.pow(self.breaks - 1)).await;
+        tokio::time::sleep(BACKOFF.pause(self.breaks - 1)).await;
         let rest = ByteRange::new(self.next, self.last);
         match self.store.bucket.get(&self.key, rest).await? {
             Some(found) if found.size == self.found.size => {

@@ -1,23 +1,20 @@
 //! Retries: exponential backoff with jitter, for a limited time, and within a retry budget that
 //! protects an overloaded DynamoDB.
 
-use std::{
-    sync::atomic::{AtomicU32, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use aws_sdk_dynamodb::error::{ProvideErrorMetadata, SdkError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use zot_metrics::MeasuredStore;
 use zot_storage::{Error, Result};
+use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{
     admission::{CallPriority, LoadSignal},
     calls::DynamoOperation,
     connection::DynamoConnection,
     failure::{DynamoFailure, DynamoFailureKind},
-    random::random,
 };
 
 /// The thing that errors name.
@@ -25,42 +22,9 @@ const WHAT: &str = "metadata";
 /// When a client should try again after metadata was unavailable.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// The first pause. It doubles with each retry.
-const PAUSE_FIRST: Duration = Duration::from_millis(25);
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// The retry budget of all calls together, in tokens.
-const TOKENS_MAX: u32 = 500;
-/// The price of a retry. Each successful call returns one token, so in the long run there is one
-/// retry for five successful calls.
-const TOKENS_EACH: u32 = 5;
-
-/// The retry budget of all calls together.
-#[derive(Debug)]
-pub(crate) struct DynamoRetryBudget(AtomicU32);
-
-impl Default for DynamoRetryBudget {
-    fn default() -> Self {
-        Self(AtomicU32::new(TOKENS_MAX))
-    }
-}
-
-impl DynamoRetryBudget {
-    fn spend(&self) -> bool {
-        self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tokens| {
-                tokens.checked_sub(TOKENS_EACH)
-            })
-            .is_ok()
-    }
-
-    fn refund(&self) {
-        let refunded = |tokens: u32| (tokens < TOKENS_MAX).then_some(tokens + 1);
-        // Fails only if the budget is full.
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, refunded).ok();
-    }
-}
+/// The pauses before retries.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(25), Duration::from_secs(1));
 
 /// The attempts of one call.
 #[derive(Debug)]
@@ -169,7 +133,7 @@ impl<'a> DynamoCallAttempts<'a> {
         if kind != DynamoFailureKind::Contended {
             MeasuredStore::DynamoDb.fails(self.operation.name());
         }
-        let pause = pause(self.failed);
+        let pause = jitter(BACKOFF.pause(self.failed));
         self.failed += 1;
         // Some retries are free: after a conflict at the same row, the wait takes no capacity from
         // others, and the clock is corrected only once.
@@ -202,36 +166,29 @@ pub(crate) fn unavailable(failure: DynamoFailure) -> Error {
     Error::unavailable(WHAT, RETRY_AFTER, failure)
 }
 
-/// Returns the pause after `failed` earlier failures. Jitter shortens it by up to a half, so that
-/// calls that failed together do not return together.
-fn pause(failed: u32) -> Duration {
-    let whole = PAUSE_FIRST.saturating_mul(1 << failed.min(16)).min(PAUSE_MAX);
-    let half = whole / 2;
-    let micros = u64::try_from(half.as_micros()).unwrap_or(u64::MAX);
-    half + Duration::from_micros(random() % micros.max(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_grow_to_their_limit() {
-        for failed in 0..100 {
-            let whole = PAUSE_FIRST.saturating_mul(1 << failed.min(10)).min(PAUSE_MAX);
-            let pause = pause(failed);
-            assert!(pause >= whole / 2 && pause <= whole, "{failed}: {pause:?}");
-        }
+impl DynamoConnection {
+    /// Starts the attempts of a call.
+    pub(crate) fn attempts(&self, operation: DynamoOperation) -> DynamoCallAttempts<'_> {
+        DynamoCallAttempts::new(self, operation)
     }
 
-    #[test]
-    fn what_is_spent_on_trying_again_is_bounded_and_comes_back() {
-        let budget = DynamoRetryBudget::default();
-        let spent = (0..1000).filter(|_| budget.spend()).count();
-        assert_eq!(spent, (TOKENS_MAX / TOKENS_EACH) as usize);
-        (0..TOKENS_EACH).for_each(|_| budget.refund());
-        assert_eq!((budget.spend(), budget.spend()), (true, false));
-        (0..2 * TOKENS_MAX).for_each(|_| budget.refund());
-        assert_eq!(budget.0.load(Ordering::Relaxed), TOKENS_MAX);
+    /// Makes a call that may happen twice. Repeats it until DynamoDB responds or the time is up.
+    pub(crate) async fn call<T, E, F>(
+        &self,
+        operation: DynamoOperation,
+        attempt: impl Fn() -> F,
+    ) -> Result<T>
+    where
+        T: Send + 'static,
+        E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
+        F: Future<Output = std::result::Result<T, SdkError<E>>> + Send + 'static,
+    {
+        let mut attempts = self.attempts(operation);
+        loop {
+            match attempts.make(attempt()).await? {
+                Ok(answer) => return Ok(answer),
+                Err(error) => attempts.failed(error).await?,
+            }
+        }
     }
 }

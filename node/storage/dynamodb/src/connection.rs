@@ -1,4 +1,4 @@
-//! The DynamoDB client: region, credentials, timeouts, and the retry loop.
+//! The DynamoDB client: region, credentials and timeouts.
 
 use std::sync::Arc;
 
@@ -9,17 +9,14 @@ use aws_sdk_dynamodb::{
         Builder, ProvideCredentials, SharedCredentialsProvider, retry::RetryConfig,
         timeout::TimeoutConfig,
     },
-    error::{ProvideErrorMetadata, SdkError},
 };
-use zot_aws::SigningClock;
 use zot_config::storage::DynamoDb;
+use zot_http_client::SigningClock;
 use zot_storage::{Error, Result, metadata::OutageDetector};
 
 use crate::{
-    admission::CallAdmission,
-    attempts::{DynamoCallAttempts, DynamoRetryBudget},
-    calls::{DynamoCallCounters, DynamoOperation},
-    options::DynamoOptions,
+    admission::CallAdmission, calls::DynamoCallCounters, options::DynamoOptions,
+    retry_budget::DynamoRetryBudget,
 };
 
 /// Responses count as quick if they take less than this fraction of the timeout.
@@ -57,36 +54,13 @@ impl DynamoConnection {
         let builder =
             Builder::from(&shared).retry_config(RetryConfig::disabled()).timeout_config(timeouts);
         // The registry corrects the clock. The SDK would correct it a second time.
-        let builder = builder.time_source(clock.clone()).disable_clock_skew_correction(true);
+        let builder = builder
+            .time_source(zot_aws::SdkClock(clock.clone()))
+            .disable_clock_skew_correction(true);
         let client = Client::from_conf(builder.build());
         let (counters, budget, silence) = Default::default();
         let admission = CallAdmission::new(options.attempt_timeout / SOON_IN);
         Ok(Self { client, counters, budget, admission, silence, options, clock })
-    }
-
-    /// Starts the attempts of a call.
-    pub(crate) fn attempts(&self, operation: DynamoOperation) -> DynamoCallAttempts<'_> {
-        DynamoCallAttempts::new(self, operation)
-    }
-
-    /// Makes a call that may happen twice. Repeats it until DynamoDB responds or the time is up.
-    pub(crate) async fn call<T, E, F>(
-        &self,
-        operation: DynamoOperation,
-        attempt: impl Fn() -> F,
-    ) -> Result<T>
-    where
-        T: Send + 'static,
-        E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
-        F: Future<Output = std::result::Result<T, SdkError<E>>> + Send + 'static,
-    {
-        let mut attempts = self.attempts(operation);
-        loop {
-            match attempts.make(attempt()).await? {
-                Ok(answer) => return Ok(answer),
-                Err(error) => attempts.failed(error).await?,
-            }
-        }
     }
 }
 

@@ -5,7 +5,7 @@ use aws_sdk_dynamodb::{
     operation::transact_write_items::TransactWriteItemsError,
     types::CancellationReason,
 };
-use zot_aws::SigningClock;
+use zot_http_client::SigningClock;
 
 /// The kind of a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

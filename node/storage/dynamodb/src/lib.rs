@@ -48,6 +48,7 @@ mod options;
 mod provision;
 mod random;
 mod read;
+mod retry_budget;
 mod statement;
 mod tables;
 mod walk;

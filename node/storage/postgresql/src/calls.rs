@@ -8,46 +8,24 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_postgres::Row;
 use tokio_util::task::AbortOnDropHandle;
-use uuid::Uuid;
 use zot_config::postgresql::PostgresDeployment;
 use zot_metrics::MeasuredStore;
 use zot_storage::{Error, Result, metadata::OutageDetector};
+use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{
     dialer::PostgresDialer,
     failure::{PostgresFailure, PostgresFailureKind},
-    link::PostgresParameter,
+    link::{PostgresCall, PostgresSql},
     options::PostgresOptions,
     pool::PostgresPool,
 };
 
 /// When a client should try again after metadata was unavailable.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// The first pause before another attempt. It doubles each time.
-const PAUSE_FIRST: Duration = Duration::from_millis(10);
-/// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_millis(250);
-
-/// A call of the database. It may happen twice.
-#[derive(Debug)]
-pub(crate) struct PostgresCall {
-    /// The name in metrics and errors; of a function, its own.
-    pub(crate) name: &'static str,
-    pub(crate) sql: PostgresSql,
-    /// Whether it changes rows.
-    pub(crate) is_change: bool,
-}
-
-/// The text of a call.
-#[derive(Debug)]
-pub(crate) enum PostgresSql {
-    /// One of the functions in `schema.sql`, with its parameters after the timeline.
-    Function { schema: String, parameters: Vec<PostgresParameter> },
-    /// Any query.
-    Query(String),
-    /// Several statements, as one transaction.
-    Script(String),
-}
+/// The pauses before further attempts.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(10), Duration::from_millis(250));
 
 /// The database, however many connections and servers it has.
 #[derive(Debug)]
@@ -78,7 +56,7 @@ impl PostgresDatabase {
     ) -> std::result::Result<Vec<Row>, PostgresFailure> {
         let call = Arc::new(call);
         let give_up = Instant::now() + self.options.call_timeout;
-        let mut pause = PAUSE_FIRST;
+        let mut backoff = BACKOFF;
         loop {
             let begun = Instant::now();
             let measured = MeasuredStore::PostgreSql.call(call.name);
@@ -100,11 +78,11 @@ impl PostgresDatabase {
                     self.outage.goes_on(begun);
                 }
             }
+            let pause = backoff.next_pause();
             if Instant::now() + pause > give_up || self.outage.is_long(begun) {
                 return Err(failure);
             }
-            sleep(pause.mul_f64(jitter())).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            sleep(jitter(pause)).await;
             MeasuredStore::PostgreSql.retries();
         }
     }
@@ -144,10 +122,4 @@ impl PostgresDatabase {
             Error::unavailable("metadata", RETRY_AFTER, failure)
         }
     }
-}
-
-/// Returns a random number from a half to one, so that calls that failed together do not return
-/// together.
-fn jitter() -> f64 {
-    0.5 + f64::from(Uuid::new_v4().as_fields().0) / f64::from(u32::MAX) / 2.0
 }

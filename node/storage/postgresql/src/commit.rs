@@ -20,8 +20,7 @@ use zot_storage::{
 
 use crate::{
     PostgresMetadata,
-    calls::{PostgresCall, PostgresSql},
-    link::parameter,
+    link::{PostgresCall, PostgresSql, parameter},
     rows::unreadable,
 };
 

@@ -36,10 +36,10 @@ use zot_storage::{
     },
 };
 
-use calls::{PostgresCall, PostgresDatabase, PostgresSql};
+use calls::PostgresDatabase;
 use commit::CHANGES_MAX;
 pub use driver::PostgresDriver;
-use link::PostgresParameter;
+use link::{PostgresCall, PostgresParameter, PostgresSql};
 pub use options::PostgresOptions;
 use rows::{PAGE_ROWS, range};
 pub use sessions::PostgresSessions;

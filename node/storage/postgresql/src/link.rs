@@ -33,6 +33,27 @@ pub(crate) fn parameter(
     (Box::new(value), kind)
 }
 
+/// A call of the database. It may happen twice.
+#[derive(Debug)]
+pub(crate) struct PostgresCall {
+    /// The name in metrics and errors; of a function, its own.
+    pub(crate) name: &'static str,
+    pub(crate) sql: PostgresSql,
+    /// Whether it changes rows.
+    pub(crate) is_change: bool,
+}
+
+/// The text of a call.
+#[derive(Debug)]
+pub(crate) enum PostgresSql {
+    /// One of the functions in `schema.sql`, with its parameters after the timeline.
+    Function { schema: String, parameters: Vec<PostgresParameter> },
+    /// Any query.
+    Query(String),
+    /// Several statements, as one transaction.
+    Script(String),
+}
+
 /// An open connection to a primary.
 #[derive(Debug)]
 pub(crate) struct PostgresLink {

@@ -14,11 +14,10 @@ use tokio::{
 use tokio_postgres::Row;
 
 use crate::{
-    calls::{PostgresCall, PostgresSql},
     dialer::PostgresDialer,
     failure::PostgresFailure,
     history::PostgresHistory,
-    link::PostgresLink,
+    link::{PostgresCall, PostgresLink, PostgresSql},
 };
 
 /// The time after which an idle connection is closed.

@@ -19,9 +19,9 @@ use zot_storage::{
 
 use crate::{
     PostgresOptions,
-    calls::{PostgresCall, PostgresDatabase, PostgresSql},
+    calls::PostgresDatabase,
     deployment,
-    link::{PostgresParameter, parameter},
+    link::{PostgresCall, PostgresParameter, PostgresSql, parameter},
     rows::unreadable,
 };
 

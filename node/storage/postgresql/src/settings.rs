@@ -3,7 +3,8 @@
 use zot_storage::{Error, Result};
 
 use crate::{
-    calls::{PostgresCall, PostgresDatabase, PostgresSql},
+    calls::PostgresDatabase,
+    link::{PostgresCall, PostgresSql},
     rows::unreadable,
 };
 

@@ -4,8 +4,8 @@ use zot_storage::{Error, Result};
 
 use crate::{
     PostgresMetadata,
-    calls::{PostgresCall, PostgresSql},
     failure::PostgresFailure,
+    link::{PostgresCall, PostgresSql},
     rows::unreadable,
 };
 

@@ -1,6 +1,7 @@
 //! Metadata and upload sessions in Redis, for all processes of a cluster.
 
 mod driver;
+mod failure;
 mod loss_detector;
 mod metadata;
 mod scripts;

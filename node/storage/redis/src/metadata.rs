@@ -17,6 +17,7 @@ use zot_storage::{
 };
 
 use crate::{
+    failure::{RETRY_AFTER, failed},
     loss_detector::RedisLossDetector,
     scripts::{CHANGE, FIND, LIST, PEEK, READ},
     settings,
@@ -32,8 +33,6 @@ const PAGE_ROWS: usize = 256;
 const AWAY_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts meanwhile.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// When a client should try again after metadata was unavailable.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The reason for refusing everything after a loss. Another process may have restored the rows
 /// since, without some that this one relies on.
@@ -298,17 +297,5 @@ fn edge(bound: &Bound<Vec<u8>>) -> Bytes {
         Bound::Included(key) => [&b"["[..], key.as_slice()].concat().into(),
         Bound::Excluded(key) => [&b"("[..], key.as_slice()].concat().into(),
         Bound::Unbounded => Bytes::from_static(b"+"),
-    }
-}
-
-/// Converts a Redis error. Another process may still reach a server that does not respond to this
-/// one.
-pub(crate) fn failed(error: zot_redis::RedisCommandError) -> Error {
-    match error {
-        zot_redis::RedisCommandError::Unreachable { .. }
-        | zot_redis::RedisCommandError::TimedOut { .. } => {
-            Error::out_of_reach("metadata", RETRY_AFTER, error)
-        }
-        zot_redis::RedisCommandError::Refused { .. } => Error::remote("use the metadata", error),
     }
 }

@@ -3,7 +3,7 @@
 use zot_redis::RedisConnection;
 use zot_storage::{Error, Result};
 
-use crate::metadata::failed;
+use crate::failure::failed;
 
 /// The warning about a server that may lose metadata.
 const RISK: &str = "Redis may lose acknowledged metadata changes when it restarts: set `appendonly yes` and `appendfsync always` there";

@@ -25,11 +25,11 @@ use http::{
     header::{AUTHORIZATION, DATE, USER_AGENT},
 };
 use hyper_util::client::legacy::connect::{CaptureConnection, capture_connection};
-use zot_aws::SigningClock;
 use zot_bucket::{
     BoxedBody, RequestCounters, RequestKind, SLOW_REQUEST_FACTOR,
     http::{CertificateTrust, HttpFailure, ServiceHttpClient},
 };
+use zot_http_client::SigningClock;
 use zot_metrics::{MeasuredStore, StoreCall};
 
 use crate::google::GoogleLogin;

@@ -30,5 +30,5 @@ mod http;
 mod open;
 
 pub use driver::S3Driver;
-pub use google::GcsDriver;
+pub use google::driver::GcsDriver;
 pub use open::{S3OpenError, open_s3_bucket};

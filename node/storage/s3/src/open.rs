@@ -175,7 +175,8 @@ async fn bucket(
         .credentials_provider(signer.clone());
     // The registry corrects the clock itself, also for URLs. The SDK would correct it a second
     // time, for requests only.
-    let client = client.time_source(clock.clone()).disable_clock_skew_correction(true);
+    let client =
+        client.time_source(zot_aws::SdkClock(clock.clone())).disable_clock_skew_correction(true);
     let client = match &options.google {
         Some(_) => client.retry_classifier(RetryAfterClassifier),
         None => client,

@@ -14,7 +14,7 @@ use zot_macros::boxed;
 
 use super::{
     BackupFiles, begin_backups,
-    files::{MARK, has_backups},
+    mark::{MARK, has_backups},
     record::BACKUPS,
 };
 use crate::{

@@ -32,6 +32,7 @@ mod copy;
 mod directory;
 mod expire;
 mod files;
+mod mark;
 mod origin;
 mod part;
 mod record;
@@ -45,7 +46,8 @@ pub use check::{CheckedBackups, DamagedCopy};
 pub use copy::{BackupWriter, BlobsOf, CopiedContent};
 pub use directory::BackupDirectory;
 pub use expire::ExpiredBackups;
-pub use files::{BackupFiles, begin_backups, has_backups};
+pub use files::BackupFiles;
+pub use mark::{begin_backups, has_backups};
 pub use origin::{BackupOwner, group_by_owner};
 pub use part::{ContentPart, KeptBytes};
 pub use record::{

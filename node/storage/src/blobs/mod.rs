@@ -7,14 +7,17 @@ mod memory;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod suite;
 
-use std::{fmt::Debug, time::Duration};
+use std::{
+    fmt::Debug,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream::BoxStream};
 use zot_contract::{BlobPiece, BlobUrl, UploadId};
-use zot_oci::ByteRange;
+use zot_oci::{ByteRange, RepositoryName};
 
-use crate::{BlobAddress, BlobKey, Error, Result, StoredFile};
+use crate::{BlobAddress, BlobKey, Error, Result};
 pub use cache::{BlobCache, CachedBlobs};
 pub use filesystem::FilesystemBlobs;
 pub use memory::MemoryBlobs;
@@ -195,4 +198,15 @@ pub(crate) async fn read_to_bytes(
     let Some(range) = ByteRange::full(size) else { return Ok(Bytes::new()) };
     let pieces: Vec<Bytes> = in_memory(blobs.read(at, size, range).await?).try_collect().await?;
     Ok(pieces.concat().into())
+}
+
+/// Bytes that a store has under their key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredFile {
+    /// Their key.
+    pub key: BlobKey,
+    /// The repository that has them to itself, if one does.
+    pub repository: Option<RepositoryName>,
+    /// When they were stored.
+    pub modified: SystemTime,
 }

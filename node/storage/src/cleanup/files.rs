@@ -1,14 +1,14 @@
 //! Removes files that no row refers to, from a store that only this process uses: a killed process
 //! put them in place and did not commit their rows.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::time::sleep;
-use zot_oci::RepositoryName;
 
 use super::{AUDITED, sweep::SweepResult};
 use crate::{
-    BlobKey, GarbageCollector, Result,
+    GarbageCollector, Result,
+    blobs::StoredFile,
     metadata::{RowKey, rows::BlobRow},
 };
 
@@ -16,17 +16,6 @@ use crate::{
 const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 /// The most new files without rows that are examined twice.
 const NEWER_MAX: usize = 1000;
-
-/// Bytes that a store has under their key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredFile {
-    /// Their key.
-    pub key: BlobKey,
-    /// The repository that has them to itself, if one does.
-    pub repository: Option<RepositoryName>,
-    /// When they were stored.
-    pub modified: SystemTime,
-}
 
 impl GarbageCollector {
     /// Removes old files without rows. Image layouts keep theirs until their rows change. Returns
@@ -118,7 +107,7 @@ mod tests {
         let client = SuiteClient::new(&(Arc::new(engine.clone()) as Arc<dyn Registry>), "a");
         client.push_blob("abc").await;
         let content = blob_of(1, 300_000);
-        let file = root.path().join(BlobKey::shared(&Digest::sha256(&content)).as_str());
+        let file = root.path().join(crate::BlobKey::shared(&Digest::sha256(&content)).as_str());
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, &content).unwrap();
         let collector = engine.collector();
@@ -128,7 +117,8 @@ mod tests {
             }
         });
         assert!(swept.unwrap().seen > 0);
-        let later = engine.with_wall_clock(WallClock::of(|| SystemTime::now() + DELAY * 2));
+        let later =
+            engine.with_wall_clock(WallClock::of(|| std::time::SystemTime::now() + DELAY * 2));
         later.collector().sweep(HOUR, u32::MAX).await.unwrap().seen > 0
     }
 

@@ -27,6 +27,7 @@
 mod collect;
 mod copies;
 mod files;
+mod garbage;
 mod hold;
 mod operations;
 pub(crate) mod places;
@@ -44,18 +45,15 @@ pub(crate) const AUDITED: &str = "zot_audited";
 /// The target of those that only the audit log gets.
 const AUDITED_ONLY: &str = "zot_audited_only";
 
-pub use collect::{
-    GarbageCollectionPlan, GarbageCollectionResult, PlannedRemoval, RemovalReason, UntaggedRules,
-};
+pub use collect::{GarbageCollectionPlan, PlannedRemoval, RemovalReason};
 pub use copies::TrimmedCopies;
-pub use files::StoredFile;
+pub use garbage::{GarbageCollectionResult, UntaggedRules};
 pub use hold::CollectionHold;
 pub use retention::{
     ImageTimes, KnownTimes, RETENTION, RetentionDecision, RetentionHold, RetentionResult,
     RetentionRules, RulesInForce, TagDecision, rules_id,
 };
 pub use round::{ListedBytes, UnreferencedBytes};
-pub(crate) use sweep::JOB as SWEEP;
 pub use sweep::SweepResult;
 
 /// Removes the content of a store that nothing needs: what retention does not keep, copies of

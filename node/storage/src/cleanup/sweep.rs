@@ -23,13 +23,10 @@ use crate::{
     Error, GarbageCollector, Result,
     metadata::{
         CommitOutcome, Row, RowCondition, RowCursor, RowKey, RowKind, Transaction,
-        format::{SCHEMA_VERSION, SCHEMA_WITH_BLAKE3, upgrade},
+        format::{SCHEMA_VERSION, SCHEMA_WITH_BLAKE3, SWEEP, upgrade},
         rows::{BytesLocation, DeletedRow, LinkRow, ManifestRow, SchemaRow},
     },
 };
-
-/// The name under which the sweep saves its position. Without it, a sweep is due.
-pub(crate) const JOB: &str = "sweep";
 
 /// The steps of a sweep, in order.
 const STEPS: [RowKind; 4] = [RowKind::Links, RowKind::Manifests, RowKind::Deleted, RowKind::Blobs];
@@ -62,7 +59,7 @@ impl GarbageCollector {
             return Ok(swept);
         }
         let Some(schema) = self.swept_schema(format).await? else { return Ok(swept) };
-        let mut progress = self.content.progress(JOB).await?;
+        let mut progress = self.content.progress(SWEEP).await?;
         let is_over = progress.cursor.is_empty() && progress.step == 0;
         let since_ms = self.content.wall.unix_ms().saturating_sub(progress.ended_unix_ms);
         if schema.is_indexed && is_over && u128::from(since_ms) < every.as_millis() {
@@ -83,7 +80,7 @@ impl GarbageCollector {
                 Some(next) => progress.cursor = Bytes::copy_from_slice(next.as_bytes()),
                 None => (progress.cursor, progress.step) = (Bytes::new(), progress.step + 1),
             }
-            self.content.save_progress(JOB, &progress).await?;
+            self.content.save_progress(SWEEP, &progress).await?;
         }
         let has_newer = self.sweep_files(&mut swept).await?;
         if !schema.is_indexed {
@@ -98,7 +95,7 @@ impl GarbageCollector {
         let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         (progress.step, progress.ended_unix_ms) =
             (0, self.content.wall.unix_ms().saturating_sub(pause_ms));
-        self.content.save_progress(JOB, &progress).await?;
+        self.content.save_progress(SWEEP, &progress).await?;
         Ok(swept)
     }
 

@@ -33,12 +33,12 @@ use crate::{
     events::EventSinks,
     metadata::{
         MetadataStore, RowCondition, RowKey, Transaction,
+        format::is_complete,
         rows::{ProgressRow, SchemaRow},
     },
     projection::Projector,
     quota::QuotaCounters,
     replication::{ChangeSource, OwnSite},
-    stores::is_complete,
     writers::WriterGuard,
 };
 pub use cooldown::{CooldownRecord, NewWait};

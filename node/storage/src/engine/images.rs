@@ -335,8 +335,8 @@ mod tests {
     use crate::{
         WallClock,
         blobs::{FilesystemBlobs, MemoryBlobs},
-        engine::INLINE_BYTES_MAX,
         layout::StoragePaths,
+        metadata::INLINE_BYTES_MAX,
         metadata::MemoryMetadata,
         sessions::MemorySessions,
     };

@@ -40,13 +40,6 @@ pub use pulls::PullStatistics;
 pub(crate) use uploads::remove_unsaved;
 use uploads::{OpenUploads, save_all};
 
-/// The most bytes of a blob or manifest that are stored in its metadata row instead of the blob
-/// store.
-///
-/// A row is read in microseconds, and one sync makes many rows durable. A file needs two `fsync` of
-/// its own.
-pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
-
 /// How long a stop waits for stores that may be unreachable, to delete its heartbeat.
 const HEARTBEAT_DELETED_WITHIN: Duration = Duration::from_secs(2);
 

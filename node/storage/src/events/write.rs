@@ -9,9 +9,8 @@ use zot_oci::{Digest, RepositoryName};
 use super::{EventSinks, ScanSummary};
 use crate::{
     ContentStore, Result,
-    engine::INLINE_BYTES_MAX,
     metadata::{
-        RowChange, RowCondition, RowKey, RowRange, RowWrite,
+        INLINE_BYTES_MAX, RowChange, RowCondition, RowKey, RowRange, RowWrite,
         rows::event::{ClientField, EventRow, EventType, ScanField},
     },
 };

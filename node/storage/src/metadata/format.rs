@@ -3,9 +3,12 @@
 //! Until then, an earlier release can open the store. Afterwards it refuses to, because of the
 //! version in [`RowKey::Schema`].
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::SystemTime,
 };
 
 use prost::Message as _;
@@ -15,7 +18,7 @@ use super::{
     CommitOutcome, MetadataStore, Row, RowCondition, RowCursor, RowKey, RowKind, RowRange,
     Transaction, rows::SchemaRow,
 };
-use crate::{Result, cleanup::SWEEP};
+use crate::{Error, Result, wall::unix_ms};
 
 /// The version of the rows' schema that this release writes into a new store. It added
 /// [`RowKey::Holder`].
@@ -23,6 +26,9 @@ pub(crate) const SCHEMA_VERSION: u32 = 2;
 
 /// The version of a store with BLAKE3 digests, the newest that this release reads.
 pub(crate) const SCHEMA_WITH_BLAKE3: u32 = 3;
+
+/// The name under which the sweep saves its position. Without it, a sweep is due.
+pub(crate) const SWEEP: &str = "sweep";
 
 /// Fails if a process that uses the rows cannot read a format: see
 /// [`SharedStores::format_check`](crate::SharedStores::format_check).
@@ -171,6 +177,29 @@ impl std::fmt::Debug for UpgradingMetadata {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("UpgradingMetadata").field(&self.metadata).finish()
     }
+}
+
+/// Whether a store with this schema row is complete. Fails if a newer release wrote it.
+pub(crate) fn is_complete(row: &Row) -> Result<bool> {
+    let SchemaRow { version, filler, .. } = row.read(&RowKey::Schema)?;
+    if version > SCHEMA_WITH_BLAKE3 {
+        return Err(Error::metadata("read")(format!(
+            "a newer release wrote it: its schema has version {version}, this release reads up to {SCHEMA_WITH_BLAKE3}"
+        )));
+    }
+    Ok(filler.is_empty())
+}
+
+/// Notes that earlier pulls do not show when an image was last used, because another tool served
+/// the directory meanwhile, or none did. Otherwise, retention would remove images that clients pull
+/// every day.
+pub(crate) async fn forget_pulls(metadata: &dyn MetadataStore) -> Result<()> {
+    let Some(row) = metadata.get(&RowKey::Schema).await? else { return Ok(()) };
+    let schema =
+        SchemaRow { pulls_since_unix_ms: unix_ms(SystemTime::now()), ..row.read(&RowKey::Schema)? };
+    let mut transaction = Transaction::new();
+    transaction.put(RowKey::Schema, RowCondition::Version(row.version), schema.encode_to_vec());
+    metadata.commit(transaction).await.map(drop)
 }
 
 #[cfg(test)]

@@ -25,6 +25,13 @@ pub use memory::{MemoryBackup, MemoryMetadata};
 pub use outage::OutageDetector;
 pub use watched::ChangeWatchers;
 
+/// The most bytes of a blob or manifest that are stored in its metadata row instead of the blob
+/// store.
+///
+/// A row is read in microseconds, and one sync makes many rows durable. A file needs two `fsync` of
+/// its own.
+pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
+
 /// The newest format of the metadata that this release reads and writes.
 pub const FORMAT: u32 = format::SCHEMA_WITH_BLAKE3;
 

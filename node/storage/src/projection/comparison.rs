@@ -29,13 +29,13 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use zot_oci::RepositoryName;
+use zot_timing::ExponentialBackoff;
 
 use super::{PAUSE_AFTER_ERROR, POLL_EVERY, Projector};
 use crate::{
     Result,
     error::chain,
-    local::forget_pulls,
-    metadata::RowKey,
+    metadata::{RowKey, format::forget_pulls},
     rebuild::{IndexComparisonDepth, TakenOver},
 };
 
@@ -47,8 +47,9 @@ const COMPARED_WITHIN: Duration = Duration::from_secs(3);
 /// of each is kept.
 type Compared = HashMap<RepositoryName, Arc<OnceCell<bool>>>;
 
-/// The longest pause between attempts that fail.
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// The pauses between attempts that fail.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(PAUSE_AFTER_ERROR, Duration::from_secs(600));
 
 /// Layouts compared at a time.
 const LAYOUTS_AT_A_TIME: usize = 16;
@@ -250,18 +251,17 @@ impl Projector {
             }
             return std::future::pending().await;
         }
-        let mut pause = PAUSE_AFTER_ERROR;
+        let mut backoff = BACKOFF;
         loop {
             if let Err(error) = self.compare_all(false).await {
                 tracing::warn!(
                     error = %chain(&error),
                     "could not compare the metadata with the image layouts in the bucket, trying again; until then, nothing is removed as garbage"
                 );
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                sleep(backoff.next_pause()).await;
                 continue;
             }
-            pause = PAUSE_AFTER_ERROR;
+            backoff.reset();
             while self.is_compared() && !self.went_back().await {
                 timeout(POLL_EVERY, self.comparison.due.notified()).await.ok();
             }

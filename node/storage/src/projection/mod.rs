@@ -43,8 +43,7 @@ use crate::{
     blobs::BlobStore,
     error::chain,
     layouts::LayoutStore,
-    local::forget_pulls,
-    metadata::{MetadataStore, RowKey},
+    metadata::{MetadataStore, RowKey, format::forget_pulls},
     rebuild::{IndexComparisonDepth, LayoutImporter, RepositoryLocks},
 };
 use comparison::LayoutComparison;

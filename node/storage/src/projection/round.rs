@@ -13,10 +13,9 @@ use super::{LayoutIndex, Projector, change::contents};
 use crate::{
     Result,
     layouts::{IndexStamp, LayoutChange},
-    local::forget_pulls,
     metadata::{
         CommitOutcome, MetadataStore, RowCondition, RowKey, RowRange, Transaction,
-        rows::AgreedIndex,
+        format::forget_pulls, rows::AgreedIndex,
     },
     rebuild::{IndexComparisonDepth, VersionedRepositoryRow},
     wall::unix_ms,

@@ -2,7 +2,7 @@
 
 use zot_oci::{Digest, RepositoryName};
 
-use super::usage::SpaceChange;
+use super::space_change::SpaceChange;
 use crate::{
     ContentStore, Result,
     error::chain,

@@ -27,6 +27,8 @@ mod open_uploads;
 mod recount;
 mod repositories;
 mod repository_sizes;
+mod saving;
+mod space_change;
 mod usage;
 
 pub(crate) use admission::UploadAdmission;

@@ -11,7 +11,10 @@ use tokio::time::sleep;
 use zot_macros::boxed;
 use zot_oci::Digest;
 
-use super::usage::{GATHERED_FOR, QuotaCounter, SpaceChange};
+use super::{
+    space_change::{GATHERED_FOR, SpaceChange},
+    usage::QuotaCounter,
+};
 use crate::{
     ContentStore, Result,
     metadata::{

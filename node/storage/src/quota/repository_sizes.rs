@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 use zot_oci::RepositoryName;
 
-use super::usage::{GATHERED_FOR, SpaceChange};
+use super::space_change::{GATHERED_FOR, SpaceChange};
 use crate::{
     Result,
     metadata::{MetadataStore, RowKey, RowRange, rows::LinkRow},

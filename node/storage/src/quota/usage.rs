@@ -1,26 +1,25 @@
 //! The usage of quotas, as far as this process knows it.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
-use futures::future::join;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
     sync::{Mutex as AsyncMutex, Notify},
-    time::{Instant, sleep},
+    time::Instant,
 };
-use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
-use super::{open_uploads::OpenUploadLedger, repository_sizes::RepositorySizes};
+use super::{
+    open_uploads::OpenUploadLedger,
+    repository_sizes::RepositorySizes,
+    space_change::{GATHERED_FOR, SpaceChange},
+};
 use crate::{
-    ContentStore, Result,
+    Result,
     error::chain,
     metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction, rows::UsageRow},
 };
-
-/// How long changes are gathered before they are stored, and how old the known usage may be.
-pub(super) const GATHERED_FOR: Duration = Duration::from_secs(1);
 
 /// A limit on the space that a group of repositories uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +40,7 @@ pub struct QuotaCounters {
     pub(super) repository_sizes: Option<RepositorySizes>,
     pub(super) open_uploads: Mutex<OpenUploadLedger>,
     /// Whether there is something to store.
-    changed: Notify,
+    pub(super) changed: Notify,
     /// Held while changes are stored, so that none is stored twice.
     saving: AsyncMutex<()>,
 }
@@ -52,13 +51,6 @@ pub(crate) struct QuotaCounter {
     pub(super) quota: SpaceQuota,
     pub(super) key: RowKey,
     known: Mutex<KnownUsage>,
-}
-
-/// Bytes that content added to a quota and removed from it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct SpaceChange {
-    pub(super) added: u64,
-    pub(super) removed: u64,
 }
 
 #[derive(Debug, Default)]
@@ -164,7 +156,7 @@ impl QuotaCounters {
 
     /// Adds what this process gathered to the stored usage. Returns whether nothing is left:
     /// another process may have stored something at the same time.
-    async fn save(&self, metadata: &dyn MetadataStore) -> Result<bool> {
+    pub(super) async fn save(&self, metadata: &dyn MetadataStore) -> Result<bool> {
         let _saving = self.saving.lock().await;
         let mut is_all = true;
         for counter in &self.counters {
@@ -254,62 +246,6 @@ impl UsageRow {
     /// The used bytes.
     pub(super) fn used(self) -> u64 {
         self.added.saturating_sub(self.removed)
-    }
-}
-
-impl ContentStore {
-    /// Whether any group of repositories has a quota, whose usage is stored.
-    pub fn has_quotas(&self) -> bool {
-        self.quotas.as_ref().is_some_and(|quotas| !quotas.counters.is_empty())
-    }
-
-    /// Whether open uploads count against any limit: a quota, or that of each repository.
-    pub fn counts_open_uploads(&self) -> bool {
-        self.quotas.is_some()
-    }
-
-    /// Whether copies of upstream images have a size.
-    pub fn has_size_of_copies(&self) -> bool {
-        self.copies.is_some()
-    }
-
-    /// Counts a blob that was copied from an upstream.
-    pub(crate) fn count_copied(&self, bytes: u64) {
-        if let Some((copies, (counter, _))) =
-            self.copies.as_ref().and_then(|copies| Some((copies, copies.only()?)))
-        {
-            copies.gather(counter, SpaceChange { added: bytes, removed: 0 });
-        }
-    }
-
-    /// Stores what is counted about once a second while it changes, until the future is dropped.
-    #[boxed]
-    pub async fn keep_saving_usage(&self) {
-        join(self.keep_saving(self.quotas.as_deref()), self.keep_saving(self.copies.as_deref()))
-            .await;
-    }
-
-    async fn keep_saving(&self, quotas: Option<&QuotaCounters>) {
-        let Some(quotas) = quotas else { return };
-        loop {
-            quotas.changed.notified().await;
-            sleep(GATHERED_FOR).await;
-            let saved = quotas.save(self.metadata.as_ref()).await;
-            if let Err(error) = &saved {
-                tracing::debug!(error = %chain(error), "could not store the usage of quotas; next try in a second");
-            }
-            if !matches!(saved, Ok(true)) {
-                quotas.changed.notify_one();
-            }
-        }
-    }
-
-    /// Stores the usage of quotas.
-    pub(crate) async fn save_usage(&self) -> Result<()> {
-        match &self.quotas {
-            Some(quotas) => quotas.save(self.metadata.as_ref()).await.map(drop),
-            None => Ok(()),
-        }
     }
 }
 

@@ -19,8 +19,7 @@ use zot_oci::{Digest, RepositoryName};
 use super::{
     RebuildResult, RebuildWriter,
     freshness::{ChangedIndex, IndexComparisonDepth, IndexFreshness, VersionedRepositoryRow},
-    merge::{IndexOrigin, RecordedContent, merge},
-    merged_rows::LayoutMergeResult,
+    merge::{IndexOrigin, LayoutMergeResult, RecordedContent, merge},
     newer::{IndexAge, RemovalTraces, lacking},
     repository::RepositoryRebuild,
 };

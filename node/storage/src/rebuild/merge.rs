@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zot_oci::{Annotations, Descriptor, Digest, RepositoryName, Tag};
 
-use super::newer::PastValue;
+use super::past_value::PastValue;
 use crate::{
     Result,
     metadata::{MetadataStore, Row, RowKey, RowRange, rows::TagRow},
@@ -218,6 +218,24 @@ pub(super) fn tag(entry: &Descriptor) -> Option<Tag> {
 
 pub(super) fn without_tag(entry: &Descriptor) -> Descriptor {
     Descriptor { annotations: Annotations::new(), ..entry.clone() }
+}
+
+/// The changes that a plan made.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LayoutMergeResult {
+    pub(super) manifests: usize,
+    pub(super) tags: usize,
+    pub(super) deleted_tags: usize,
+    pub(super) blobs: usize,
+    pub(super) damaged: usize,
+    /// Whether the projector has to add something to the layout.
+    pub(super) marked: bool,
+}
+
+impl LayoutMergeResult {
+    pub(super) fn changed_rows(&self) -> bool {
+        self.manifests + self.tags + self.deleted_tags > 0
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use zot_oci::{Digest, Manifest, RepositoryName, Tag, media_types};
 
 use super::{
     LayoutImporter, RebuildResult, RebuildWriter,
-    merge::{LayoutMergePlan, RecordedContent},
+    merge::{LayoutMergePlan, LayoutMergeResult, RecordedContent},
     repository::RepositoryRebuild,
 };
 use crate::{
@@ -30,24 +30,6 @@ use crate::{
 
 /// Tags written at a time: concurrent commits share one sync to disk.
 const WRITES_AT_A_TIME: usize = 32;
-
-/// The changes that a plan made.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LayoutMergeResult {
-    pub(super) manifests: usize,
-    pub(super) tags: usize,
-    pub(super) deleted_tags: usize,
-    pub(super) blobs: usize,
-    pub(super) damaged: usize,
-    /// Whether the projector has to add something to the layout.
-    pub(super) marked: bool,
-}
-
-impl LayoutMergeResult {
-    pub(super) fn changed_rows(&self) -> bool {
-        self.manifests + self.tags + self.deleted_tags > 0
-    }
-}
 
 impl LayoutImporter {
     /// Applies a plan. `blobs` is the store with the bytes, if the rows are older than the layout.

@@ -7,6 +7,7 @@ mod layout_importer;
 mod merge;
 mod merged_rows;
 mod newer;
+mod past_value;
 mod replay;
 mod repository;
 mod rows;

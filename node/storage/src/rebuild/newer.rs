@@ -8,15 +8,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use prost::Message;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
-use super::merge::{LayoutMergePlan, RecordedContent, tag, without_tag};
+use super::{
+    merge::{LayoutMergePlan, RecordedContent, tag, without_tag},
+    past_value::PastValue,
+};
 use crate::{
     Result,
     metadata::{
-        MetadataStore, RowCondition, RowKey, RowRange, Transaction,
-        rows::{DeletedRow, PastTagRow, TagRow},
+        MetadataStore, RowKey, RowRange,
+        rows::{DeletedRow, PastTagRow},
     },
 };
 
@@ -48,14 +50,6 @@ impl IndexAge {
     fn is_before(self, unix_ms: u64) -> bool {
         self.is_known || unix_ms >= self.as_of_unix_ms
     }
-}
-
-/// A value that a tag had, or would have now without a later push. Users can restore it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PastValue {
-    pub(super) tag: Tag,
-    pub(super) digest: Digest,
-    pub(super) pushed_unix_ms: u64,
 }
 
 /// Returns what the rows lack of an index.
@@ -154,28 +148,6 @@ impl RemovalTraces {
                 return Ok(traces);
             }
         }
-    }
-}
-
-impl PastValue {
-    /// Adds the row by which users find the value.
-    pub(super) fn remember(
-        &self,
-        transaction: &mut Transaction,
-        name: &RepositoryName,
-        now_unix_ms: u64,
-    ) {
-        let tag = TagRow {
-            digest: (&self.digest).into(),
-            pushed_unix_ms: self.pushed_unix_ms,
-            ..TagRow::default()
-        };
-        let past = PastTagRow { tag, replaced_by: String::new(), was_deleted: false };
-        transaction.put(
-            RowKey::PastTag(name.clone(), self.tag.clone(), now_unix_ms),
-            RowCondition::Anything,
-            past.encode_to_vec(),
-        );
     }
 }
 

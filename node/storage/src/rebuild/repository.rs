@@ -18,11 +18,11 @@ use super::{
 use crate::{
     BlobKey, Result,
     blobs::BlobStore,
-    engine::{INLINE_BYTES_MAX, PushRows},
+    engine::PushRows,
     error::chain,
     layouts::{LayoutBlob, LayoutStore},
     metadata::{
-        RowChange, RowKey, Transaction,
+        INLINE_BYTES_MAX, RowChange, RowKey, Transaction,
         rows::{AgreedIndex, BlobRow, BytesLocation, LinkRow, ManifestRow, RepositoryRow},
     },
     projection::{FoundIndex, PINNED, REFERENCE_NAME},

@@ -16,6 +16,7 @@
 mod change;
 mod clock;
 mod read;
+mod source;
 mod waiting;
 mod write;
 
@@ -26,8 +27,9 @@ use zot_oci::RepositoryName;
 pub use change::{KnownChange, StampedChange};
 pub use clock::SiteClock;
 pub use read::{ChangeCursor, InvalidChangeCursor};
+pub(crate) use source::ChangeSource;
 pub use waiting::WaitingChanges;
-pub(crate) use write::{ChangeSource, OwnChange};
+pub(crate) use write::OwnChange;
 
 use crate::events::EventSinks;
 

@@ -1,6 +1,6 @@
 //! The rows that a change writes for other sites: its stamp, and an entry in each queue.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,6 +12,7 @@ use super::{
     OwnSite, StampedChange,
     change::{StampRow, stamp_key},
     read::StampedState,
+    source::ChangeSource,
 };
 use crate::{
     ContentStore, Result,
@@ -20,18 +21,6 @@ use crate::{
         rows::{ImageOrigin, ManifestRow, event::EventRow},
     },
 };
-
-/// The source of the changes that a handle on the content makes. It decides their stamps.
-#[derive(Debug, Clone, Default)]
-pub(crate) enum ChangeSource {
-    /// Clients and commands of this site.
-    #[default]
-    Here,
-    /// A backup. Its images must not replace what happened at other sites since.
-    Backup,
-    /// Another site. The change of this reference has these rows, and other references get none.
-    OtherSite(Arc<(ManifestReference, Vec<RowChange>)>),
-}
 
 /// A change that is being made at this site.
 #[derive(Debug, Clone, Copy)]

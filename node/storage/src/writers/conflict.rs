@@ -1,6 +1,6 @@
 //! The ways in which another process can be in the way of this one.
 
-use super::ProcessAddress;
+use super::process_address::ProcessAddress;
 
 /// Another live process uses a part of this store in a way that would lose images.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

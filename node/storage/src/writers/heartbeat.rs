@@ -1,17 +1,16 @@
 //! The heartbeat of a process, and its two places: a row in the database and an object in the
 //! bucket.
 
-use std::{collections::BTreeMap, fmt, fs, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::Bytes;
-use rustix::{io::Errno, process::Pid};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::process_address::ProcessAddress;
 use crate::{
     Result,
-    metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction},
-    stores::is_complete,
+    metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction, format::is_complete},
 };
 
 /// The prefix of the rows. They are of the same kind as those of background jobs, which other
@@ -38,42 +37,6 @@ pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
 
     /// Deletes the heartbeat of a process, if it has one.
     async fn delete_heartbeat(&self, process: &str) -> Result<()>;
-}
-
-/// A process, as an operator finds it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ProcessAddress {
-    host: String,
-    pid: u32,
-    /// The boot of the kernel and the PID namespace in which `pid` is valid; empty if unknown.
-    pid_space: String,
-}
-
-impl ProcessAddress {
-    pub(super) fn current() -> Self {
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-        let pid_space = match (boot, fs::read_link("/proc/self/ns/pid")) {
-            (Ok(boot), Ok(namespace)) => format!("{} {}", boot.trim(), namespace.display()),
-            _ => String::new(),
-        };
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        Self { host, pid: std::process::id(), pid_space }
-    }
-
-    /// Whether the kernel of the process `here` knows that this one has exited.
-    pub(super) fn has_exited(&self, here: &Self) -> bool {
-        let is_local = !here.pid_space.is_empty()
-            && (&self.host, &self.pid_space) == (&here.host, &here.pid_space);
-        let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw).filter(|_| is_local);
-        pid.is_some_and(|pid| rustix::process::test_kill_process(pid) == Err(Errno::SRCH))
-    }
-}
-
-impl fmt::Display for ProcessAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "process {} on host `{}`", self.pid, self.host)
-    }
 }
 
 /// One heartbeat of a process. A process writes it to the database first, and then to the bucket.

@@ -20,13 +20,14 @@
 //! | `routes.rs` | the comparison of `storage.subPaths`, which heartbeats carry |
 //! | `exclusive.rs` | access for `zot rebuild` and `zot pair` |
 
-mod conflict;
+pub(crate) mod conflict;
 mod exclusive;
 mod heartbeat;
 mod layouts;
 mod member;
 mod memory;
 mod observer;
+mod process_address;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -43,9 +44,10 @@ use zot_macros::boxed;
 use crate::{Error, Result};
 pub use conflict::WriterConflict;
 pub use exclusive::ExclusiveAccess;
-pub use heartbeat::{HeartbeatBucket, HeartbeatStores, ProcessAddress, StoreRoutes};
+pub use heartbeat::{HeartbeatBucket, HeartbeatStores, StoreRoutes};
 use member::StoreWriter;
 pub use memory::MemoryHeartbeats;
+pub use process_address::ProcessAddress;
 pub use routes::RouteDispute;
 
 /// The pause between two heartbeats.

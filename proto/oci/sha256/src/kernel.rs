@@ -5,21 +5,14 @@
 //! several. The rounds of eight streams run together too. The rounds of a single stream run one
 //! after another, in ordinary registers.
 
-use std::{
-    array, mem,
-    num::Wrapping,
-    ops::{Add, BitAnd, BitXor, Not},
-};
+use std::{array, mem, num::Wrapping};
 
 use fearless_simd::{Level, Simd, dispatch, prelude::*, u32x8};
 
-use crate::schedules::MessageSchedules;
-
-/// The number of blocks that are processed together.
-pub const LANES: usize = 8;
-
-/// The unit of hashing.
-pub(crate) type Block = [u8; 64];
+use crate::{
+    schedules::MessageSchedules,
+    word::{Block, LANES, Sha256Word},
+};
 
 /// The hash state of a stream between two blocks.
 pub(crate) type Words = [u32; 8];
@@ -164,26 +157,4 @@ fn round<W: Sha256Word>([a, b, c]: [W; 3], d: &mut W, [e, f, g]: [W; 3], h: &mut
     let change = *h + schedule + (e & f) + (!e & g) + (e.rotate(6) ^ e.rotate(11) ^ e.rotate(25));
     *d = *d + change;
     *h = change + majority + (a.rotate(2) ^ a.rotate(13) ^ a.rotate(22));
-}
-
-/// A word of one stream, or the words of eight streams.
-pub(crate) trait Sha256Word:
-    Copy + Add<Output = Self> + BitAnd<Output = Self> + BitXor<Output = Self> + Not<Output = Self>
-{
-    /// Rotates the word to the right.
-    fn rotate(self, by: u32) -> Self;
-}
-
-impl Sha256Word for Wrapping<u32> {
-    #[inline(always)]
-    fn rotate(self, by: u32) -> Self {
-        Self(self.0.rotate_right(by))
-    }
-}
-
-impl<S: Simd> Sha256Word for u32x8<S> {
-    #[inline(always)]
-    fn rotate(self, by: u32) -> Self {
-        (self >> by) | (self << (32 - by))
-    }
 }

@@ -6,6 +6,8 @@
 mod kernel;
 mod schedules;
 mod stream;
+mod word;
 
-pub use kernel::{LANES, SimdInstructions};
+pub use kernel::SimdInstructions;
 pub use stream::{Sha256, StreamInput, update_all};
+pub use word::LANES;

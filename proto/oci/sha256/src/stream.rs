@@ -2,7 +2,10 @@
 
 use std::{array, slice};
 
-use crate::kernel::{Block, LANES, START, SimdInstructions, Words};
+use crate::{
+    kernel::{START, SimdInstructions, Words},
+    word::{Block, LANES},
+};
 
 /// The fewest streams for which hashing together is faster than one after another.
 const TOGETHER_MIN: usize = 3;

@@ -188,3 +188,17 @@ fn restore<H: SerializableState>(state: &[u8], words: usize) -> Option<H> {
     let state = SerializedState::<H>::try_from(state).ok()?;
     H::deserialize(&state).ok()
 }
+
+impl Digest {
+    /// Returns the digest of `bytes`.
+    pub fn of(algorithm: DigestAlgorithm, bytes: &[u8]) -> Self {
+        let mut hasher = DigestHasher::new(algorithm);
+        hasher.update(bytes);
+        hasher.finish()
+    }
+
+    /// Returns the SHA-256 digest of `bytes`.
+    pub fn sha256(bytes: &[u8]) -> Self {
+        Self::of(DigestAlgorithm::Sha256, bytes)
+    }
+}

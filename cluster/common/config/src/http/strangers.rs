@@ -6,9 +6,8 @@ use std::net::IpAddr;
 use crate::http::HttpConfig;
 use crate::http::access_control::{AccessControl, RepositoryAction};
 use crate::http::auth::{OpenId, OpenIdProvider};
-use crate::key_path::KeyPath;
+use crate::key_path::{KeyPath, fold};
 use crate::report::ConfigReport;
-use crate::setting::section::fold;
 
 /// A site at which anyone can log in.
 #[derive(Clone, Copy)]

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use super::Setting;
-use super::section::fold;
+use crate::key_path::fold;
 
 /// The schema of one of these words. Files may have them in another case where the reader does not
 /// mind, which editors then mark.

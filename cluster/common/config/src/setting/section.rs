@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::{ConfigValue, Setting};
-use crate::key_path::KeyPath;
+use crate::key_path::{KeyPath, fold};
 use crate::nearest::nearest;
 use crate::report::ConfigReport;
 
@@ -81,11 +81,6 @@ impl<'a> ConfigSection<'a> {
             );
         }
     }
-}
-
-/// The form in which keys are compared: lower case.
-pub(crate) fn fold(key: &str) -> String {
-    key.to_lowercase()
 }
 
 fn quoted(keys: &[&str]) -> String {

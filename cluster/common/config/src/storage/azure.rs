@@ -1,7 +1,6 @@
 //! `storageDriver` with the name `azure`: a container of Azure Blob Storage.
 
-use super::driver::{BucketPlace, BucketSection};
-use super::driver_section::{DriverSection, choices, require};
+use super::driver_section::{BucketPlace, BucketSection, DriverSection, choices, require};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;

@@ -1,10 +1,8 @@
 //! `storage.storageDriver`: the object store of the content.
 
-use std::fmt;
-
 use serde_json::{Map, Value};
 
-use super::driver_section::{DriverSection, drivers};
+use super::driver_section::{BucketSection, DriverSection, drivers};
 use super::{AzureConfig, GcsConfig, S3Config};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -21,50 +19,6 @@ drivers! {
         /// Azure Blob Storage.
         "azure" => Azure(AzureConfig),
     }
-}
-
-/// The keys of a driver for content.
-pub(crate) trait BucketSection: DriverSection {
-    /// The place of the content. Stores with the same place are one store.
-    fn place(&self) -> BucketPlace;
-
-    /// The key that only matters to redirected clients, if it is set.
-    fn redirect_key(&self) -> Option<&'static str> {
-        None
-    }
-}
-
-/// The place of a store's content in a service.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BucketPlace {
-    /// The address of the service, if the configuration has one: two services may have buckets with
-    /// the same name.
-    pub(crate) endpoint: Option<String>,
-    /// The bucket as a URL, such as `s3://images`. It distinguishes the bucket from all others of
-    /// the service, and from those of other drivers.
-    pub(crate) bucket: String,
-    /// The prefix of every key, without slashes around it.
-    pub(crate) prefix: String,
-}
-
-impl fmt::Display for BucketPlace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.bucket, self.prefix)
-    }
-}
-
-impl BucketPlace {
-    /// Whether one of two places lies inside the other.
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
-        let (one, two) = (components(&self.prefix), components(&other.prefix));
-        (one.starts_with(&two) || two.starts_with(&one))
-            && self.bucket == other.bucket
-            && self.endpoint == other.endpoint
-    }
-}
-
-fn components(prefix: &str) -> Vec<&str> {
-    prefix.split('/').filter(|component| !component.is_empty()).collect()
 }
 
 impl StorageDriver {

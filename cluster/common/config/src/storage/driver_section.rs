@@ -4,7 +4,7 @@
 //! A driver is a type with these keys that implements [`DriverSection`], and a line in the list
 //! [`super::StorageDriver`] or [`super::CacheDriver`]. Nothing else in this crate knows it.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, fmt, path::PathBuf};
 
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
@@ -137,4 +137,97 @@ pub(crate) fn require(driver: &str, keys: &[(&str, &str)], path: &KeyPath, repor
     for (key, _) in keys.iter().filter(|(_, value)| value.is_empty()) {
         report.problem(&path.key(key), format!("must be set for the storage driver `{driver}`"));
     }
+}
+
+/// The place of a store's content in a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BucketPlace {
+    /// The address of the service, if the configuration has one: two services may have buckets with
+    /// the same name.
+    pub(crate) endpoint: Option<String>,
+    /// The bucket as a URL, such as `s3://images`. It distinguishes the bucket from all others of
+    /// the service, and from those of other drivers.
+    pub(crate) bucket: String,
+    /// The prefix of every key, without slashes around it.
+    pub(crate) prefix: String,
+}
+
+impl fmt::Display for BucketPlace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.bucket, self.prefix)
+    }
+}
+
+impl BucketPlace {
+    /// Whether one of two places lies inside the other.
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let (one, two) = (components(&self.prefix), components(&other.prefix));
+        (one.starts_with(&two) || two.starts_with(&one))
+            && self.bucket == other.bucket
+            && self.endpoint == other.endpoint
+    }
+}
+
+/// The keys of a driver for content.
+pub(crate) trait BucketSection: DriverSection {
+    /// The place of the content. Stores with the same place are one store.
+    fn place(&self) -> BucketPlace;
+
+    /// The key that only matters to redirected clients, if it is set.
+    fn redirect_key(&self) -> Option<&'static str> {
+        None
+    }
+}
+
+/// The keys of a driver for metadata.
+pub(crate) trait DatabaseSection: DriverSection {
+    /// The tables whose rows belong to one store, so that no other store may use them. None if the
+    /// rows of several stores can be in one table.
+    fn tables(&self) -> DatabaseTables<'_> {
+        DatabaseTables::default()
+    }
+
+    /// Whether stores under `subPaths` may use the database.
+    fn serves_sub_paths(&self) -> bool {
+        true
+    }
+
+    /// Whether the database can keep uploads in progress, so that any process continues them.
+    fn keeps_uploads(&self) -> bool {
+        false
+    }
+
+    /// Whether zot accepts the database beside local storage. This registry then ignores it.
+    fn may_be_beside_local_storage(&self) -> bool {
+        false
+    }
+}
+
+/// The tables of a store in a database.
+#[derive(Debug, Default)]
+pub(crate) struct DatabaseTables<'a> {
+    /// The settings that lead to the database. One without a value may lead to any.
+    pub(crate) at: Vec<Option<&'a str>>,
+    /// The names of the tables.
+    pub(crate) names: BTreeSet<&'a str>,
+}
+
+impl DatabaseTables<'_> {
+    /// The tables that two stores share.
+    pub(crate) fn shared(&self, other: &Self) -> Vec<&str> {
+        let may_be_same = self
+            .at
+            .iter()
+            .zip(&other.at)
+            .all(|(one, other)| one.is_none() || other.is_none() || one == other);
+        self.names
+            .iter()
+            .copied()
+            .filter(|name| may_be_same && other.names.contains(name))
+            .collect()
+    }
+}
+
+fn components(prefix: &str) -> Vec<&str> {
+    prefix.split('/').filter(|component| !component.is_empty()).collect()
 }

@@ -1,7 +1,6 @@
 //! `cacheDriver` with the name `dynamodb`: tables of Amazon DynamoDB.
 
-use super::cache::{DatabaseSection, DatabaseTables};
-use super::driver_section::DriverSection;
+use super::driver_section::{DatabaseSection, DatabaseTables, DriverSection};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::driver::BucketPlace;
-use super::{CacheDriver, StorageConfig, StoreConfig};
+use super::{CacheDriver, StorageConfig, StoreConfig, driver_section::BucketPlace};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::setting::section::show;

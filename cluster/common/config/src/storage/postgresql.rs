@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::cache::{DatabaseSection, DatabaseTables};
-use super::driver_section::DriverSection;
+use super::driver_section::{DatabaseSection, DatabaseTables, DriverSection};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::postgresql::PostgresConfig;

@@ -4,8 +4,7 @@ use std::ops::RangeInclusive;
 
 use url::Url;
 
-use super::driver::{BucketPlace, BucketSection};
-use super::driver_section::{DriverSection, require};
+use super::driver_section::{BucketPlace, BucketSection, DriverSection, require};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;

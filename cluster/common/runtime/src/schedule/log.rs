@@ -2,8 +2,13 @@
 
 use std::time::Duration;
 
-use super::{BoxError, JobReport, runner::JobPanic};
+use super::{BoxError, JobReport};
 use crate::telemetry::chain;
+
+/// A run that panicked.
+#[derive(Debug, thiserror::Error)]
+#[error("the run panicked: {0}")]
+pub(super) struct JobPanic(pub(super) String);
 
 /// Logs a successful run, at level debug if it had nothing to do.
 pub(super) fn done(job: &'static str, epoch: Option<u64>, report: &JobReport, took: Duration) {

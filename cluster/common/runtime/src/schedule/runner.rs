@@ -1,11 +1,6 @@
 //! Runs one job: its pauses, its runs, and its lease.
 
-use std::{
-    hash::{BuildHasher, Hasher, RandomState},
-    panic::AssertUnwindSafe,
-    sync::Arc,
-    time::Duration,
-};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
 use tokio::{
@@ -13,10 +8,13 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use zot_timing::{ExponentialBackoff, jitter, random_fraction};
 
 use super::{
     BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobSlots, JobTiming, JobTrigger,
-    ProcessRoles, RenewableLease, log, metrics,
+    ProcessRoles, RenewableLease,
+    log::{self, JobPanic},
+    metrics,
 };
 use crate::telemetry::panic_text;
 
@@ -33,11 +31,6 @@ const STANDBY: Duration = Duration::from_secs(5);
 /// The longest time for giving a lease back or recording a run. It may delay the end of the
 /// process.
 const FAREWELL_MAX: Duration = Duration::from_secs(2);
-
-/// A run that panicked.
-#[derive(Debug, thiserror::Error)]
-#[error("the run panicked: {0}")]
-pub(super) struct JobPanic(String);
 
 /// A job of any type, so that the code that runs jobs is compiled once.
 pub(super) trait AnyJob: Send + Sync {
@@ -112,7 +105,7 @@ impl JobRunner {
                     tracing::debug!(job = self.job.name(), error = %crate::telemetry::chain(&*error), "could not get the lease of {}", self.job.name())
                 }
             }
-            sleep(STANDBY.mul_f64(0.5 + random_part() / 2.0)).await;
+            sleep(jitter(STANDBY)).await;
         }
     }
 
@@ -123,7 +116,7 @@ impl JobRunner {
             roles: Arc::clone(&self.roles),
             stop: self.stop.clone(),
         };
-        let mut pause = self.every.period.min(FIRST_MAX).mul_f64(random_part());
+        let mut pause = self.every.period.min(FIRST_MAX).mul_f64(random_fraction());
         let mut failures = 0;
         loop {
             self.journal.pauses(self.job.name(), pause);
@@ -174,12 +167,7 @@ impl JobRunner {
 /// The pause after a failure. `failures` counts the earlier ones.
 fn again(failures: u32, period: Duration) -> Duration {
     let (first, last) = AGAIN;
-    first.saturating_mul(2_u32.saturating_pow(failures)).min(last.max(period))
-}
-
-/// A random number from 0 to 1.
-fn random_part() -> f64 {
-    RandomState::new().build_hasher().finish() as f64 / u64::MAX as f64
+    ExponentialBackoff::new(first, last.max(period)).pause(failures)
 }
 
 #[cfg(test)]

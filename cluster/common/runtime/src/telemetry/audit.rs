@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::LogError;
 use super::destination;
+use super::destination::LogFormat;
 use super::level::LogLevel;
 use super::line::{JsonLine, with_buffer};
-use super::log::LogFormat;
 use super::secrets::masked_target;
 use super::writer::{LogWriter, PENDING_BYTES_MAX, WriterGuard, WriterOptions};
 

@@ -10,8 +10,16 @@ use std::thread;
 use std::time::Duration;
 
 use super::LogError;
-use super::log::LogFormat;
 use super::text::TextSink;
+
+/// The format of lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// One JSON object per line, for machines.
+    Json,
+    /// Text, for people.
+    Text,
+}
 
 /// The number of retries for a full pipe before its lines count as lost, and the pause between
 /// them.

@@ -13,6 +13,7 @@ use super::LogError;
 use super::access::AccessLog;
 use super::audit::AuditLog;
 use super::destination;
+use super::destination::LogFormat;
 use super::layer::JsonLayer;
 use super::level::{CurrentLevel, LogLevel};
 use super::writer::{LogWriter, PENDING_BYTES_MAX, WriterGuard, WriterOptions};
@@ -20,15 +21,6 @@ use super::writer::{LogWriter, PENDING_BYTES_MAX, WriterGuard, WriterOptions};
 /// How long the writer gathers lines while a process is busy, in milliseconds. A crash loses the
 /// lines of that time.
 const LINGER_MILLIS: u64 = 10;
-
-/// The format of lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    /// One JSON object per line, for machines.
-    Json,
-    /// Text, for people.
-    Text,
-}
 
 /// The options of a log.
 #[derive(Clone, Debug)]

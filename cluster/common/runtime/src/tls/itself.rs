@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::verifier::{self, AcceptServer, ShownCertificate};
-use super::{TlsError, TlsFiles, load};
+use super::{TlsError, TlsFiles, load, pem_files};
 
 /// Connects over `stream` to the server that uses these files. It accepts only the certificate in
 /// them, even if that names another host or has expired. If clients need a certificate, it sends
@@ -37,7 +37,7 @@ fn config(files: &TlsFiles) -> Result<ClientConfig, TlsError> {
 }
 
 fn own_certificate(path: &Path) -> Result<CertificateDer<'static>, TlsError> {
-    let first = load::certificates(path)?.into_iter().next();
+    let first = pem_files::certificates(path)?.into_iter().next();
     first.ok_or_else(|| TlsError::Missing { path: path.into(), wanted: "certificate" })
 }
 

@@ -1,7 +1,5 @@
 //! Builds rustls configurations from PEM files. Every error names its file.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,10 +9,11 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
-use rustls_pki_types::pem::{self, PemObject};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{PEM_BYTES_MAX, TlsError, TlsFiles, TrustedCertificates};
+use super::{
+    TlsError, TlsFiles, TrustedCertificates,
+    pem_files::{certificates, private_key},
+};
 
 /// Reads the files and builds the configuration: TLS 1.2 and 1.3, HTTP/2 preferred to HTTP/1.1.
 pub(super) fn server_config(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
@@ -68,38 +67,4 @@ fn client_verifier(
     let verifier =
         TrustedCertificates::read(path)?.client_verifier(files.client_optional, provider);
     verifier.map_err(|source| TlsError::Trusted { path: path.into(), source: source.into() })
-}
-
-pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    parse_certificates(&read(path)?, path)
-}
-
-pub(super) fn parse_certificates(
-    pem: &[u8],
-    place: &Path,
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let chain = chain.map_err(|source| TlsError::Pem { path: place.into(), source })?;
-    if chain.is_empty() {
-        return Err(TlsError::Missing { path: place.into(), wanted: "certificate" });
-    }
-    Ok(chain)
-}
-
-pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|source| match source {
-        pem::Error::NoItemsFound => TlsError::Missing { path: path.into(), wanted: "private key" },
-        source => TlsError::Pem { path: path.into(), source },
-    })
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let failed = |source| TlsError::Read { path: path.into(), source };
-    let mut pem = Vec::new();
-    let file = File::open(path).map_err(failed)?;
-    let read = file.take(PEM_BYTES_MAX + 1).read_to_end(&mut pem).map_err(failed)?;
-    if u64::try_from(read).is_ok_and(|read| read > PEM_BYTES_MAX) {
-        return Err(TlsError::TooLarge { path: path.into() });
-    }
-    Ok(pem)
 }

@@ -4,6 +4,7 @@
 mod common_name;
 mod itself;
 mod load;
+mod pem_files;
 mod source;
 mod trusted;
 mod verifier;

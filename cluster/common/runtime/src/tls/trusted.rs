@@ -21,7 +21,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::{parse_x509_certificate, time::ASN1Time, x509::X509Version};
 
 use super::verifier::{self, AcceptServer, ShownCertificate};
-use super::{TlsError, common_name, load};
+use super::{TlsError, common_name, pem_files};
 
 /// Certificates that are trusted: servers and clients are accepted if they show one of these, or
 /// one that was issued by one of these.
@@ -47,7 +47,7 @@ impl TrustedCertificates {
     /// # Errors
     /// The file is unreadable or too large, is not PEM, or has no usable certificate.
     pub fn read(path: &Path) -> Result<Self, TlsError> {
-        Self::new(load::certificates(path)?, path)
+        Self::new(pem_files::certificates(path)?, path)
     }
 
     /// Parses certificates in PEM. `place` names their file, or the setting that holds them, in
@@ -56,7 +56,7 @@ impl TrustedCertificates {
     /// # Errors
     /// The text is not PEM, or has no usable certificate.
     pub fn from_pem(pem: &[u8], place: &Path) -> Result<Self, TlsError> {
-        Self::new(load::parse_certificates(pem, place)?, place)
+        Self::new(pem_files::parse_certificates(pem, place)?, place)
     }
 
     /// Returns the CAs of this system, which may have none. They are read once for the whole

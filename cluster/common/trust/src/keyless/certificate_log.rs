@@ -9,7 +9,7 @@ use x509_parser::{
     prelude::X509Certificate,
 };
 
-use super::trusted_root::TrustedLog;
+use super::trusted_log::TrustedLog;
 use crate::der::DerElements;
 
 /// The object identifier of the place in a certificate with signatures of logs.

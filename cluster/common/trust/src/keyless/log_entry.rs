@@ -11,7 +11,7 @@ use x509_parser::pem::Pem;
 use super::{
     KeylessError, SignedMessage, SigningMaterial,
     material::{InclusionProof, LogEntry},
-    trusted_root::TrustedLog,
+    trusted_log::TrustedLog,
 };
 
 /// The maximum number of signatures of a root that are tried. Witnesses of the log sign it too.

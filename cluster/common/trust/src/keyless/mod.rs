@@ -10,6 +10,7 @@ mod error;
 mod identity;
 mod log_entry;
 mod material;
+mod trusted_log;
 mod trusted_root;
 
 use x509_parser::prelude::{FromDer as _, X509Certificate};

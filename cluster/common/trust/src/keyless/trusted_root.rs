@@ -16,6 +16,7 @@ use x509_parser::{
 use super::{
     KeylessError, SignedMessage, SigningMaterial, certificate_log, log_entry,
     material::{CertificateList, LogId, WireBytes},
+    trusted_log::{TrustedLog, ValidityPeriod},
 };
 use crate::{
     certificate::{is_issued, is_vouched_at},
@@ -63,29 +64,11 @@ pub(super) struct TrustedRoot {
     times: Vec<SigstoreAuthority>,
 }
 
-/// A log with its key.
-#[derive(Debug)]
-pub(super) struct TrustedLog {
-    /// `logId`, or else the hash of the key.
-    id: Vec<u8>,
-    /// `checkpointKeyId`, which replaces `logId` for Rekor v2. It may be truncated to a key hint.
-    checkpoint_key_id: Option<Vec<u8>>,
-    pub(super) key: PublicKey,
-    valid: ValidityPeriod,
-}
-
 /// A CA with its certificates, the root last.
 #[derive(Debug)]
 struct SigstoreAuthority {
     chain: Vec<Vec<u8>>,
     valid: ValidityPeriod,
-}
-
-/// A period with both its ends, in seconds since the Unix epoch.
-#[derive(Debug, Clone, Copy)]
-struct ValidityPeriod {
-    from: i64,
-    until: i64,
 }
 
 #[derive(Deserialize)]
@@ -262,20 +245,6 @@ impl TrustedLog {
             checkpoint_key_id.map(|id| id.key_id.0).filter(|id| id.len() >= KEY_HINT_BYTES);
         Ok(Self { id, checkpoint_key_id, key, valid })
     }
-
-    /// Whether an entry with this log ID claims to be from this log.
-    pub(super) fn has_id(&self, id: &[u8]) -> bool {
-        self.id == id || self.checkpoint_key_id.as_ref().is_some_and(|own| id.starts_with(own))
-    }
-
-    /// Whether a checkpoint signature with this key hint claims to be from this log.
-    pub(super) fn has_key_hint(&self, hint: &[u8]) -> bool {
-        self.checkpoint_key_id.iter().chain([&self.id]).any(|id| id.starts_with(hint))
-    }
-
-    pub(super) fn is_valid_at(&self, time: i64) -> bool {
-        self.valid.contains(time)
-    }
 }
 
 impl SigstoreAuthority {
@@ -322,9 +291,5 @@ impl ValidityPeriod {
                 Self::NEVER
             }
         }
-    }
-
-    fn contains(self, time: i64) -> bool {
-        (self.from..=self.until).contains(&time)
     }
 }

@@ -17,10 +17,12 @@ mod state;
 
 use std::{sync::Arc, time::Duration};
 
+use futures::TryStreamExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use zot_contract::{RegistryError, Result, UserName, UserRecord};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
+use zot_timing::ExponentialBackoff;
 
 use self::state::HtpasswdState;
 use super::{UserRecordStore, revoke_sessions};
@@ -29,12 +31,10 @@ use crate::identity::{HtpasswdRoster, RosterEntry};
 /// How long a file has to be without users until they count as removed.
 const EMPTY_FILE_GRACE: Duration = Duration::from_secs(5 * 60);
 
-/// The first pause after user records could not be read or saved. It doubles with each failure.
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(500);
-
-/// The longest pause. Failures are logged only from here on: the first ones are normal while a
-/// cluster starts.
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// The pauses after user records could not be read or saved. Failures are logged only from the
+/// longest on: the first ones are normal while a cluster starts.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
 /// How long a shutdown or reload waits for unsaved removals.
 const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -149,7 +149,7 @@ impl HtpasswdAccounts {
     async fn follow_file(&self) {
         loop {
             self.roster.changed().await;
-            let mut delay = RETRY_DELAY_MIN;
+            let mut backoff = BACKOFF;
             loop {
                 if self.roster.is_unconfirmed_empty() {
                     if timeout(EMPTY_FILE_GRACE, self.roster.changed()).await.is_ok() {
@@ -158,12 +158,12 @@ impl HtpasswdAccounts {
                     self.roster.confirm_empty();
                 }
                 let Err(error) = self.save_all().await else { break };
-                if delay == RETRY_DELAY_MAX {
+                let delay = backoff.next_pause();
+                if delay == backoff.longest() {
                     tracing::warn!(error = %chain(&error), "could not compare user records with the htpasswd file: retrying");
                 }
                 // A change of the file ends the pause.
                 let _ = timeout(delay, self.roster.changed()).await;
-                delay = RETRY_DELAY_MAX.min(delay * 2);
             }
         }
     }
@@ -171,17 +171,13 @@ impl HtpasswdAccounts {
     /// Updates all records, because the file may have changed while no gateway was running. A record
     /// that fails does not hold up the others, which may be on other nodes.
     async fn save_all(&self) -> Result<()> {
-        let (mut result, mut after) = (self.save_removals().await, None);
-        loop {
-            let page = self.records.list(after.as_ref()).await?;
-            for user in page.entries.iter().filter(|user| !user.is_of_gateway_values()) {
+        let (mut result, mut pages) = (self.save_removals().await, self.records.list());
+        while let Some(users) = pages.try_next().await? {
+            for user in users.iter().filter(|user| !user.is_of_gateway_values()) {
                 result = result.and(self.save(user).await);
             }
-            after = page.entries.last().cloned().or(after);
-            if !page.more {
-                return result;
-            }
         }
+        result
     }
 
     async fn save_removals(&self) -> Result<()> {

@@ -8,10 +8,9 @@ use std::{
 
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
-use tokio::time::Instant;
+use zot_timing::ExpiringCache;
 
 use super::{claims::TokenClaims, invalid_token::InvalidToken, jwt::Jwt, key::KeySet};
-use crate::authn::expiring_cache::{ExpiringCache, Key};
 
 /// The maximum number of cached tokens. The claims of each take a few times their length in memory.
 const ENTRIES_MAX: usize = 4096;
@@ -23,14 +22,22 @@ const LIFE: Duration = Duration::from_secs(5 * 60);
 
 /// The claims of tokens that the current keys have signed. Expiry and permissions are still checked
 /// for each request.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct VerifiedTokenCache(Mutex<VerifiedTokenEntries>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct VerifiedTokenEntries {
     /// The keys that signed the cached tokens. When they are replaced, the cache is cleared.
     keys: Weak<KeySet>,
-    entries: ExpiringCache<Arc<TokenClaims>>,
+    /// The claims by the SHA-256 of their token.
+    entries: ExpiringCache<[u8; 32], Arc<TokenClaims>>,
+}
+
+impl Default for VerifiedTokenCache {
+    fn default() -> Self {
+        let entries = ExpiringCache::new(ENTRIES_MAX);
+        Self(Mutex::new(VerifiedTokenEntries { keys: Weak::new(), entries }))
+    }
 }
 
 impl VerifiedTokenCache {
@@ -43,21 +50,22 @@ impl VerifiedTokenCache {
         if token.len() > KEPT_BYTES_MAX {
             return Jwt::parse(token)?.verify(keys).map(Arc::new);
         }
-        let key: Key = Sha256::digest(token).into();
-        if let Some(claims) = self.0.lock().of(keys).get(&key, Instant::now()) {
+        let key: [u8; 32] = Sha256::digest(token).into();
+        if let Some(claims) = self.0.lock().of(keys).get(&key) {
             return Ok(Arc::clone(claims));
         }
         let claims = Arc::new(Jwt::parse(token)?.verify(keys)?);
-        self.0.lock().of(keys).insert(key, Arc::clone(&claims), LIFE, ENTRIES_MAX);
+        self.0.lock().of(keys).insert(key, Arc::clone(&claims), LIFE);
         Ok(claims)
     }
 }
 
 impl VerifiedTokenEntries {
     /// The tokens that `keys` have signed.
-    fn of(&mut self, keys: &Arc<KeySet>) -> &mut ExpiringCache<Arc<TokenClaims>> {
+    fn of(&mut self, keys: &Arc<KeySet>) -> &mut ExpiringCache<[u8; 32], Arc<TokenClaims>> {
         if !std::ptr::eq(self.keys.as_ptr(), Arc::as_ptr(keys)) {
-            *self = Self { keys: Arc::downgrade(keys), entries: ExpiringCache::default() };
+            self.keys = Arc::downgrade(keys);
+            self.entries.clear();
         }
         &mut self.entries
     }

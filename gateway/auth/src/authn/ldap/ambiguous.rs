@@ -1,9 +1,9 @@
 //! Logs the names that several entries of the directory have, each once an hour.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use zot_timing::ExpiringCache;
 
 /// The time until a name is logged again.
 const PERIOD: Duration = Duration::from_secs(60 * 60);
@@ -11,9 +11,15 @@ const PERIOD: Duration = Duration::from_secs(60 * 60);
 /// without a password.
 const NAMES_MAX: usize = 100;
 
-/// The names that were logged in the last hour, with the time.
-#[derive(Debug, Default)]
-pub(super) struct AmbiguousNames(Mutex<HashMap<String, Instant>>);
+/// The names that were logged in the last hour.
+#[derive(Debug)]
+pub(super) struct AmbiguousNames(Mutex<ExpiringCache<String, ()>>);
+
+impl Default for AmbiguousNames {
+    fn default() -> Self {
+        Self(Mutex::new(ExpiringCache::new(NAMES_MAX)))
+    }
+}
 
 impl AmbiguousNames {
     /// Logs a name with two of its entries, unless it was logged in the last hour.
@@ -28,13 +34,7 @@ impl AmbiguousNames {
     }
 
     fn is_due(&self, name: &str) -> bool {
-        let mut logged = self.0.lock();
-        logged.retain(|_, at| at.elapsed() < PERIOD);
-        if logged.len() >= NAMES_MAX || logged.contains_key(name) {
-            return false;
-        }
-        logged.insert(name.to_owned(), Instant::now());
-        true
+        self.0.lock().insert_if_room(name.to_owned(), (), PERIOD)
     }
 }
 

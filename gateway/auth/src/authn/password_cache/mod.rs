@@ -6,16 +6,18 @@ use std::{error::Error, sync::Arc, time::Duration};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use parking_lot::Mutex;
 use sha2::Sha256;
-use tokio::time::Instant;
 use zot_config::Secret;
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
+use zot_timing::ExpiringCache;
 
-use super::expiring_cache::{ExpiringCache, Key};
 use crate::identity::{AuthenticatedUser, CredentialVerdict, PasswordSource};
 
 /// The maximum number of cached credentials. Each takes some hundred bytes, and more with many
 /// groups.
 const ENTRIES_MAX: usize = 10_000;
+
+/// The key of cached credentials: a hash from which nothing can be guessed.
+type Key = [u8; 32];
 
 /// Caches the positive verdicts of a source.
 ///
@@ -38,10 +40,10 @@ struct VerifiedPasswords {
     state: Mutex<PasswordCacheState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct PasswordCacheState {
     /// The cached credentials, as of `version` of the source.
-    entries: ExpiringCache<AuthenticatedUser>,
+    entries: ExpiringCache<Key, AuthenticatedUser>,
     version: u64,
 }
 
@@ -56,7 +58,8 @@ enum SharedVerdict {
 impl PasswordCache {
     /// Caches the positive verdicts of `source` for `life`. Checks run among `tasks`.
     pub fn new(source: Box<dyn PasswordSource>, life: Duration, tasks: BackgroundTasks) -> Self {
-        let verified = VerifiedPasswords { source, life, state: Mutex::default() };
+        let state = PasswordCacheState { entries: ExpiringCache::new(ENTRIES_MAX), version: 0 };
+        let verified = VerifiedPasswords { source, life, state: Mutex::new(state) };
         let checks = DeduplicatedTasks::new("check-password", tasks);
         Self { verified: Arc::new(verified), key: rand::random(), checks }
     }
@@ -77,7 +80,7 @@ impl VerifiedPasswords {
     fn cached(&self, version: u64, key: &Key) -> Option<AuthenticatedUser> {
         let mut state = self.state.lock();
         state.sync_version(version);
-        state.entries.get(key, Instant::now()).cloned()
+        state.entries.get(key).cloned()
     }
 
     /// Asks the source, for all requests that wait for this check.
@@ -87,7 +90,7 @@ impl VerifiedPasswords {
                 let mut state = self.state.lock();
                 state.sync_version(version);
                 if state.version == version {
-                    state.entries.insert(key, proof.clone(), self.life, ENTRIES_MAX);
+                    state.entries.insert(key, proof.clone(), self.life);
                 }
                 SharedVerdict::Proved(proof)
             }
@@ -104,7 +107,7 @@ impl PasswordCacheState {
     fn sync_version(&mut self, version: u64) {
         if version > self.version {
             self.version = version;
-            self.entries = ExpiringCache::default();
+            self.entries.clear();
         }
     }
 }

@@ -16,6 +16,7 @@ use zot_config::{
 use super::{
     RepositoryAction,
     condition::{CompiledCondition, ConditionResult, ConditionVariables},
+    requested_action::RequestedAction,
     rules::{AccessRules, RepositoryRules},
 };
 use crate::identity::{AccessScope, AuthRequestParts, CredentialRights, Identity, ScopeTarget};
@@ -36,17 +37,6 @@ enum AccessPolicyMode {
     LoggedIn,
     /// The rules decide.
     Rules(Box<AccessRules>),
-}
-
-/// An action that a client asks for.
-#[derive(Debug, Clone, Copy)]
-pub struct RequestedAction<'a> {
-    /// The action.
-    pub action: RepositoryAction,
-    /// The repository.
-    pub repository: &'a str,
-    /// The tag or digest, if the action is about one manifest.
-    pub reference: Option<&'a str>,
 }
 
 /// Whether a wish is granted.

@@ -9,7 +9,7 @@ use zot_trust::ImageSignature;
 
 use super::{
     ImageVulnerabilitySummary, LayerHistory, LayerSummary, List, Platform, Referrer,
-    SignatureSummary, int, list,
+    SignatureSummary, history, int, list,
 };
 use crate::{
     find::IndexedImage,
@@ -19,7 +19,6 @@ use crate::{
     schema::{
         GraphqlContext,
         budget::{QueryBudget, QueryStopped},
-        history,
         time::Time,
     },
 };

@@ -1,6 +1,7 @@
 //! The types of query results. Their names and fields are zot's; most fields may be null there, and
 //! so they may here.
 
+mod history;
 mod images;
 
 use async_graphql::SimpleObject;

@@ -35,7 +35,7 @@ impl EnvironmentProxies {
     }
 
     fn between(&self, to: &Uri) -> Option<Intercept> {
-        if zot_aws::is_near(to.host()?) { None } else { self.0.intercept(to) }
+        if zot_http_client::is_near(to.host()?) { None } else { self.0.intercept(to) }
     }
 
     /// Returns the credentials for a proxy that forwards plain requests. In a tunnel, the proxy

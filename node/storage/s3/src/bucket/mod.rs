@@ -21,7 +21,6 @@ use aws_sdk_s3::{
     primitives::ByteStream,
     types::{ObjectCannedAcl, ServerSideEncryption, StorageClass},
 };
-use aws_smithy_async::time::TimeSource;
 use aws_smithy_runtime_api::{
     client::{
         orchestrator::{HttpRequest, HttpResponse},
@@ -30,11 +29,11 @@ use aws_smithy_runtime_api::{
     http::HttpError,
 };
 use aws_smithy_types::body::SdkBody;
-use zot_aws::SigningClock;
 use zot_bucket::{
     BucketListEntry, MultipartCompletion, MultipartUpload, MultipartsPage, ObjectResponse,
     ObjectStore, RequestCounters, RequestCounts, ResendableBody,
 };
+use zot_http_client::SigningClock;
 use zot_oci::ByteRange;
 use zot_storage::{Error, Result};
 

@@ -185,7 +185,7 @@ impl GoogleIdentity {
             "authorized_user" => {
                 let mut form = "grant_type=refresh_token".to_owned();
                 for name in ["client_id", "client_secret", "refresh_token"] {
-                    form += &format!("&{name}={}", super::link::encoded(field(name)?));
+                    form += &format!("&{name}={}", super::escaping::encoded(field(name)?));
                 }
                 Ok(Self::User { form })
             }

@@ -13,7 +13,7 @@ use zot_bucket::{
     login::{AccessToken, LoginError, request_answer, request_json, request_token},
 };
 
-use super::link::encoded;
+use super::escaping::encoded;
 
 /// The scope of tokens. The account's roles determine its permissions.
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";

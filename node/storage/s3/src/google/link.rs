@@ -8,14 +8,15 @@ use std::{
 
 use aws_lc_rs::digest::{SHA256, digest};
 use parking_lot::Mutex;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use tokio::time::Instant;
 use zot_bucket::{http::ServiceHttpClient, login::LoginError};
 
-use super::GoogleLogin;
+use super::{
+    GoogleLogin,
+    escaping::{ESCAPED, encoded},
+};
 
-/// The characters that are escaped in a query, and with the slash excepted, in a path.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const ESCAPED_IN_PATHS: &AsciiSet = &ESCAPED.remove(b'/');
 
 /// How long no presigned URLs are signed after that failed. Clients get blobs from the registry
@@ -32,11 +33,6 @@ pub(crate) struct GoogleLinks {
     bucket: String,
     /// The last failure.
     failed: Arc<Mutex<Option<Instant>>>,
-}
-
-/// Returns text for a query.
-pub(super) fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 fn hex(bytes: &[u8]) -> String {

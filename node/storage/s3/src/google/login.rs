@@ -15,6 +15,10 @@ use zot_bucket::BoxError;
 
 use super::credentials::GoogleCredentials;
 
+/// The advice if Google denies access.
+pub(crate) const ACCESS_ADVICE: &str = "give the service account the role `Storage Object User` (roles/storage.objectUser) in this bucket; \
+    a VM or GKE node without Workload Identity also needs the access scope `cloud-platform` or `devstorage.read_write`";
+
 /// How often the credentials file is read while requests are sent.
 const READ_EVERY: Duration = Duration::from_secs(10);
 

@@ -5,10 +5,13 @@ use std::collections::HashMap;
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
-use super::{GarbageCandidate, UntaggedRules, plan::RepositoryPlan};
+use super::removals::RepositoryPlan;
 use crate::{
     GarbageCollector, Result,
-    cleanup::retention::{RetentionRules, TagDecision},
+    cleanup::{
+        garbage::{GarbageCandidate, UntaggedRules},
+        retention::{RetentionRules, TagDecision},
+    },
 };
 
 impl GarbageCollector {

@@ -5,9 +5,10 @@ use std::{collections::HashSet, time::Duration};
 
 use zot_oci::{Digest, RepositoryName};
 
-use super::{GarbageCandidate, UntaggedRules, plan::RepositoryPlan};
+use super::removals::{RemovalReason, RepositoryPlan};
 use crate::{
     GarbageCollector, Result, SCANNER,
+    cleanup::garbage::{GarbageCandidate, UntaggedRules},
     metadata::{
         Row, RowKey, RowRange,
         rows::{DeletedRow, LinkRow, ManifestRow, TagRow},
@@ -50,19 +51,6 @@ pub(super) struct RepositoryFacts<'a> {
     pub(super) rules: UntaggedRules,
     /// The removals of a plan. Absent in a collection, which has removed the rows.
     pub(super) planned: Option<&'a RepositoryPlan>,
-}
-
-/// Why garbage collection removes content.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RemovalReason {
-    /// A client deleted the manifest.
-    Deleted,
-    /// No tag points to the manifest, and no index lists it (`deleteUntagged`).
-    Untagged,
-    /// The subject of the manifest is gone (`deleteReferrers`).
-    SubjectGone,
-    /// No manifest needs the blob.
-    Unused,
 }
 
 /// The decision that a repository does not need some content.

@@ -29,12 +29,12 @@ mod bytes;
 mod freed;
 mod judge;
 mod plan;
+mod removals;
 mod remove;
 mod settle;
 
 use std::{
     collections::{BTreeMap, HashSet},
-    ops::AddAssign,
     time::Duration,
 };
 
@@ -42,8 +42,9 @@ use ::bytes::Bytes;
 use futures::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::RepositoryName;
 
+use super::garbage::{GarbageCandidate, GarbageCollectionResult, UntaggedRules};
 use crate::{
     Error, GarbageCollector, Result,
     cleanup::retention::RetentionRules,
@@ -51,9 +52,9 @@ use crate::{
     metadata::{RowCondition, RowKey, RowRange, Transaction},
 };
 pub(super) use bytes::BytesRemovalOutcome;
-pub use judge::RemovalReason;
 use judge::RepositoryFacts;
-pub use plan::{GarbageCollectionPlan, PlannedRemoval};
+pub use plan::GarbageCollectionPlan;
+pub use removals::{PlannedRemoval, RemovalReason};
 
 /// Candidates read at a time.
 const PAGE: usize = 5000;
@@ -75,44 +76,6 @@ const ROWS_AT_A_TIME: usize = 500;
 /// removal was using. Later runs do the rest.
 const BUSY_RETRIES: usize = 5;
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
-
-/// The rules for manifests of a repository that no tag points to and no index lists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct UntaggedRules {
-    /// Whether they are removed (`deleteUntagged`).
-    pub are_removed: bool,
-    /// Whether referrers are removed when their subject is gone (`deleteReferrers`).
-    pub removes_referrers: bool,
-    /// How long they stay (`retention.delay`).
-    pub kept_for: Duration,
-}
-
-/// The removed content.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct GarbageCollectionResult {
-    /// Manifests.
-    pub manifests: usize,
-    /// Blobs, counted once for each repository that had them.
-    pub blobs: usize,
-    /// Freed bytes.
-    pub bytes: u64,
-}
-
-impl AddAssign for GarbageCollectionResult {
-    fn add_assign(&mut self, other: Self) {
-        self.manifests += other.manifests;
-        self.blobs += other.blobs;
-        self.bytes += other.bytes;
-    }
-}
-
-/// Content that a repository may not need any more since a time, in milliseconds since the Unix
-/// epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct GarbageCandidate {
-    pub(super) since: u64,
-    pub(super) digest: Digest,
-}
 
 impl GarbageCollector {
     /// Removes unneeded content of the repositories that this process `owns`. If a repository

@@ -4,7 +4,7 @@
 //! yet, and at what they refer to, as if the manifests that go first were gone.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet, hash_map::Entry},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
@@ -13,14 +13,17 @@ use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
 use super::{
-    CANDIDATES_AT_A_TIME, GarbageCandidate, PAGE, REPOSITORIES_AT_A_TIME, ROWS_AT_A_TIME,
-    RemovalReason, UntaggedRules,
+    CANDIDATES_AT_A_TIME, PAGE, REPOSITORIES_AT_A_TIME, ROWS_AT_A_TIME, RemovalReason,
     judge::{CandidateRows, RepositoryFacts, UnneededManifest},
     next_round,
+    removals::{PlannedRemoval, RepositoryPlan},
 };
 use crate::{
     GarbageCollector, Result,
-    cleanup::retention::RetentionRules,
+    cleanup::{
+        garbage::{GarbageCandidate, UntaggedRules},
+        retention::RetentionRules,
+    },
     error::chain,
     metadata::{
         RowKey, RowRange,
@@ -41,35 +44,6 @@ pub struct GarbageCollectionPlan {
     pub removals: Vec<PlannedRemoval>,
     /// Whether there are more removals than a plan can name.
     pub has_more: bool,
-}
-
-/// Content that garbage collection removes from a repository.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PlannedRemoval {
-    /// The repository.
-    pub repository: RepositoryName,
-    /// The manifest or blob.
-    pub digest: Digest,
-    /// Whether it is a manifest.
-    pub is_manifest: bool,
-    /// Why it goes.
-    pub reason: RemovalReason,
-    /// The time from which it may be removed, in milliseconds since the Unix epoch.
-    pub due_unix_ms: u64,
-    /// The bytes that become free. A blob that several repositories have counts where it goes last,
-    /// and not at all if one of them keeps it.
-    pub bytes: u64,
-}
-
-/// The planned removals of a repository.
-#[derive(Default)]
-pub(super) struct RepositoryPlan {
-    pub(super) removals: Vec<PlannedRemoval>,
-    /// The number of each removal, by its digest and whether it is a manifest.
-    numbers: HashMap<(Digest, bool), usize>,
-    /// The manifests that have tags, if tags are going to be removed. Otherwise, those that have
-    /// tags now.
-    tagged: Option<HashSet<Digest>>,
 }
 
 impl GarbageCollector {
@@ -322,41 +296,6 @@ impl GarbageCollector {
             }
             if !is_full {
                 return Ok(row.read::<BlobRow>(&key)?.size);
-            }
-        }
-    }
-}
-
-impl RepositoryPlan {
-    /// An empty plan for a repository in which only these manifests have tags.
-    pub(super) fn with_tagged(manifests: impl IntoIterator<Item = Digest>) -> Self {
-        Self { tagged: Some(manifests.into_iter().collect()), ..Self::default() }
-    }
-
-    /// Notes that a manifest loses its last tag.
-    pub(super) fn untag(&mut self, manifest: &Digest) {
-        if let Some(tagged) = &mut self.tagged {
-            tagged.remove(manifest);
-        }
-    }
-
-    /// The time at which a manifest is removed, if the plan removes it.
-    pub(super) fn manifest_goes_at(&self, manifest: &Digest) -> Option<u64> {
-        self.numbers.get(&(*manifest, true)).map(|number| self.removals[*number].due_unix_ms)
-    }
-
-    /// Adds a removal. Content with several candidates goes when the first of them is due.
-    fn add(&mut self, removal: PlannedRemoval) {
-        match self.numbers.entry((removal.digest, removal.is_manifest)) {
-            Entry::Occupied(known) => {
-                let known = &mut self.removals[*known.get()];
-                if removal.due_unix_ms < known.due_unix_ms {
-                    *known = removal;
-                }
-            }
-            Entry::Vacant(new) => {
-                new.insert(self.removals.len());
-                self.removals.push(removal);
             }
         }
     }

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use zot_contract::CallContext;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
-use super::{GarbageCandidate, settle::GarbageCandidateOutcome};
+use super::settle::GarbageCandidateOutcome;
 use crate::{
     ContentStore, GarbageCollector, Result,
     attempts::ConflictRetries,
-    cleanup::retention::hold::repository_key,
+    cleanup::{garbage::GarbageCandidate, retention::hold::repository_key},
     content::DeletionId,
     engine::scan_of,
     metadata::{

@@ -5,12 +5,15 @@ use std::time::Duration;
 use zot_oci::Digest;
 
 use super::{
-    GarbageCandidate, GarbageCollectionResult, RemovalReason,
+    RemovalReason,
     judge::{CandidateRows, RepositoryFacts, UnneededManifest},
 };
 use crate::{
     GarbageCollector, Result,
-    cleanup::{AUDITED, AUDITED_ONLY},
+    cleanup::{
+        AUDITED, AUDITED_ONLY,
+        garbage::{GarbageCandidate, GarbageCollectionResult},
+    },
     content::DeletionId,
     error::chain,
     metadata::{RowCondition, RowKey, Transaction, rows::LinkRow},

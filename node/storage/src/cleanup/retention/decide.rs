@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     ContentStore, GarbageCollector, Result,
-    cleanup::UntaggedRules,
+    cleanup::garbage::UntaggedRules,
     engine::PullStatistics,
     metadata::{
         RowKey, RowRange,

@@ -14,8 +14,6 @@
 //! Holds are stored in rows of their own. A release that does not know them removes tags at once,
 //! and does them no harm.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use prost::Message;
 use zot_macros::boxed;
@@ -23,43 +21,19 @@ use zot_oci::{Digest, RepositoryName};
 
 use super::{
     RetentionRules, TagDecision, date,
-    removal_extent::{HoldDecision, RESTORED_FOR, RemovalExtent, after},
+    removal_extent::{
+        HoldDecision, RESTORED_FOR, RemovalExtent, RetentionHold, RulesInForce, after,
+    },
 };
 use crate::{
     ContentStore, GarbageCollector, Result,
     attempts::ConflictRetries,
-    cleanup::UntaggedRules,
+    cleanup::garbage::UntaggedRules,
     metadata::{
         CommitOutcome, RowCondition, RowKey, Transaction,
         rows::{RetentionRow, RulesRow},
     },
 };
-
-/// The rules for a repository, as far as they show whether they are new to it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RulesInForce {
-    /// Identifies the rules. Equal rules have the same number in every process.
-    pub id: u64,
-    /// When this process began to apply them, in milliseconds since the Unix epoch.
-    pub since_unix_ms: u64,
-    /// How long a run is held.
-    pub held_for: Duration,
-    /// Their place in the configuration, for people.
-    pub place: String,
-}
-
-/// A run of retention that leaves a repository alone for a while.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionHold {
-    /// The tags that it would remove, and all tags.
-    pub tags: (usize, usize),
-    /// The untagged images that it would remove, and all of them.
-    pub untagged: (usize, usize),
-    /// The reason for most of these removals, in zot's words.
-    pub reason: String,
-    /// When the time is over, in milliseconds since the Unix epoch.
-    pub until_unix_ms: u64,
-}
 
 impl GarbageCollector {
     /// Returns the hold under which the next run leaves a repository alone, if it would decide like

@@ -36,7 +36,7 @@ use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::{
     AUDITED,
-    collect::{GarbageCollectionResult, UntaggedRules},
+    garbage::{GarbageCollectionResult, UntaggedRules},
 };
 use crate::{
     GarbageCollector, ImageArrival, Result,
@@ -44,8 +44,9 @@ use crate::{
     metadata::{RowKey, RowRange, rows::RetentionRow},
 };
 pub(super) use decide::tag_pulled_at;
-pub use hold::{RetentionHold, RulesInForce, rules_id};
+pub use hold::rules_id;
 use hold::{decides_untagged, keeps_untagged};
+pub use removal_extent::{RetentionHold, RulesInForce};
 use remove::log_removed;
 
 /// The user in the history of a tag that a policy removed.

@@ -3,11 +3,37 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use super::{RetentionHold, RulesInForce, TagDecision};
+use super::TagDecision;
 use crate::metadata::rows::{RetentionRow, RulesRow};
 
 /// How long retention leaves a repository alone after a user has restored tags that it had removed.
 pub(super) const RESTORED_FOR: Duration = Duration::from_secs(72 * 60 * 60);
+
+/// A run of retention that leaves a repository alone for a while.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetentionHold {
+    /// The tags that it would remove, and all tags.
+    pub tags: (usize, usize),
+    /// The untagged images that it would remove, and all of them.
+    pub untagged: (usize, usize),
+    /// The reason for most of these removals, in zot's words.
+    pub reason: String,
+    /// When the time is over, in milliseconds since the Unix epoch.
+    pub until_unix_ms: u64,
+}
+
+/// The rules for a repository, as far as they show whether they are new to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RulesInForce {
+    /// Identifies the rules. Equal rules have the same number in every process.
+    pub id: u64,
+    /// When this process began to apply them, in milliseconds since the Unix epoch.
+    pub since_unix_ms: u64,
+    /// How long a run is held.
+    pub held_for: Duration,
+    /// Their place in the configuration, for people.
+    pub place: String,
+}
 
 /// How much a run would remove from a repository. Signatures and other attachments do not count.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use super::{SHOWN_MAX_MS, TagDecision};
 use crate::{
     GarbageCollector, Result,
     cleanup::{
-        AUDITED, UntaggedRules,
-        collect::{GarbageCandidate, GarbageCollectionResult},
+        AUDITED,
+        garbage::{GarbageCandidate, GarbageCollectionResult, UntaggedRules},
     },
     metadata::{
         CommitOutcome, RowCondition, RowKey, Transaction,

@@ -10,7 +10,7 @@ use zot_contract::{
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 
-use super::{PushRows, push::FoundRows};
+use super::{PushRows, rows::FoundRows};
 use crate::{
     engine::Engine,
     metadata::{

@@ -18,13 +18,13 @@ use zot_contract::{
 };
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
-use super::{Engine, INLINE_BYTES_MAX, uploads::detached};
+use super::{Engine, uploads::detached};
 use crate::{
     BlobKey,
     attempts::ConflictRetries,
     content::too_late,
     metadata::{
-        RowKey,
+        INLINE_BYTES_MAX, RowKey,
         rows::{BytesLocation, ImageOrigin, ManifestRow, TagRow},
     },
 };

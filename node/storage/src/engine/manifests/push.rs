@@ -47,27 +47,25 @@
 //! Each transaction that removes its row or its references writes the mark too. So step 3
 //! conflicts, unless all of them came before step 1.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
 use prost::Message;
 use zot_contract::{CallContext, ManifestOrigin, ManifestPush, RegistryError, Result, TagRule};
 use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
-use super::{PushRows, rows::PushTransactions};
+use super::{
+    PushRows,
+    rows::{FoundRows, PushTransactions},
+};
 use crate::{
     content::uncondemned,
     engine::Engine,
     events::NewEvents,
     metadata::{
-        CommitOutcome, Row, RowChange, RowCondition, RowKey, RowWrite, Transaction,
+        CommitOutcome, RowChange, RowCondition, RowKey, RowWrite, Transaction,
         rows::{BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, RepositoryRow, TagRow},
     },
     replication::OwnChange,
 };
-
-/// The rows on which a push depends, as far as they exist.
-pub(super) type FoundRows = HashMap<RowKey, Row>;
 
 impl Engine {
     pub(super) async fn try_push(

@@ -1,22 +1,25 @@
 //! The rows of a manifest, and their division into smaller transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use prost::Message;
 use zot_contract::{ManifestPush, TagRule};
 use zot_oci::{Digest, Manifest, RepositoryName, Tag};
 
-use super::{push::FoundRows, referrer};
+use super::referrer;
 use crate::{
     Result,
     content::references,
     engine::operations::unended,
     metadata::{
-        RowChange, RowCondition, RowKey, RowWrite, Transaction,
+        Row, RowChange, RowCondition, RowKey, RowWrite, Transaction,
         rows::{ManifestRow, TagRow},
     },
 };
+
+/// The rows on which a push depends, as far as they exist.
+pub(super) type FoundRows = HashMap<RowKey, Row>;
 
 /// The rows that add a manifest to a repository.
 #[derive(Debug)]

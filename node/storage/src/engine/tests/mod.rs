@@ -17,11 +17,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use zot_contract::{Blobs, CallContext, RegistryError, UploadChunk, UploadId, Uploads};
 use zot_oci::{ByteRange, Digest, DigestAlgorithm, RepositoryName};
 
-use super::{Engine, INLINE_BYTES_MAX};
+use super::Engine;
 use crate::{
     BlobAddress, BlobKey, Result,
     blobs::{BlobStore, MemoryBlobs, Opened, Pieces, StagedBytes, StagingProperties},
-    metadata::{CommitOutcome, MemoryMetadata, MetadataStore},
+    metadata::{CommitOutcome, INLINE_BYTES_MAX, MemoryMetadata, MetadataStore},
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
 };
 

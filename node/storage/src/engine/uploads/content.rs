@@ -10,8 +10,7 @@ use super::hashing::UploadHasher;
 use crate::{
     BlobKey, Error, Result,
     blobs::{BlobStore, StagedBytes, StagingProperties},
-    engine::INLINE_BYTES_MAX,
-    metadata::rows::BlobRow,
+    metadata::{INLINE_BYTES_MAX, rows::BlobRow},
     sessions::SessionRecord,
 };
 

@@ -1,16 +1,19 @@
 //! Cooldown: new upstream images wait before clients get them (`cooldown`). Until then, clients get
 //! the former image of the tag.
 //!
-//! Pulls and scheduled sync call [`UpstreamImages::admit`] for each upstream image. `by_tag.rs`
+//! Pulls and scheduled sync call [`admit`](crate::images::UpstreamImages::admit) for each upstream image. `by_tag.rs`
 //! decides about tags, `by_digest.rs` about digests. `rule.rs` says which images wait, `record.rs`
 //! counts the time, `signatures.rs` finds the images that may come sooner, and `watch.rs` looks up
 //! tags that no client wants meanwhile.
 
+mod admission;
 mod by_digest;
 mod by_tag;
+mod exceptions;
 mod record;
 mod rule;
 mod signatures;
+mod verifier;
 mod watch;
 
 use std::{
@@ -22,19 +25,14 @@ use std::{
 use bytes::Bytes;
 use lru::LruCache;
 use parking_lot::Mutex;
-use zot_contract::{RegistryError, StoredManifest};
+use zot_contract::RegistryError;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_trust::SignatureVerifier;
 
 pub(crate) use self::rule::{CooldownRule, CooldownRules};
 pub use self::watch::{AcceptedImage, HeldTag};
-use self::{record::CooldownState, signatures::NewImageVerifier};
-use crate::{
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    metrics,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
-};
+use self::{record::CooldownState, verifier::NewImageVerifier};
+use crate::{metrics, upstream::UpstreamRepository};
 
 /// How many tags are remembered whose clients are warned that they get a former image.
 const NOTICES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
@@ -191,26 +189,6 @@ impl HeldBackImages {
         digest: &Digest,
     ) -> Result<bool, RegistryError> {
         Ok(self.read(repository, &(*digest).into()).await?.state.accepted_unix_ms > 0)
-    }
-}
-
-impl UpstreamImages {
-    /// Fails if clients may not have an upstream image yet. Returns the one that they get instead,
-    /// if there is one.
-    pub(crate) async fn admit(
-        self: &Arc<Self>,
-        source: &UpstreamRepository,
-        repository: &RepositoryName,
-        reference: &ManifestReference,
-        digest: &Digest,
-        patience: UpstreamDeadlines,
-    ) -> Result<Option<StoredManifest>, UpstreamFailure> {
-        match reference {
-            ManifestReference::Tag(tag) => self.hold_back(source, repository, tag, digest).await,
-            ManifestReference::Digest(_) => {
-                self.refuse_waiting(source, repository, digest, patience).await.map(|()| None)
-            }
-        }
     }
 }
 

@@ -6,11 +6,9 @@ use zot_config::{
     InvalidRepositoryPattern,
     extensions::{CooldownException, CooldownNewTags, SyncContent},
 };
-use zot_oci::{Digest, RepositoryName, Tag};
 use zot_trust::WantedSigner;
 
 use super::record::{CooldownState, WaitingImage, milliseconds};
-use crate::upstream::UpstreamRepository;
 
 /// At most this part of a cooldown counts from one check of a tag to the next.
 const STEPS_MIN: u32 = 8;
@@ -32,7 +30,7 @@ pub(crate) struct CooldownRules(Vec<Option<CooldownRule>>);
 pub(crate) struct CooldownRule {
     pub(crate) cooldown: Duration,
     pub(crate) new_tags: CooldownNewTags,
-    exceptions: Vec<CooldownException>,
+    pub(super) exceptions: Vec<CooldownException>,
     pub(crate) is_dry_run: bool,
     pub(super) trusted: Option<TrustedImageRule>,
 }
@@ -78,27 +76,6 @@ impl CooldownRule {
                 is_only: trusted.only,
             }),
         }))
-    }
-
-    /// Whether an image comes at once.
-    ///
-    /// Signatures and SBOMs do, which cosign and older clients keep under tags with the digest of
-    /// their image: they belong to the image that clients get.
-    pub(crate) fn excepts(
-        &self,
-        source: &UpstreamRepository,
-        here: &RepositoryName,
-        tag: Option<&Tag>,
-        digest: &Digest,
-    ) -> bool {
-        let (text, digest) = (tag.map(Tag::as_str), digest.to_string());
-        // Docker Hub's official images have two names.
-        let short = source.upstream.names.there(here.as_str());
-        let names = [Some(source.name().as_str()), short.as_deref()];
-        tag.is_some_and(|tag| tag.digest_in_name().is_some())
-            || self.exceptions.iter().any(|exception| {
-                names.into_iter().flatten().any(|name| exception.covers(name, text, &digest))
-            })
     }
 
     /// Whether only trusted images come by themselves.

@@ -1,13 +1,12 @@
 //! Whether a new image has the signatures that `cooldownTrusted` requires.
 
-use std::{num::NonZeroUsize, sync::Arc};
+use std::sync::Arc;
 
-use lru::LruCache;
-use parking_lot::Mutex;
 use zot_contract::{CallContext, RegistryError, UserName};
 use zot_oci::{Digest, Manifest, RepositoryName};
-use zot_trust::{SignatureVerifier, SignedRepository, TrustedSigner, WantedSigner, is_attestation};
+use zot_trust::{SignedRepository, TrustedSigner, WantedSigner, is_attestation};
 
+use super::verifier::{NewImageVerifier, TrustVerdict};
 use crate::{
     PullThrough,
     failure::UpstreamFailure,
@@ -18,29 +17,8 @@ use crate::{
 /// How long a verdict holds, in milliseconds. Each new one may take requests to the upstream, and
 /// publishers sign an image a moment after its push.
 const VERDICT_HOLDS_MS: u64 = 30_000;
-const VERDICTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// The most attestations of an index that are fetched.
 const ATTESTATIONS_MAX: usize = 64;
-
-/// Verifies the signatures of new images, and remembers the verdicts for a moment.
-pub(super) struct NewImageVerifier {
-    verifier: SignatureVerifier,
-    verdicts: Mutex<LruCache<(RepositoryName, Digest), TrustVerdict>>,
-}
-
-#[derive(Clone, Copy)]
-struct TrustVerdict {
-    is_trusted: bool,
-    /// The identifier of the keys that were trusted.
-    keys: u64,
-    found_unix_ms: u64,
-}
-
-impl NewImageVerifier {
-    pub(super) fn new(verifier: SignatureVerifier) -> Self {
-        Self { verifier, verdicts: Mutex::new(LruCache::new(VERDICTS_MAX)) }
-    }
-}
 
 impl UpstreamImages {
     /// Whether a `wanted` signer vouches for an upstream image. The signatures that are read there

@@ -9,6 +9,7 @@ use std::{
 
 use lru::LruCache;
 use parking_lot::Mutex;
+use zot_timing::ExponentialBackoff;
 
 use super::{
     host_failure::HostFailureScope,
@@ -27,8 +28,7 @@ const FAILURES_MAX: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
 /// The pauses of one host.
 #[derive(Debug)]
 pub(super) struct HostBackoff {
-    first: Duration,
-    longest: Duration,
+    pauses: ExponentialBackoff,
     failed: Mutex<LruCache<BackoffScope, BackoffEntry>>,
 }
 
@@ -61,7 +61,8 @@ impl HostBackoff {
     pub(super) fn new(delay: Option<Duration>, longest: Option<Duration>) -> Self {
         let first = delay.unwrap_or(FIRST_PAUSE_MAX).min(FIRST_PAUSE_MAX);
         let longest = longest.or(delay).unwrap_or(PAUSE_MAX).clamp(first, PAUSE_MAX.max(first));
-        Self { first, longest, failed: Mutex::new(LruCache::new(FAILURES_MAX)) }
+        let pauses = ExponentialBackoff::new(first, longest);
+        Self { pauses, failed: Mutex::new(LruCache::new(FAILURES_MAX)) }
     }
 
     /// Returns the rest of the pause for a request, if there is one.
@@ -100,7 +101,7 @@ impl HostBackoff {
             Some(failed) if failed.until > now => failed.times,
             Some(failed) => failed.times.saturating_add(1),
         };
-        let doubled = self.first.saturating_mul(2u32.saturating_pow(times - 1)).min(self.longest);
+        let doubled = self.pauses.pause(times - 1);
         let length =
             asked_for.map_or(doubled, |asked_for| asked_for.clamp(FIRST_PAUSE_MAX, ASKED_FOR_MAX));
         let until = before.map_or(now + length, |failed| failed.until.max(now + length));
@@ -182,7 +183,7 @@ mod tests {
     fn minutes_in_the_configuration_do_not_shut_a_registry_off_for_minutes() {
         let rests = HostBackoff::new(Some(Duration::from_secs(300)), None);
         assert_eq!(rests.begin(BackoffScope::Host, None).length, FIRST_PAUSE_MAX);
-        assert_eq!(rests.longest, PAUSE_MAX);
+        assert_eq!(rests.pauses.longest(), PAUSE_MAX);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{SyncConfig, SyncContent};
+use super::SyncConfig;
 use crate::http::keyless_signer::KeylessSignerConfig;
 use crate::http::pull_rules::{ProvenanceConfig, PullRules};
 use crate::key_path::KeyPath;
@@ -52,7 +52,7 @@ impl CooldownTrusted {
         }
     }
 
-    fn check(&self, of_others: Option<Duration>, path: &KeyPath, report: &ConfigReport) {
+    pub(super) fn check(&self, of_others: Option<Duration>, path: &KeyPath, report: &ConfigReport) {
         let rules = self.rules();
         if !rules.needs_signature() {
             let message = "needs `requireSignature` or `signedBy`, which name the trusted signers";
@@ -118,40 +118,6 @@ impl SyncConfig {
                 Some((path.index(entry).key("cooldownTrusted"), content.cooldown_trusted.as_ref()?))
             })
         })
-    }
-}
-
-impl SyncContent {
-    /// Whether new images wait.
-    pub(super) fn has_cooldown(&self) -> bool {
-        self.cooldown.is_some_and(|cooldown| !cooldown.is_zero())
-    }
-
-    pub(super) fn check_cooldown(&self, path: &KeyPath, report: &ConfigReport) {
-        for (key, is_set) in [
-            ("cooldownNewTags", self.cooldown_new_tags != CooldownNewTags::Serve),
-            ("cooldownExcept", !self.cooldown_except.is_empty()),
-            ("cooldownDryRun", self.cooldown_dry_run),
-            ("cooldownTrusted", self.cooldown_trusted.is_some()),
-        ] {
-            if is_set && !self.has_cooldown() {
-                report.problem(&path.key(key), "needs `cooldown`, such as `72h`");
-            }
-        }
-        if let Some(trusted) = &self.cooldown_trusted {
-            trusted.check(self.cooldown, &path.key("cooldownTrusted"), report);
-        }
-        for (index, text) in self.cooldown_except.iter().enumerate() {
-            let at = path.key("cooldownExcept").index(index);
-            if text.is_empty() {
-                report.problem(
-                    &at,
-                    "is empty: write `library/alpine`, `library/alpine:3.*` or a digest",
-                );
-            } else if let Err(error) = CooldownException::new(text) {
-                report.problem(&at, format!("syntax error in pattern {text:?}: {error}"));
-            }
-        }
     }
 }
 

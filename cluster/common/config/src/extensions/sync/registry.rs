@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{CooldownNewTags, CooldownTrusted, OAuth2CredentialHelper};
+use super::{CooldownException, CooldownNewTags, CooldownTrusted, OAuth2CredentialHelper};
 use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;
@@ -250,6 +250,38 @@ impl SyncContent {
         for (key, regex) in [("regex", &tags.regex), ("excludeRegex", &tags.exclude_regex)] {
             if let Some(regex) = regex {
                 pattern::check_regex(regex, &path.key("tags").key(key), report);
+            }
+        }
+    }
+
+    /// Whether new images wait.
+    pub(super) fn has_cooldown(&self) -> bool {
+        self.cooldown.is_some_and(|cooldown| !cooldown.is_zero())
+    }
+
+    pub(super) fn check_cooldown(&self, path: &KeyPath, report: &ConfigReport) {
+        for (key, is_set) in [
+            ("cooldownNewTags", self.cooldown_new_tags != CooldownNewTags::Serve),
+            ("cooldownExcept", !self.cooldown_except.is_empty()),
+            ("cooldownDryRun", self.cooldown_dry_run),
+            ("cooldownTrusted", self.cooldown_trusted.is_some()),
+        ] {
+            if is_set && !self.has_cooldown() {
+                report.problem(&path.key(key), "needs `cooldown`, such as `72h`");
+            }
+        }
+        if let Some(trusted) = &self.cooldown_trusted {
+            trusted.check(self.cooldown, &path.key("cooldownTrusted"), report);
+        }
+        for (index, text) in self.cooldown_except.iter().enumerate() {
+            let at = path.key("cooldownExcept").index(index);
+            if text.is_empty() {
+                report.problem(
+                    &at,
+                    "is empty: write `library/alpine`, `library/alpine:3.*` or a digest",
+                );
+            } else if let Err(error) = CooldownException::new(text) {
+                report.problem(&at, format!("syntax error in pattern {text:?}: {error}"));
             }
         }
     }

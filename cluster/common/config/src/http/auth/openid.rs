@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::key_path::KeyPath;
+use crate::key_path::{KeyPath, fold};
 use crate::report::ConfigReport;
 use crate::setting::secret::Secret;
-use crate::setting::section::{fold, section};
+use crate::setting::section::section;
 use crate::source::{ConfigError, read_section};
 
 /// Providers at which anyone can have an account.

@@ -9,14 +9,12 @@ use std::{io, path::PathBuf, time::Duration};
 use bytes::{Bytes, BytesMut};
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
-use reqwest::{ClientBuilder, Response, redirect::Policy};
+use reqwest::{ClientBuilder, Response};
 use rustls::ClientConfig;
 use url::Url;
 use zot_config::extensions::SyncRegistry;
-use zot_runtime::{
-    loopback::is_this_host,
-    tls::{TlsError, TrustedCertificates},
-};
+use zot_http_client::{ProxyUse, client_builder, is_this_host};
+use zot_runtime::tls::{TlsError, TrustedCertificates};
 
 use self::{
     certificates::UpstreamTlsConfigs,
@@ -27,8 +25,6 @@ use crate::failure::UpstreamFailure;
 /// The timeout for connecting, with the lookup of the host. Resolvers ask their second name server
 /// only after 5 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Some registries refuse requests without a user agent.
-const USER_AGENT: &str = concat!("zot/", env!("CARGO_PKG_VERSION"));
 /// The most bytes of one download that arrive ahead of its reader, and of all downloads over one
 /// connection. With less than the sum, a slow reader would hold up the others.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -87,12 +83,12 @@ impl UpstreamClient {
         let (outwards, certificates) =
             (PublicHostResolver::new(url), UpstreamTlsConfigs::new(config, url)?);
         let build = |builder: ClientBuilder| builder.build().map_err(ClientError::Client);
-        let own = builder(config, certificates.for_registry).dns_resolver(AnyHostResolver);
-        let others = || builder(config, certificates.for_others.clone());
+        let own = builder(config, certificates.for_registry, ProxyUse::towards(url));
+        let others = |proxy| builder(config, certificates.for_others.clone(), proxy);
         Ok(Self {
-            own: build(if is_this_host(url) { own.no_proxy() } else { own })?,
-            direct: build(others().no_proxy().dns_resolver(outwards.clone()))?,
-            proxied: build(others().dns_resolver(AnyHostResolver))?,
+            own: build(own.dns_resolver(AnyHostResolver))?,
+            direct: build(others(ProxyUse::Direct).dns_resolver(outwards.clone()))?,
+            proxied: build(others(ProxyUse::Environment).dns_resolver(AnyHostResolver))?,
             proxies: Matcher::from_system(),
             outwards,
             registry: url.clone(),
@@ -117,14 +113,8 @@ impl UpstreamClient {
 /// Creates the client for a service that issues credentials. Only the system's certificates count.
 pub(super) fn service_client(url: &Url) -> Result<reqwest::Client, ClientError> {
     let tls = TrustedCertificates::of_system().client()?.with_no_client_auth();
-    let builder = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .redirect(Policy::none())
-        .user_agent(USER_AGENT);
-    let builder = builder.connect_timeout(CONNECT_TIMEOUT);
-    (if is_this_host(url) { builder.no_proxy() } else { builder })
-        .build()
-        .map_err(ClientError::Client)
+    let builder = client_builder(tls, ProxyUse::towards(url)).connect_timeout(CONNECT_TIMEOUT);
+    builder.build().map_err(ClientError::Client)
 }
 
 /// Returns the host of a URL, with its port if that is not the default.
@@ -133,14 +123,9 @@ pub(super) fn host_and_port(url: &Url) -> String {
     url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
-fn builder(config: &SyncRegistry, tls: ClientConfig) -> ClientBuilder {
-    let builder = reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
-        .redirect(Policy::none())
-        .referer(false)
-        .user_agent(USER_AGENT);
-    let builder =
-        builder.connect_timeout(CONNECT_TIMEOUT).read_timeout(config.response_header_timeout);
+fn builder(config: &SyncRegistry, tls: ClientConfig, proxy: ProxyUse) -> ClientBuilder {
+    let builder = client_builder(tls, proxy).connect_timeout(CONNECT_TIMEOUT);
+    let builder = builder.read_timeout(config.response_header_timeout);
     let builder = if config.disable_http2 {
         builder.http1_only()
     } else {
@@ -198,8 +183,7 @@ mod tests {
     async fn registries_are_found_also_if_the_first_name_server_is_down() {
         let (config, has_ended) = (SyncRegistry::default(), Arc::new(AtomicBool::new(false)));
         let tls = TrustedCertificates::of_system().client().unwrap().with_no_client_auth();
-        let client = builder(&config, tls)
-            .no_proxy()
+        let client = builder(&config, tls, ProxyUse::Direct)
             .dns_resolver(SecondNameServer(Arc::clone(&has_ended)))
             .build()
             .unwrap();

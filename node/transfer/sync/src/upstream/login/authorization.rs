@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::HeaderValue;
 
-use super::credentials::UpstreamAccount;
+use super::account::UpstreamAccount;
 use crate::failure::UpstreamFailure;
 
 /// A password or token as a header.

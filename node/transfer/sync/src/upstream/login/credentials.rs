@@ -10,12 +10,8 @@ use serde::Deserialize;
 use zot_config::{Secret, plain_json};
 use zot_runtime::telemetry::chain;
 
-use super::UpstreamCredentialHelper;
+use super::{UpstreamCredentialHelper, account::UpstreamAccount};
 use crate::failure::UpstreamFailure;
-
-/// The user whose password is a token for the token service of the registry, as with Docker's
-/// credential helpers.
-pub(super) const TOKEN_USER: &str = "<token>";
 
 /// The credentials for one registry.
 #[derive(Debug)]
@@ -31,13 +27,6 @@ pub(in crate::upstream) enum UpstreamCredentials {
     },
     /// Those that a helper gets.
     Issued(UpstreamCredentialHelper),
-}
-
-/// A user of an upstream.
-#[derive(Debug, Clone)]
-pub(super) struct UpstreamAccount {
-    pub(super) name: String,
-    pub(super) password: Secret,
 }
 
 #[derive(Deserialize)]

@@ -1,6 +1,7 @@
 //! Authenticates to hosts as they require: with a password, or with a token from their token
 //! service.
 
+mod account;
 mod authorization;
 mod challenge;
 mod credential_helper;
@@ -245,7 +246,7 @@ impl HostLogin {
         Ok(Some(shown))
     }
 
-    async fn account(&self) -> Result<Option<credentials::UpstreamAccount>, UpstreamFailure> {
+    async fn account(&self) -> Result<Option<account::UpstreamAccount>, UpstreamFailure> {
         match &self.credentials {
             Some(credentials) => credentials.account().await,
             None => Ok(None),

@@ -10,9 +10,9 @@ use zot_runtime::telemetry::chain;
 
 use super::{
     HostLogin,
+    account::{TOKEN_USER, UpstreamAccount},
     authorization::UpstreamAuthorization,
     challenge::may_see_credentials,
-    credentials::{TOKEN_USER, UpstreamAccount},
 };
 use crate::{
     failure::UpstreamFailure,

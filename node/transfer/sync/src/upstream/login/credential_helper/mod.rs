@@ -14,7 +14,7 @@ use url::Url;
 use zot_config::extensions::{CredentialHelper, SyncRegistry};
 
 use self::{ecr::EcrCredentialHelper, gcp::GcpCredentialHelper, oauth2::OAuth2};
-use super::credentials::UpstreamAccount;
+use super::account::UpstreamAccount;
 use crate::{failure::UpstreamFailure, upstream::client::ClientError};
 
 /// The longest wait for a new password.

@@ -11,7 +11,10 @@ use serde_json::json;
 use url::Url;
 use zot_config::{Secret, extensions::OAuth2CredentialHelper};
 
-use super::{TemporaryPassword, UpstreamAccount, statement::sign};
+use super::{
+    TemporaryPassword, UpstreamAccount,
+    statement::{read, sign},
+};
 use crate::{
     failure::UpstreamFailure,
     upstream::client::{ClientError, host_and_port, read_body, service_client},
@@ -86,7 +89,7 @@ impl OAuth2 {
             .settings
             .username
             .clone()
-            .unwrap_or_else(|| super::super::credentials::TOKEN_USER.to_owned());
+            .unwrap_or_else(|| super::super::account::TOKEN_USER.to_owned());
         let valid_for =
             expires_in.filter(|seconds| *seconds > 0).map_or(VALID_FOR, Duration::from_secs);
         Ok(TemporaryPassword::new(
@@ -154,12 +157,4 @@ impl OAuth2 {
         });
         sign(file, claims).await
     }
-}
-
-/// Returns the text of a small file, without the end of its last line.
-pub(super) async fn read(file: &Path) -> Result<String, UpstreamFailure> {
-    let text = tokio::fs::read_to_string(file).await;
-    text.map(|text| text.trim().to_owned()).map_err(|error| {
-        UpstreamFailure::unavailable(format!("`{}` cannot be read: {error}", file.display()))
-    })
 }

@@ -16,7 +16,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use zot_config::plain_json;
 
-use super::oauth2::read;
 use crate::failure::UpstreamFailure;
 
 /// The algorithms with elliptic curves. The library for tokens has no ES512, and reads keys in PKCS
@@ -102,6 +101,14 @@ fn sign_with_curve(
     let signature =
         key.sign(&SystemRandom::new(), signed.as_bytes()).map_err(UpstreamFailure::unavailable)?;
     Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+}
+
+/// Returns the text of a small file, without the end of its last line.
+pub(super) async fn read(file: &Path) -> Result<String, UpstreamFailure> {
+    let text = tokio::fs::read_to_string(file).await;
+    text.map(|text| text.trim().to_owned()).map_err(|error| {
+        UpstreamFailure::unavailable(format!("`{}` cannot be read: {error}", file.display()))
+    })
 }
 
 #[cfg(test)]

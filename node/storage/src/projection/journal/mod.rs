@@ -11,25 +11,21 @@
 //! A replay follows the rules for a layout that is newer than the rows. So it never undoes a later
 //! push or deletion.
 
+mod record;
+
 use std::{
     collections::{BTreeMap, HashSet},
     time::{Duration, UNIX_EPOCH},
 };
 
 use parking_lot::Mutex;
-use zot_contract::ManifestPush;
-use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_oci::{Digest, RepositoryName};
 
-use super::{Projector, index::descriptors};
+use super::Projector;
 use crate::{
-    ContentStore, Result,
-    layouts::LayoutContent,
-    metadata::{
-        Row, RowKey,
-        rows::{BlobRow, LinkRow, ManifestRow, RepositoryRow},
-    },
+    Result,
+    metadata::{RowKey, format::is_complete},
     rebuild::{IndexComparisonDepth, JournaledImage, VersionedRepositoryRow},
-    stores::is_complete,
     wall::unix_ms,
 };
 
@@ -174,64 +170,6 @@ impl PushJournal {
             (!images.is_empty()).then(|| (name.clone(), images))
         });
         all.collect()
-    }
-}
-
-impl ContentStore {
-    /// Records a push before its transaction, if the metadata is in a database. `found` returns the
-    /// rows that the push has read.
-    pub(crate) fn journal_push<'a, 'r>(
-        &'a self,
-        name: &'a RepositoryName,
-        (manifest, push, row): (&Manifest, &ManifestPush, &ManifestRow),
-        found: impl Fn(&RowKey) -> Option<&'r Row>,
-    ) -> Result<Option<PendingPush<'a>>> {
-        let Some(projector) =
-            self.projector.as_ref().filter(|it| it.mine.is_some() && !it.layouts.has_stamps())
-        else {
-            return Ok(None);
-        };
-        let (digest, bytes) = (push.digest, push.bytes.clone());
-        let mut size = PUSH_BYTES + bytes.len();
-        let mut contents = vec![match row.address(name, &digest) {
-            Some(at) => LayoutContent::Stored { digest, at, size: row.size, bytes: Some(bytes) },
-            None => LayoutContent::Inline { digest, bytes },
-        }];
-        for digest in manifest.blobs.iter().map(|blob| blob.digest) {
-            let (key, shared) = (RowKey::Link(name.clone(), digest), RowKey::Blob(digest));
-            let Some(link) = found(&key) else { continue };
-            let link: LinkRow = link.read(&key)?;
-            size += BLOB_BYTES;
-            if let Some(at) = link.address(name, &digest) {
-                contents.push(LayoutContent::Stored { digest, at, size: link.size, bytes: None });
-            } else if let Some(blob) = found(&shared) {
-                let bytes = blob.read::<BlobRow>(&shared)?.inline;
-                size += bytes.len();
-                contents.push(LayoutContent::Inline { digest, bytes });
-            }
-        }
-        let key = RowKey::Repository(name.clone());
-        let home = found(&key).map(|row| row.read::<RepositoryRow>(&key)).transpose()?;
-        let pushed_unix_ms = self.wall.unix_ms();
-        let tags = push.tags.iter().map(|pushed| pushed.tag.to_string()).collect();
-        let entries = descriptors(push.digest, row, tags);
-        let kept_ms = self.kept_for.map_or(u64::MAX, |kept_for| kept_for.as_millis() as u64);
-        let push = JournaledPush {
-            digest,
-            image: JournaledImage { entries, contents, pushed_unix_ms },
-            bytes: size,
-            state: JournaledPushState::Committing,
-            index_unix_ms: home.and_then(|home| home.index).map_or(0, |index| index.as_of_unix_ms),
-            collected_from_unix_ms: pushed_unix_ms.saturating_add(kept_ms),
-        };
-        let mut journal = projector.journal.0.lock();
-        if journal.bytes + size > JOURNAL_BYTES_MAX {
-            return Ok(None);
-        }
-        let number = journal.next;
-        (journal.next, journal.bytes) = (number + 1, journal.bytes + size);
-        journal.pushes.entry(name.clone()).or_default().insert(number, push);
-        Ok(Some(PendingPush { journal: &projector.journal, name, number }))
     }
 }
 

@@ -6,15 +6,11 @@ use async_graphql::Context;
 use zot_contract::DescribedImage;
 use zot_oci::{Digest, RepositoryName};
 
-use super::{
-    GraphqlContext,
-    execution::spawned,
-    output::{HistoryDescription, LayerHistory, LayerSummary},
-    time::Time,
-};
+use super::{HistoryDescription, LayerHistory, LayerSummary};
 use crate::{
     browse::{BuildStep, ManifestDetails},
     manifest_facts::ContentReference,
+    schema::{GraphqlContext, execution::spawned, time::Time},
 };
 
 /// The bytes that a read counts as before its size is known. They limit the reads that wait.

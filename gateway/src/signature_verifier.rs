@@ -2,12 +2,12 @@
 
 use std::{fmt, sync::Arc};
 
+use anyhow::Context as _;
 use tokio::time::Instant;
 use zot_auth::accounts::UserRecordStore;
+use zot_config::Config;
 use zot_contract::{Result, UserName};
-use zot_trust::{SignatureVerifier, SigningTool};
-
-use crate::http::route::trusted_keys_path;
+use zot_trust::SignatureVerifier;
 
 /// Verifies signatures, by the keys and certificates that administrators upload.
 pub struct ImageSignatureVerifier {
@@ -18,22 +18,6 @@ pub struct ImageSignatureVerifier {
 }
 
 impl ImageSignatureVerifier {
-    /// The endpoint's signing tool at a path, if its signatures are verified.
-    pub(crate) fn at(&self, path: &str) -> Option<SigningTool> {
-        let path_of_tool = path.strip_suffix('/').unwrap_or(path);
-        [SigningTool::Cosign, SigningTool::Notation]
-            .into_iter()
-            .find(|tool| trusted_keys_path(*tool) == path_of_tool && self.trust.verifies(*tool))
-    }
-
-    /// The paths of all endpoints whose signatures are verified.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &'static str> {
-        [SigningTool::Notation, SigningTool::Cosign]
-            .into_iter()
-            .filter(|tool| self.trust.verifies(*tool))
-            .map(trusted_keys_path)
-    }
-
     /// Uses the keys as they were at `since` or later.
     pub(crate) async fn refresh(&self, since: Option<Instant>) -> Result<()> {
         let name = UserName::of_trusted_keys();
@@ -51,4 +35,9 @@ impl fmt::Debug for ImageSignatureVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ImageSignatureVerifier").field("trust", &self.trust).finish_non_exhaustive()
     }
+}
+
+/// Verifies the signatures of the signing tools that the configuration names.
+pub(crate) fn trust(config: &Config) -> anyhow::Result<SignatureVerifier> {
+    SignatureVerifier::configured(config).context("read extensions.trust.trustedRoot")
 }

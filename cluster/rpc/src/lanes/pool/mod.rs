@@ -1,5 +1,7 @@
 //! The lanes to one process. Requests use idle lanes before they open new ones.
 
+mod response;
+
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
@@ -12,11 +14,11 @@ use tokio::{
 use zot_contract::{FetchedBlob, PipePool, Result};
 use zot_proto::v1::{self, lane_request::Kind as Question};
 
+use self::response::{LaneResponse, failed};
 use super::{
     RESTS_MAX, SILENCE_MAX,
     connection::LaneConnection,
     frame::{FrameKind, HEADER_BYTES, MAGIC, MESSAGE_BYTES_MAX},
-    response::{LaneResponse, failed},
 };
 use crate::{status, transport::NodeDestination};
 
@@ -46,8 +48,8 @@ struct IdleLane {
 }
 
 /// A lane that one transfer uses.
-pub(super) struct ClientLane {
-    pub(super) inbound: LaneConnection,
+struct ClientLane {
+    inbound: LaneConnection,
     /// Counts the lane towards the limit until it is dropped.
     _permit: OwnedSemaphorePermit,
 }
@@ -135,12 +137,12 @@ impl LanePool {
     }
 
     /// The pipes in which the kernel holds the bytes of plain lanes.
-    pub(super) fn pipes(&self) -> &PipePool {
+    fn pipes(&self) -> &PipePool {
         &self.0.pipes
     }
 
     /// Takes back a lane after a transfer.
-    pub(super) fn rest(&self, lane: ClientLane) {
+    fn rest(&self, lane: ClientLane) {
         let mut resting = self.0.resting.lock();
         while resting.len() >= RESTING_MAX || resting.front().is_some_and(|first| !first.is_fresh())
         {

@@ -11,9 +11,9 @@ use zot_contract::{RegistryError, Result};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
+use super::{IndexedImage, ReaderRights, WantedDigest};
 use crate::{
     ImageSearch,
-    find::{IndexedImage, ReaderRights, WantedDigest},
     index::{IndexedRepository, SearchIndex},
     manifest_facts::ManifestFacts,
 };

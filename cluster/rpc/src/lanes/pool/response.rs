@@ -13,12 +13,15 @@ use zot_proto::{
     v1,
 };
 
-use super::{
-    SILENCE_MAX,
-    frame::{FrameHeader, FrameKind},
-    pool::{ClientLane, LanePool},
+use super::{ClientLane, LanePool};
+use crate::{
+    READ_IDLE_MAX,
+    lanes::{
+        SILENCE_MAX,
+        frame::{FrameHeader, FrameKind},
+    },
+    status,
 };
-use crate::{client::READ_IDLE_MAX, status};
 
 /// A response that is being read.
 pub(super) struct LaneResponse {
