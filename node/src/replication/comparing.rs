@@ -6,17 +6,18 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use zot_contract::{CallContext, Catalog as _, PAGE_ENTRIES_MAX, PageRequest};
 use zot_oci::RepositoryName;
 use zot_sync::PeerError;
+use zot_timing::ExponentialBackoff;
 
 use super::{
     Replicator,
     message::FailedChange,
     peer::ReplicationPeer,
-    sending::{ChangeRecipient, PAUSE_MAX, PAUSE_MIN},
+    sending::{BACKOFF, ChangeRecipient},
     site::OtherSite,
 };
+use crate::repositories::all_repositories;
 
 /// The most repositories that are compared at a time.
 const REPOSITORIES_AT_A_TIME: usize = 8;
@@ -33,7 +34,7 @@ struct ComparisonPass<'a> {
     compare: CompareRepository<'a>,
     /// The repositories that are not done. Other nodes may own them.
     left: BTreeSet<RepositoryName>,
-    pause: Duration,
+    backoff: ExponentialBackoff,
 }
 
 impl Replicator {
@@ -51,7 +52,7 @@ impl Replicator {
         loop {
             let left = self.repositories_of(&site.peer, Some(site)).await;
             let mut pass =
-                ComparisonPass { replicator: self, compare: &compare, left, pause: PAUSE_MIN };
+                ComparisonPass { replicator: self, compare: &compare, left, backoff: BACKOFF };
             pass.finish().await;
             site.peer.progress.compared(self.now_unix_ms());
             timeout(site.peer.compare_interval, pass.take_over()).await.ok();
@@ -73,7 +74,7 @@ impl Replicator {
             };
             let left = self.repositories_of(peer, None).await;
             let mut pass =
-                ComparisonPass { replicator: self, compare: &compare, left, pause: PAUSE_MIN };
+                ComparisonPass { replicator: self, compare: &compare, left, backoff: BACKOFF };
             pass.finish().await;
             if peer.direction != "both" {
                 peer.progress.compared(self.now_unix_ms());
@@ -99,7 +100,7 @@ impl Replicator {
         peer: &ReplicationPeer,
         site: Option<&OtherSite>,
     ) -> BTreeSet<RepositoryName> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let listed = self.list_repositories(site).await;
             if site.is_some() {
@@ -114,10 +115,7 @@ impl Replicator {
                     return names.into_iter().filter(|name| peer.selection.has(name)).collect();
                 }
                 Err(PeerError::Unreachable { pause, .. }) => sleep(pause).await,
-                Err(_) => {
-                    sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
-                }
+                Err(_) => sleep(backoff.next_pause()).await,
             }
         }
     }
@@ -136,14 +134,7 @@ impl Replicator {
 
     /// Returns the repositories here, also those of which only deletions are left.
     async fn own_repositories(&self) -> Result<Vec<RepositoryName>, PeerError> {
-        let (mut names, mut request) = (Vec::new(), Some(PageRequest::first(PAGE_ENTRIES_MAX)));
-        while let Some(next) = request.take() {
-            let page = self.stores.routed.list_repositories(&CallContext::internal(), &next).await;
-            let page = page.map_err(PeerError::failed)?;
-            let last = page.entries.last().filter(|_| page.more);
-            request = last.map(|last| PageRequest::after(last.as_str(), PAGE_ENTRIES_MAX));
-            names.extend(page.entries);
-        }
+        let mut names = all_repositories(&*self.stores.routed).await.map_err(PeerError::failed)?;
         for store in &self.stores.all {
             names.extend(store.stamped_repositories().await.map_err(PeerError::failed)?);
         }
@@ -166,8 +157,7 @@ impl ComparisonPass<'_> {
         loop {
             if again_at <= Instant::now() {
                 tried.clear();
-                again_at = Instant::now() + self.pause;
-                self.pause = (self.pause * 2).min(PAUSE_MAX);
+                again_at = Instant::now() + self.backoff.next_pause();
             }
             sleep_until(again_at.min(Instant::now() + OWNED_EVERY)).await;
             while let Some(pause) = self.round(&mut tried).await {

@@ -16,6 +16,7 @@ use zot_oci::{ManifestReference, RepositoryName};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::ContentStore;
 use zot_sync::PeerError;
+use zot_timing::ExponentialBackoff;
 
 use super::{Replicator, message::FailedChange, metrics, peer::ReplicationPeer, spawn};
 
@@ -25,9 +26,9 @@ const REPOSITORIES_AT_A_TIME: usize = 32;
 const POLL_AT_MOST_EVERY: Duration = Duration::from_millis(50);
 /// How often to poll for changes that other processes have queued.
 const POLL_EVERY: Duration = Duration::from_secs(3);
-/// The pause after a repository failed. It doubles with each further failure, up to the longest.
-pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pauses after a repository failed.
+pub(super) const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// A site or a target that gets changes.
 #[async_trait::async_trait]
@@ -146,7 +147,7 @@ impl QueueSender<'_> {
             Ok(waiting) => waiting,
             Err(error) => {
                 tracing::debug!(site = peer.name, error = %chain(&error), "could not read the queue of changes; trying again");
-                return sleep(PAUSE_MIN).await;
+                return sleep(BACKOFF.pause(0)).await;
             }
         };
         // Another process may have sent them, or they were dropped.
@@ -246,7 +247,7 @@ impl SendingPlan {
                 self.due.push_back(repository);
             }
             SendingOutcome::Failed(tried) => {
-                let pause = before.map_or(PAUSE_MIN, |before| (before.pause * 2).min(PAUSE_MAX));
+                let pause = BACKOFF.after(before.map_or(Duration::ZERO, |before| before.pause));
                 let until = Instant::now() + pause;
                 self.resting.insert(repository, RestingRepository { pause, until, tried });
             }

@@ -20,7 +20,6 @@ pub(crate) const SIGNATURE: &str = "dev.cosignproject.cosign/signature";
 /// The media type of a bundle.
 pub(crate) const BUNDLE: &str = "application/vnd.dev.sigstore.bundle.v0.3+json";
 
-
 /// A key that an administrator has uploaded.
 #[derive(Debug, Clone)]
 pub(crate) struct CosignKey {

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use zot_contract::{
-    BlobBody, CallContext, PageRequest, Registry, RegistryError, Result, UploadChunk,
+    BlobBody, CallContext, PageRequest, Registry, RegistryError, Result, UploadChunk, list_pages,
 };
 use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName};
 
@@ -74,16 +74,17 @@ impl GraphSource for RegistryRepository<'_> {
     }
 
     async fn referrers(&self, subject: &Digest) -> Result<Vec<Descriptor>> {
-        let (mut all, mut page) = (Vec::new(), PageRequest::first(PAGE_ENTRIES));
-        loop {
-            let listed = self.registry.list_referrers(&self.cx, self.name, subject, &page).await?;
-            page.after = listed.entries.last().map(|last| last.digest);
-            all.extend(listed.entries);
-            // The walk reports the first referrer beyond its limit.
-            if !listed.more || page.after.is_none() || all.len() > MANIFESTS_MAX {
-                return Ok(all);
-            }
+        let mut pages = list_pages(PageRequest::first(PAGE_ENTRIES), |page| async move {
+            self.registry.list_referrers(&self.cx, self.name, subject, &page).await
+        });
+        let mut all = Vec::new();
+        // The walk reports the first referrer beyond its limit.
+        while all.len() <= MANIFESTS_MAX
+            && let Some(page) = pages.try_next().await?
+        {
+            all.extend(page);
         }
+        Ok(all)
     }
 
     async fn tagged_attachments(&self, subject: &Digest) -> Result<Vec<GraphManifest>> {

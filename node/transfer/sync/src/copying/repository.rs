@@ -11,7 +11,7 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
-use zot_contract::{CallContext, PageRequest, RegistryError};
+use zot_contract::{CallContext, PageRequest, RegistryError, list_pages};
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::{
@@ -99,18 +99,15 @@ impl RegistryCopier {
     /// Returns when each tag of a repository was pointed to its image here. Tags that cannot be
     /// read are left out, and count as old.
     async fn arrivals(&self, repository: &RepositoryName) -> HashMap<Tag, SystemTime> {
-        let (mut all, mut page) = (HashMap::new(), PageRequest::first(TAGS_AT_ONCE));
-        while let Ok(found) =
+        let mut pages = list_pages(PageRequest::first(TAGS_AT_ONCE), |page| async move {
             self.images.registry.list_images(&CallContext::internal(), repository, &page).await
-        {
-            page.after = found.entries.last().map(|last| last.tag.as_str().into());
-            let known = found.entries.into_iter().filter(|image| image.pushed_unix_ms > 0);
+        });
+        let mut all = HashMap::new();
+        while let Some(Ok(images)) = pages.next().await {
+            let known = images.into_iter().filter(|image| image.pushed_unix_ms > 0);
             all.extend(known.map(|image| {
                 (image.tag, UNIX_EPOCH + Duration::from_millis(image.pushed_unix_ms))
             }));
-            if !found.more || page.after.is_none() {
-                break;
-            }
         }
         all
     }

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use zot_contract::RegistryError;
 use zot_oci::RepositoryName;
 use zot_runtime::telemetry::chain;
+use zot_timing::ExponentialBackoff;
 
 use super::{CopyCounts, CopyOutcome, Owns};
 use crate::failure::UpstreamFailure;
@@ -301,7 +302,7 @@ fn fail(
     log: impl FnOnce(&str, Duration),
 ) -> Duration {
     let times = failed.as_ref().map_or(0, |failed| failed.times);
-    let pause = FIRST_PAUSE.saturating_mul(2u32.saturating_pow(times)).min(interval);
+    let pause = ExponentialBackoff::new(FIRST_PAUSE, interval).pause(times);
     if times == 0 {
         log(&reason, pause);
     }

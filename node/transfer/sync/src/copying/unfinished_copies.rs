@@ -8,8 +8,8 @@ use std::{
 
 use lru::LruCache;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_timing::ExpiringCache;
 
 /// The most tags, and the most indexes, that are remembered between two copies.
 const UNFINISHED_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
@@ -24,8 +24,8 @@ pub(super) struct UnfinishedCopies {
     /// Tags whose last copy failed or was interrupted, each with the last time at which the image
     /// had all its referrers here.
     tags: Mutex<LruCache<(RepositoryName, Tag), SystemTime>>,
-    /// Images with manifests or optional blobs that the upstream did not have, and when that was.
-    sparse: Mutex<LruCache<Digest, Instant>>,
+    /// Images with manifests or optional blobs that the upstream did not have.
+    sparse: Mutex<ExpiringCache<Digest, ()>>,
     /// Indexes of referrers, which are not copied.
     lists_of_referrers: Mutex<LruCache<Digest, ()>>,
 }
@@ -34,7 +34,7 @@ impl Default for UnfinishedCopies {
     fn default() -> Self {
         Self {
             tags: Mutex::new(LruCache::new(UNFINISHED_MAX)),
-            sparse: Mutex::new(LruCache::new(UNFINISHED_MAX)),
+            sparse: Mutex::new(ExpiringCache::new(UNFINISHED_MAX.get())),
             lists_of_referrers: Mutex::new(LruCache::new(UNFINISHED_MAX)),
         }
     }
@@ -62,12 +62,12 @@ impl UnfinishedCopies {
 
     /// Remembers an image with manifests or optional blobs that the upstream does not have.
     pub(super) fn note_sparse(&self, index: Digest) {
-        self.sparse.lock().put(index, Instant::now());
+        self.sparse.lock().insert(index, (), SPARSE_FOR);
     }
 
     /// Returns whether the upstream lately lacked parts of an image.
     pub(super) fn is_sparse(&self, index: &Digest) -> bool {
-        self.sparse.lock().peek(index).is_some_and(|at| at.elapsed() < SPARSE_FOR)
+        self.sparse.lock().get(index).is_some()
     }
 
     /// Remembers an index of referrers.

@@ -3,7 +3,6 @@
 
 mod site;
 mod target;
-mod upload;
 
 use std::{path::Path, time::Duration};
 
@@ -18,8 +17,7 @@ use zot_runtime::telemetry::chain;
 
 pub use self::{
     site::{SiteClient, SiteDownloads, SiteLink},
-    target::{TargetClient, TargetState},
-    upload::OutgoingBlob,
+    target::{OutgoingBlob, TargetClient, TargetState},
 };
 use super::{
     InvalidUpstreamRegistry,

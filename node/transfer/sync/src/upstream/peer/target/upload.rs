@@ -26,8 +26,8 @@ use url::Url;
 use zot_contract::BlobBody;
 use zot_oci::{ByteRange, Digest, DigestAlgorithm, RepositoryName};
 
-use super::{PeerError, TargetClient, target::PUSH_ACTIONS};
-use crate::upstream::host::sent_on;
+use super::{PUSH_ACTIONS, TargetClient};
+use crate::upstream::{host::sent_on, peer::PeerError};
 
 /// How long an upload may take no bytes. Registries check a large blob before they respond.
 const STALLED_MAX: Duration = Duration::from_secs(5 * 60);

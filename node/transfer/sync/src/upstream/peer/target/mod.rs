@@ -1,6 +1,8 @@
 //! The client that pushes to a registry of any kind (distribution-spec, "Push" and "Content
 //! Management").
 
+mod upload;
+
 use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
@@ -18,7 +20,9 @@ use zot_config::{
 use zot_contract::StoredManifest;
 use zot_oci::{Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag};
 
-use super::{PeerError, PeerRequests, upload::TargetUploads};
+pub use self::upload::OutgoingBlob;
+use self::upload::TargetUploads;
+use super::{PeerError, PeerRequests};
 use crate::upstream::{
     InvalidUpstreamRegistry,
     client::read_body,
@@ -34,13 +38,13 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The longest upload of one blob.
 const UPLOAD_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The actions of tokens. Quay refuses a scope with `delete`.
-pub(super) const PUSH_ACTIONS: &str = "pull,push";
+const PUSH_ACTIONS: &str = "pull,push";
 
 /// The client for a target.
 #[derive(Debug)]
 pub struct TargetClient {
     pub(super) requests: PeerRequests,
-    pub(super) uploads: TargetUploads,
+    uploads: TargetUploads,
 }
 
 /// The state of a tag or a manifest at a target.
