@@ -17,6 +17,7 @@ use zot_config::{Config, extensions::SyncConfig, storage::StoreConfig};
 use zot_contract::{BoxError, Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_replication::{ReplicatedStores, Replicator};
 use zot_runtime::{
     schedule::{JobJournal, ProcessRoles},
     tasks::BackgroundTasks,
@@ -33,7 +34,6 @@ use crate::{
     events::{self, EventReceiver},
     guarded_registry::GuardedRegistry,
     jobs,
-    replication::{ReplicatedStores, Replicator},
     retention::ForecastCache,
     routed_registry::{RoutedRegistry, route_of},
     scans::ImageScanner,
@@ -136,7 +136,8 @@ impl StorageNode {
             None => (registry, Vec::new()),
         };
         let all = stores.iter().map(|store| store.engine.content.clone()).collect();
-        let replicated = ReplicatedStores { routed, all, ownership: ownership.cloned() };
+        let replicated =
+            ReplicatedStores { routed, all, owns: ownership_filter(ownership.cloned()) };
         let replicator = Replicator::open(config, replicated, tasks)
             .map_err(|error| OpenStoreError::new("extensions.replication", error))?;
         let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
@@ -336,4 +337,11 @@ pub async fn pair(config: &Config) -> Result<BTreeMap<String, bool>, OpenStoreEr
         }
     }
     Ok(paired)
+}
+
+/// Returns a function that says whether this process owns a repository.
+fn ownership_filter(
+    ownership: Option<RepositoryOwnership>,
+) -> Box<dyn Fn(&RepositoryName) -> bool + Send + Sync> {
+    Box::new(move |name| ownership.as_ref().is_none_or(|ownership| ownership.owns(name)))
 }

@@ -4,7 +4,7 @@ use zot_config::{Config, ConfigProblem, KeyPath};
 use zot_process::ConfigFindings;
 use zot_runtime::telemetry::chain;
 
-use crate::{disks, events, plane, replication};
+use crate::{disks, events, plane};
 
 /// The problems and warnings of a configuration, for a node on this host.
 pub fn check(config: &Config) -> ConfigFindings {
@@ -12,7 +12,7 @@ pub fn check(config: &Config) -> ConfigFindings {
         .and(disks::check(config))
         .and(events::check(config))
         .and(upstreams(config))
-        .and(replication::check(config))
+        .and(zot_replication::check(config).into())
 }
 
 /// The registries of `extensions.sync` that would keep a node from starting.

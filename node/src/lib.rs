@@ -19,7 +19,6 @@ mod plane;
 mod program;
 mod quotas;
 mod rebuild;
-pub mod replication;
 mod repositories;
 mod retention;
 mod routed_registry;
@@ -27,7 +26,6 @@ mod scans;
 mod scrub;
 mod sizes;
 mod stores;
-mod text_value;
 mod traced_registry;
 
 pub use assembly::{StorageNode, pair};

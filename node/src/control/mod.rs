@@ -30,9 +30,9 @@ mod wire;
 use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
+pub use zot_oci::TextValue;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
-pub use crate::text_value::TextValue;
 pub use backup::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RegistryOrigin, RestoreRequest,
     RestoredRepository, back_up, list_backups, verify_backups,

@@ -1,12 +1,12 @@
 //! `zot replication status`: the progress of sites and targets.
 
 use serde::{Deserialize, Serialize};
+use zot_replication::{PeerStatus, RepositoryStatus};
 
 use super::{
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
-use crate::replication::{PeerStatus, RepositoryStatus};
 
 /// A row of the status: a site or a target, or one of its repositories.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

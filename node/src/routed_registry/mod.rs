@@ -10,6 +10,7 @@ use zot_contract::{
     RegistryGate, Result,
 };
 use zot_oci::{Digest, RepositoryName};
+use zot_replication::RoutedEngines;
 use zot_storage::Engine;
 
 /// A default store, and others by route.
@@ -45,6 +46,16 @@ impl RoutedRegistry {
     /// The store of a repository.
     pub(crate) fn store(&self, repository: &RepositoryName) -> &Engine {
         self.route(repository).map_or(&self.default, |(_, engine)| engine)
+    }
+}
+
+impl RoutedEngines for RoutedRegistry {
+    fn engine(&self, repository: &RepositoryName) -> &Engine {
+        self.store(repository)
+    }
+
+    fn default_engine(&self) -> &Engine {
+        &self.default
     }
 }
 

@@ -104,7 +104,7 @@ fn configured(
     let lint = extensions.lint.as_ref().filter(|lint| lint.enable);
     let site = extensions
         .enabled_replication()
-        .map(|it| crate::replication::own_site(it, zot_storage::WallClock::default()));
+        .map(|it| zot_replication::own_site(it, zot_storage::WallClock::default()));
     let engine = engine
         .with_quotas(quotas(store)?)
         .with_size_of_copies(size_of_copies(config, store)?)

@@ -16,6 +16,7 @@ mod range;
 mod reference;
 mod referrer;
 mod tag;
+mod text_value;
 mod version;
 
 pub use descriptor::{Annotations, Descriptor};
@@ -29,4 +30,5 @@ pub use range::{ByteRange, RangeError, RangeRequest};
 pub use reference::{InvalidReference, ManifestReference};
 pub use referrer::{COSIGN_SIGNATURE_PREDICATE, ReferrerKind};
 pub use tag::{InvalidTag, TAG_LENGTH_MAX, Tag};
+pub use text_value::TextValue;
 pub use version::{TagVersion, natural_order};

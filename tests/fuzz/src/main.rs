@@ -32,7 +32,7 @@ const TARGETS: [(&str, FuzzTarget); 16] = [
     ("references", requests::reference),
     ("requests", requests::request),
     ("signatures", images::signature),
-    ("sites", zot_node::replication::read_site_message),
+    ("sites", zot_replication::read_site_message),
     ("tokens", requests::token),
 ];
 

@@ -1,5 +1,5 @@
 //! The contract of every feature that moves images: the destination gets every byte of every odd
-//! image.
+//! image. `tidy/movers.rs` fails for a mover that is not in the table here.
 
 mod odd_images;
 
@@ -16,9 +16,13 @@ use zot_tests::{
 use self::odd_images::{OddRepository, absent_manifest, odd_repositories};
 use crate::replication::{TestSite, pair};
 
-/// Declares each mover: the function that tests it, and the shapes in which it runs.
+/// Declares each mover: the function that tests it, the shapes in which it runs, and the sources
+/// that use `zot-graph` for it.
 macro_rules! movers {
-    ($($mover:ident in [$($test:ident: $shape:ident),+];)+) => {
+    ($($mover:ident in [$($test:ident: $shape:ident),+] is $sources:expr;)+) => {
+        /// The beginnings of the paths of all movers' sources.
+        pub(crate) const MOVER_SOURCES: &[&[&str]] = &[$(&$sources),+];
+
         $(mod $mover {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $test() {
@@ -29,12 +33,18 @@ macro_rules! movers {
 }
 
 movers! {
-    site in [all_in_one: AllInOne, cluster: Cluster];
-    scheduled_sync in [all_in_one: AllInOne, cluster: Cluster];
-    on_demand_cache in [all_in_one: AllInOne, cluster: Cluster];
+    site in [all_in_one: AllInOne, cluster: Cluster] is [
+        "node/transfer/replication/src/at_once.rs",
+        "node/transfer/replication/src/content.rs",
+        "node/transfer/replication/src/registry.rs",
+    ];
+    target in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/replication/src/push_target/"];
+    scheduled_sync in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/copying/"];
+    on_demand_cache in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/images.rs"];
+    export_and_import in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/archive/"];
     // These two work on one store, below everything in which the shapes differ.
-    backup_and_restore in [all_in_one: AllInOne];
-    rebuild in [all_in_one: AllInOne];
+    backup_and_restore in [all_in_one: AllInOne] is ["node/storage/src/backup/"];
+    rebuild in [all_in_one: AllInOne] is ["node/storage/src/rebuild/"];
 }
 
 async fn site(shape: Shape, images: Vec<OddRepository>) {
@@ -44,6 +54,15 @@ async fn site(shape: Shape, images: Vec<OddRepository>) {
     push(&west.client(), &images).await;
     wait_until_complete(&east.client(), &images).await;
     wait_until_omission_is_logged(|| east.logs()).await;
+}
+
+async fn target(shape: Shape, images: Vec<OddRepository>) {
+    let destination = Sandbox::start().await;
+    let targets = json!([{"name": "target", "url": destination.url()}]);
+    let source = start(shape, "/extensions/replication/targets", targets).await;
+    push(&source.client(), &images).await;
+    wait_until_complete(&destination.client(), &images).await;
+    wait_until_omission_is_logged(|| source.logs()).await;
 }
 
 async fn scheduled_sync(shape: Shape, mut images: Vec<OddRepository>) {
@@ -72,6 +91,17 @@ async fn on_demand_cache(shape: Shape, images: Vec<OddRepository>) {
     }
     upstream.kill9();
     wait_until_complete(&cache.client(), &images).await;
+}
+
+async fn export_and_import(shape: Shape, images: Vec<OddRepository>) {
+    let (source, destination) =
+        tokio::join!(shape.start(Settings::default()), shape.start(Settings::default()));
+    push(&source.client(), &images).await;
+    let directory = tempfile::tempdir().unwrap();
+    let archive = format!("{}/images.tar", directory.path().display());
+    run(&source, "export", &["--output", &archive]);
+    run(&destination, "import", &[&archive]);
+    assert_complete(&destination.client(), &images).await;
 }
 
 async fn backup_and_restore(shape: Shape, images: Vec<OddRepository>) {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_nothing, sources};
 
 /// The folders whose modules are in layers.
-const LAYERED: [&str; 3] = ["gateway/auth/src", "gateway/src/http", "node/src"];
+const LAYERED: [&str; 4] =
+    ["gateway/auth/src", "gateway/src/http", "node/src", "node/transfer/replication/src"];
 
 /// The path of a module in its crate, such as `["http", "route"]`.
 type ModulePath = Vec<String>;

@@ -3,6 +3,7 @@
 mod arrows;
 mod circles;
 mod documents;
+mod movers;
 mod sources;
 mod words;
 

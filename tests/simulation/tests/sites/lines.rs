@@ -17,8 +17,8 @@ use zot_contract::{
     BlobBody, Blobs as _, CallContext, CallSubject, PAGE_ENTRIES_MAX, PageRequest, Registry,
     RegistryError, RequestId, UploadChunk, Uploads as _,
 };
-use zot_node::replication::{PeerError, SiteLink};
 use zot_oci::{ByteRange, Descriptor, Digest, RepositoryName};
+use zot_replication::{PeerError, SiteLink};
 use zot_services::SeededRandom;
 use zot_storage::Engine;
 

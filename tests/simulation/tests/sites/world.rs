@@ -15,8 +15,8 @@ use zot_contract::{
     CallContext, Images as _, PAGE_ENTRIES_MAX, PageRequest, Registry, RegistryError,
     suite::{SuiteClient, content},
 };
-use zot_node::replication::{Replicator, SiteLink, own_site};
 use zot_oci::Digest;
+use zot_replication::{Replicator, SiteLink, own_site};
 use zot_runtime::tasks::BackgroundTasks;
 use zot_services::SeededRandom;
 use zot_storage::{Engine, WallClock};

@@ -17,9 +17,6 @@ use zot_sync::PeerError;
 
 use super::{Replicator, site::OtherSite};
 
-/// The most indexes in each other.
-pub(super) const NESTING_MAX: usize = 8;
-
 /// Lets one task at a time work on something, by its digest. One repository fetches a blob, and the
 /// others find it here.
 #[derive(Debug, Default)]

@@ -12,12 +12,13 @@ use tokio::time::timeout;
 use zot_config::extensions::{PullAtOnce, ReplicationAction};
 use zot_contract::{BlobBody, ManifestInfo, StoredManifest};
 use zot_graph::GraphManifest;
-use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName};
+use zot_oci::{
+    ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName, TextValue,
+};
 use zot_storage::KnownChange;
 use zot_sync::PeerError;
 
 use super::{Replicator, message::SiteRequest, peer::SelectionReason, site::OtherSite};
-use crate::text_value::TextValue;
 
 /// How long a client waits for a site if an image is here under the tag, and if none is.
 const MOVED_PATIENCE: Duration = Duration::from_secs(2);

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use zot_contract::{CallContext, Registry, list_all};
 use zot_oci::RepositoryName;
 use zot_sync::PeerError;
 use zot_timing::ExponentialBackoff;
@@ -17,7 +18,6 @@ use super::{
     sending::{BACKOFF, ChangeRecipient},
     site::OtherSite,
 };
-use crate::repositories::all_repositories;
 
 /// The most repositories that are compared at a time.
 const REPOSITORIES_AT_A_TIME: usize = 8;
@@ -134,7 +134,9 @@ impl Replicator {
 
     /// Returns the repositories here, also those of which only deletions are left.
     async fn own_repositories(&self) -> Result<Vec<RepositoryName>, PeerError> {
-        let mut names = all_repositories(&*self.stores.routed).await.map_err(PeerError::failed)?;
+        let (registry, cx): (&dyn Registry, _) = (&*self.stores.routed, &CallContext::internal());
+        let listing = list_all(|page| async move { registry.list_repositories(cx, &page).await });
+        let mut names: Vec<RepositoryName> = listing.await.map_err(PeerError::failed)?;
         for store in &self.stores.all {
             names.extend(store.stamped_repositories().await.map_err(PeerError::failed)?);
         }

@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, OnceCell};
 use zot_config::extensions::{ReplicationAction, ReplicationTarget};
 use zot_contract::BoxError;
 use zot_graph::{GraphOptions, RegistryRepository, RootWrite};
-use zot_oci::{Digest, ManifestReference, RepositoryName, natural_order};
+use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue, natural_order};
 use zot_storage::{ChangeCursor, ContentStore, KnownChange, StampedChange};
 use zot_sync::{PeerError, TargetClient, TargetState};
 
@@ -26,7 +26,6 @@ use super::{
     peer::{ImageSelection, ReplicationPeer, SelectionReason},
     sending::ChangeRecipient,
 };
-use crate::text_value::TextValue;
 
 /// A registry to which images are pushed.
 #[derive(Debug)]

@@ -31,7 +31,7 @@ mod site;
 mod status;
 mod taking;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use zot_config::{
     Config, ConfigProblem, KeyPath,
@@ -39,7 +39,6 @@ use zot_config::{
 };
 use zot_contract::{BoxError, Registry};
 use zot_oci::RepositoryName;
-use zot_process::ConfigFindings;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{ContentStore, Engine, OwnSite, SiteClock, WallClock};
 pub use zot_sync::{PeerError, SiteLink};
@@ -57,7 +56,6 @@ use self::{
     registry::ReplicatedRegistry,
     site::OtherSite,
 };
-use crate::{RepositoryOwnership, routed_registry::RoutedRegistry};
 
 /// Creates the client for a configured site.
 pub type SiteConnector<'a> = &'a dyn Fn(&ReplicationSite) -> Result<Arc<dyn SiteLink>, BoxError>;
@@ -74,13 +72,33 @@ pub struct Replicator {
     listed: ListedContent,
 }
 
+/// A registry that keeps each repository in one of its engines.
+pub trait RoutedEngines: Registry {
+    /// Returns the engine of a repository.
+    fn engine(&self, repository: &RepositoryName) -> &Engine;
+
+    /// Returns the engine of repositories without a route.
+    fn default_engine(&self) -> &Engine;
+}
+
+impl RoutedEngines for Engine {
+    fn engine(&self, _: &RepositoryName) -> &Engine {
+        self
+    }
+
+    fn default_engine(&self) -> &Engine {
+        self
+    }
+}
+
 /// The stores of a process.
-pub(crate) struct ReplicatedStores {
-    pub(crate) routed: Arc<RoutedRegistry>,
+pub struct ReplicatedStores {
+    /// All stores as one registry.
+    pub routed: Arc<dyn RoutedEngines>,
     /// Each store once.
-    pub(crate) all: Vec<ContentStore>,
-    /// The repositories of this process, if it belongs to a cluster.
-    pub(crate) ownership: Option<RepositoryOwnership>,
+    pub all: Vec<ContentStore>,
+    /// Returns whether this process owns a repository. Outside a cluster, it owns all.
+    pub owns: Box<dyn Fn(&RepositoryName) -> bool + Send + Sync>,
 }
 
 /// Returns what a store has to know to stamp changes and to queue them.
@@ -107,9 +125,9 @@ pub fn own_site(config: &ReplicationConfig, wall: WallClock) -> Result<OwnSite, 
 }
 
 /// The sites and targets whose settings cannot be used.
-pub(crate) fn check(config: &Config) -> ConfigFindings {
+pub fn check(config: &Config) -> Vec<ConfigProblem> {
     let Some(config) = config.extensions.enabled_replication() else {
-        return ConfigFindings::default();
+        return Vec::new();
     };
     let sites = config.sites.iter().map(|site| SiteClient::check(site).err());
     let targets = config.targets.iter().map(|target| TargetClient::new(target, None).err());
@@ -120,12 +138,15 @@ pub(crate) fn check(config: &Config) -> ConfigFindings {
             Some(ConfigProblem { path, message: chain(&error?).to_string() })
         }));
     }
-    problems.into()
+    problems
 }
 
 impl Replicator {
     /// Prepares the replication of a configuration over HTTP, if it has any.
-    pub(crate) fn open(
+    ///
+    /// # Errors
+    /// The download directory, or the settings of a site or a target, cannot be used.
+    pub fn open(
         config: &Config,
         stores: ReplicatedStores,
         tasks: &BackgroundTasks,
@@ -157,8 +178,8 @@ impl Replicator {
         tasks: &BackgroundTasks,
     ) -> Result<Arc<Self>, BoxError> {
         let all = vec![engine.content.clone()];
-        let routed = Arc::new(RoutedRegistry::new(engine, BTreeMap::new()));
-        Self::new(config, ReplicatedStores { routed, all, ownership: None }, connect, tasks)
+        let stores = ReplicatedStores { routed: Arc::new(engine), all, owns: Box::new(|_| true) };
+        Self::new(config, stores, connect, tasks)
     }
 
     fn new(
@@ -232,16 +253,16 @@ impl Replicator {
     }
 
     fn engine(&self, repository: &RepositoryName) -> &Engine {
-        self.stores.routed.store(repository)
+        self.stores.routed.engine(repository)
     }
 
     fn owns(&self, repository: &RepositoryName) -> bool {
-        self.stores.ownership.as_ref().is_none_or(|ownership| ownership.owns(repository))
+        (self.stores.owns)(repository)
     }
 
     /// The time of this machine, in milliseconds since the Unix epoch.
     fn now_unix_ms(&self) -> u64 {
-        self.stores.routed.default_store().content.now_unix_ms()
+        self.stores.routed.default_engine().content.now_unix_ms()
     }
 }
 

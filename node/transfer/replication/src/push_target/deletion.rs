@@ -12,7 +12,7 @@ use zot_storage::StampedChange;
 use zot_sync::{OutgoingBlob, PeerError, TargetState, is_absence};
 
 use super::RepositoryPush;
-use crate::replication::metrics;
+use crate::metrics;
 
 impl RepositoryPush<'_> {
     pub(super) async fn delete(&self, change: &StampedChange) -> Result<(), PeerError> {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::{sync::Semaphore, time::timeout};
 use zot_contract::{CallSubject, RegistryError, Result};
-use zot_oci::{ManifestReference, RepositoryName};
+use zot_oci::{ManifestReference, RepositoryName, TextValue};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
 use zot_storage::KnownChange;
 use zot_sync::PeerError;
@@ -18,7 +18,6 @@ use super::{
     },
     site::OtherSite,
 };
-use crate::text_value::TextValue;
 
 /// How long the response to a notice waits for its changes. Then the sender asks again, so that no
 /// request lasts as long as a large blob takes.

@@ -8,7 +8,7 @@ use tokio::{
 };
 use zot_config::extensions::{PullAtOnce, ReplicationDirection, ReplicationSite};
 use zot_contract::BoxError;
-use zot_oci::{ManifestReference, RepositoryName};
+use zot_oci::{ManifestReference, RepositoryName, TextValue};
 use zot_sync::{PeerError, SiteLink};
 
 use super::{
@@ -19,7 +19,6 @@ use super::{
     peer::{ImageSelection, ReplicationPeer},
     sending::ChangeRecipient,
 };
-use crate::text_value::TextValue;
 
 /// How long the response to a message may take, and a result page of all changes.
 const PATIENCE: Duration = Duration::from_secs(10);

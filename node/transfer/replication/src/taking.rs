@@ -8,7 +8,7 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesOrdered};
 use zot_config::extensions::ReplicationAction;
 use zot_contract::ManifestPush;
-use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue};
 use zot_storage::{ChangeCursor, KnownChange, ReceivedChange, ReceivedOutcome, StampedChange};
 use zot_sync::PeerError;
 
@@ -20,7 +20,6 @@ use super::{
     peer::SelectionReason,
     site::OtherSite,
 };
-use crate::text_value::TextValue;
 
 /// The most images of a repository that are fetched ahead of the change that is applied.
 const IMAGES_AHEAD: usize = 16;

@@ -4,10 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use zot_oci::{Digest, ManifestReference, MediaType};
+use zot_oci::{Digest, ManifestReference, MediaType, TextValue};
 use zot_storage::{ChangeCursor, KnownChange, StampedChange};
-
-use crate::text_value::TextValue;
 
 /// The most tags and manifests that a message names.
 pub(super) const REFERENCES_MAX: usize = 100;

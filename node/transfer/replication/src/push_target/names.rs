@@ -4,7 +4,7 @@ use zot_config::extensions::ReplicationTarget;
 use zot_oci::RepositoryName;
 use zot_sync::PeerError;
 
-use crate::replication::peer::ImageSelection;
+use crate::peer::ImageSelection;
 
 /// The most spellings of a flattened name that are tried: all, for up to 12 separators.
 const SPELLINGS_MAX: u128 = 1 << 12;
