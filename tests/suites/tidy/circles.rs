@@ -1,8 +1,9 @@
-//! Checks that modules do not import each other in a circle.
+//! Checks that modules do not import each other in a circle: no files of any crate, and in some
+//! places, not even whole folders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{assert_nothing, sources};
+use super::{assert_nothing, is_product, sources};
 
 /// The folders whose modules are in layers.
 const LAYERED: [&str; 4] =
@@ -21,10 +22,70 @@ fn modules_do_not_import_each_other_in_a_circle() {
     assert_nothing("circles of imports; move what both need below them", &wrong);
 }
 
+#[test]
+fn files_do_not_import_each_other_in_a_circle() {
+    let wrong = circles_of_files(&sources());
+    assert_nothing("circles of imports; move what both need into a file of its own", &wrong);
+}
+
+/// Returns the circles among the files of each crate. An import counts for the file that defines
+/// the item, through any re-exports. A file may use the items of the modules that it is part of.
+fn circles_of_files(sources: &[(String, String)]) -> Vec<String> {
+    let mut crates: BTreeMap<&str, BTreeMap<ModulePath, &str>> = BTreeMap::new();
+    for (path, text) in sources.iter().filter(|(path, _)| is_product(path)) {
+        let Some((root, _)) = path.rsplit_once("src/") else { continue };
+        let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        crates.entry(root).or_default().insert(module_of(path), product);
+    }
+    let circle_of = |(root, files)| circle(&[format!("{root}src")], imports_of_files(&files));
+    crates.into_iter().filter_map(circle_of).collect()
+}
+
+/// Returns the files of a crate, each with the files whose items it uses.
+fn imports_of_files(files: &BTreeMap<ModulePath, &str>) -> ModuleImports {
+    let resolve_in = |import: &str, module: &ModulePath| {
+        let parts = import.split("::").filter(|part| *part != "self").map(str::to_owned);
+        let below: ModulePath = module.iter().cloned().chain(parts).collect();
+        let is_child = below.get(..=module.len()).is_some_and(|child| files.contains_key(child));
+        resolve(import, module).or(is_child.then_some(below))
+    };
+    let mut aliases: BTreeMap<ModulePath, ModulePath> = BTreeMap::new();
+    for (module, text) in files {
+        let statements = ["use", "pub use", "pub(crate) use", "pub(super) use"];
+        let named = statements.into_iter().flat_map(|keyword| used(text, keyword));
+        for item in named.filter_map(|import| resolve_in(&import, module)) {
+            aliases.insert(module.iter().chain(item.last()).cloned().collect(), item);
+        }
+    }
+    let file_of = |mut item: ModulePath| loop {
+        let length = (0..=item.len()).rfind(|end| files.contains_key(&item[..*end])).unwrap_or(0);
+        match item.get(..=length).and_then(|name| aliases.get(name)) {
+            Some(original) if *original != item => item = original.clone(),
+            _ => return item[..length].to_vec(),
+        }
+    };
+    let imports_of = |(module, text): (&ModulePath, &&str)| {
+        let items = imports(text).chain(inline_paths(text));
+        let found = items.filter_map(|import| resolve_in(&import, module)).map(file_of);
+        let others = found.filter(|file| !module.starts_with(file));
+        (module.join("::"), others.map(|file| file.join("::")).collect())
+    };
+    files.iter().map(imports_of).collect()
+}
+
+/// Returns the paths in indented code that begin with `crate::` or `super::`.
+fn inline_paths(text: &str) -> impl Iterator<Item = String> {
+    let code = text.lines().filter(|line| line.starts_with(' ') && !line.trim().starts_with("//"));
+    let words = code.flat_map(|line| {
+        line.split(|found: char| !found.is_alphanumeric() && !"_:$".contains(found))
+    });
+    words.filter(|word| word.starts_with("crate::") || word.starts_with("super::")).map(Into::into)
+}
+
 /// Returns the circles among the modules of each folder below `root`.
 fn circles_in(root: &str, sources: &[(String, String)]) -> Vec<String> {
     let mut folders: BTreeMap<ModulePath, ModuleImports> = BTreeMap::new();
-    let written = sources.iter().filter(|(path, _)| path.starts_with(root) && !is_test(path));
+    let written = sources.iter().filter(|(path, _)| path.starts_with(root) && is_product(path));
     for (path, text) in written {
         let module = module_of(path);
         for import in imports(text).filter_map(|import| resolve(&import, &module)) {
@@ -56,10 +117,6 @@ fn circle(folder: &[String], mut modules: ModuleImports) -> Option<String> {
     (!names.is_empty()).then(|| format!("{}: {}", folder.join("::"), names.join(", ")))
 }
 
-fn is_test(path: &str) -> bool {
-    path.ends_with("/tests.rs") || path.contains("/tests/")
-}
-
 fn module_of(path: &str) -> ModulePath {
     let (_, path) = path.rsplit_once("src/").unwrap();
     let path = path.trim_end_matches(".rs").trim_end_matches("/mod");
@@ -71,8 +128,16 @@ fn module_of(path: &str) -> ModulePath {
 
 /// Returns the paths that a source imports for itself. What it shows to others does not count.
 fn imports(text: &str) -> impl Iterator<Item = String> {
-    let statements = text.split("\nuse ").skip(1).filter_map(|rest| rest.split_once(';'));
-    statements.flat_map(|(tree, _)| paths(&tree.split_whitespace().collect::<String>()))
+    used(text, "use").into_iter()
+}
+
+/// Returns the paths of the top-level statements that begin with `keyword`, without their `as`.
+fn used(text: &str, keyword: &str) -> Vec<String> {
+    let start = format!("\n{keyword} ");
+    let statements = text.split(&start).skip(1).filter_map(|rest| rest.split_once(';'));
+    let trees = statements.map(|(tree, _)| tree.replace(" as ", "@").replace([' ', '\n'], ""));
+    let paths = trees.flat_map(|tree| paths(&tree));
+    paths.map(|path| path.split('@').next().unwrap().trim_end_matches("::self").into()).collect()
 }
 
 /// Returns each path of a tree such as `a::{b,c::{d,e}}`.
@@ -116,4 +181,19 @@ fn a_circle_is_found() {
     ];
     assert_eq!(circles_in("x/src", &sources), [": a, b, c"]);
     assert!(circles_in("x/src", &sources[1..]).is_empty());
+}
+
+#[test]
+fn a_circle_of_files_is_found_behind_re_exports() {
+    let source = |path: &str, text: &str| (format!("x/src/{path}"), format!("//! x\n\n{text}\n"));
+    let sources = [
+        source("c.rs", "fn f() {\n    crate::a::g();\n}"),
+        source("lib.rs", "pub use b::D;"),
+        source("a.rs", "use crate::D as _;"),
+        source("b/mod.rs", "pub use d::D;\nuse e::E;"),
+        source("b/d.rs", "use crate::c::{self, C};"),
+        source("b/e.rs", "use super::B;"),
+    ];
+    assert_eq!(circles_of_files(&sources), ["x/src: a, b::d, c"]);
+    assert!(circles_of_files(&sources[1..]).is_empty());
 }

@@ -1,6 +1,7 @@
 //! Rules of this repository as tests: dependencies, the form of files, and names in documents.
 
 mod arrows;
+mod building_blocks;
 mod circles;
 mod documents;
 mod movers;
@@ -62,6 +63,11 @@ fn sources() -> Vec<(String, String)> {
         path.ends_with(".rs") && !text.starts_with("// This file is @generated")
     };
     texts().into_iter().filter(is_written).collect()
+}
+
+/// Whether a source belongs to the product, and not to its tests.
+fn is_product(path: &str) -> bool {
+    !path.split('/').any(|part| ["tests", "tests.rs", "benches"].contains(&part))
 }
 
 /// Fails with a list of violations, one per line.
