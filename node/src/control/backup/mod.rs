@@ -12,6 +12,7 @@ mod list;
 mod origin;
 mod place;
 mod restore;
+mod restore_request;
 mod spool;
 
 use std::{
@@ -37,7 +38,8 @@ use crate::{routed_registry::route_of, stores};
 pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
 pub use origin::RegistryOrigin;
 pub use place::BackupPlace;
-pub use restore::{RestoreRequest, RestoredRepository};
+pub use restore::RestoredRepository;
+pub use restore_request::RestoreRequest;
 use spool::ContentSpool;
 
 /// The result of a backup.

@@ -1,45 +1,27 @@
 //! `zot restore`: restores repositories and users from a backup. It runs in the process that has
 //! the metadata.
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
-use zot_oci::RepositoryName;
 use zot_storage::backup::{
     BackedUpRepository, BackupFiles, RestoreOptions, RestoredContent, find_backups, read_repository,
 };
 
 use super::{
-    BackupPlace, RegistryOrigin,
+    BackupPlace,
     choice::{ChosenBackup, choose},
+    restore_request::RestoreRequest,
 };
 use crate::control::{
-    ControlProgress, TextValue,
+    ControlProgress,
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
 
 /// Repositories restored at a time.
 const REPOSITORIES_AT_A_TIME: usize = 4;
-
-/// The content to restore.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreRequest {
-    /// The directory with the backups.
-    pub directory: PathBuf,
-    /// The backup; the last one of this registry without it.
-    pub backup: Option<String>,
-    /// The repositories; all of them, and all users, if there are none.
-    pub repositories: Vec<TextValue<RepositoryName>>,
-    /// Whether tags that clients have pushed since are replaced.
-    pub replaces_tags: bool,
-    /// Whether nothing is changed.
-    pub is_dry_run: bool,
-    /// The registry that is restored. Commands of earlier releases send none.
-    #[serde(default)]
-    pub registry: Option<RegistryOrigin>,
-}
 
 /// The restored content of a repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use zot_cluster::{ClaimKeys, ClaimSealer, GrantedActions, GrantedRights};
 use zot_contract::{
     BoxError, CallContext, CallSubject, DESCRIBED_MAX, DescribedImage, ManifestOrigin,
     ManifestPush, PAGE_ENTRIES_MAX, PageRequest, PastTag, Registry, RegistryError, RequestId,
-    Result, SealedClaim, TaggedImage, UploadChunk,
+    Result, SealedClaim, TaggedImage, UploadChunk, list_all,
 };
 use zot_graph::GraphManifest;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
@@ -71,16 +71,11 @@ impl RegistryAccess {
     }
 
     pub(crate) async fn repositories(&self) -> Result<Vec<RepositoryName>> {
-        let (mut all, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        loop {
+        let names = list_all(|page| async move {
             let cx = self.granted(GrantedRights::Catalog);
-            let page = patiently(|| self.registry.list_repositories(&cx, &request)).await?;
-            request.after = page.entries.last().map(|last| last.as_str().into());
-            all.extend(page.entries);
-            if !page.more || request.after.is_none() {
-                return Ok(all);
-            }
-        }
+            patiently(|| self.registry.list_repositories(&cx, &page)).await
+        });
+        names.await
     }
 
     /// Returns the tags of a repository, or its manifests `by_digest`; nothing if it does not exist.
@@ -138,16 +133,11 @@ impl RegistryAccess {
         name: &RepositoryName,
         of: &Digest,
     ) -> Result<Vec<Descriptor>> {
-        let (mut all, mut request) = (Vec::new(), PageRequest::first(PAGE_ENTRIES_MAX));
-        loop {
+        let referrers = list_all(|page| async move {
             let cx = self.reading(name);
-            let page = patiently(|| self.registry.list_referrers(&cx, name, of, &request)).await?;
-            request.after = page.entries.last().map(|last| last.digest);
-            all.extend(page.entries);
-            if !page.more || request.after.is_none() {
-                return Ok(all);
-            }
-        }
+            patiently(|| self.registry.list_referrers(&cx, name, of, &page)).await
+        });
+        referrers.await
     }
 
     pub(crate) async fn manifest(

@@ -2,7 +2,11 @@
 
 use zot_oci::Descriptor;
 
-use crate::{MANIFESTS_MAX, needs::GraphManifest};
+use crate::needs::GraphManifest;
+
+/// The most manifests below one index, and the most attachments of one image. The walk does not
+/// recurse, so nesting needs no limit of its own.
+pub const MANIFESTS_MAX: usize = 10_000;
 
 /// Returns the child manifests of an index that are wanted, such as those of some platforms.
 pub type ChildFilter<'a> = &'a (dyn Fn(&GraphManifest) -> Vec<Descriptor> + Send + Sync);

@@ -9,7 +9,8 @@ use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName};
 use crate::{
     copy::{DestinationState, GraphDestination},
     needs::{GraphManifest, cosign_tags},
-    walk::{GraphSource, MANIFESTS_MAX},
+    options::MANIFESTS_MAX,
+    walk::GraphSource,
 };
 
 /// The most referrers of one result page.

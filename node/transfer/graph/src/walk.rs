@@ -11,9 +11,6 @@ use crate::{
     options::GraphOptions,
 };
 
-/// The most manifests below one index, and the most attachments of one image. The walk does not
-/// recurse, so nesting needs no limit of its own.
-pub const MANIFESTS_MAX: usize = 10_000;
 /// The most bytes of the manifests below one index, which are in memory together.
 pub const MANIFEST_BYTES_MAX: usize = 128 << 20;
 
