@@ -141,8 +141,7 @@ impl AccessRules {
     }
 
     /// The rules that decide about `who` in a repository. A pattern with placeholders has to be
-    /// longer than all others once they are replaced, so a user named `prod` does not take over
-    /// `prod/**`.
+    /// longer than all others, so a user named `prod` does not take over `prod/**`.
     fn for_client(&self, who: &Identity, repository: &str) -> Option<&RepositoryRules> {
         let mut best = self.of(repository).map(|rules| (rules.pattern.as_str().len(), rules));
         let Some(user) = who.user() else { return best.map(|(_, rules)| rules) };

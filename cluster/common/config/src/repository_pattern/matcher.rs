@@ -5,7 +5,7 @@
 
 use globset::{GlobBuilder, GlobSet};
 
-use super::{InvalidRepositoryPattern, Placeholder};
+use super::{InvalidRepositoryPattern, Placeholder, placeholder};
 
 /// The most globs in one set. `globset` limits the size of a set's automaton.
 const GLOBS_PER_SET_MAX: usize = 256;
@@ -56,7 +56,7 @@ impl NameMatcher {
         Ok(Self { placeholders, last: GlobPart::compile(&[part.join("/")])? })
     }
 
-    /// If the name matches, returns how many of its bytes the placeholders stand for. Of several
+    /// If the name matches, returns the weight of its placeholders. Of several
     /// ways to match, the one with the earliest placeholders counts.
     pub(super) fn matches(
         &self,
@@ -66,7 +66,7 @@ impl NameMatcher {
         if self.placeholders.is_empty() {
             return self.last.matches(name).then_some(0);
         }
-        // The offsets up to which the name matches so far, each with the bytes of its placeholders.
+        // The offsets up to which the name matches so far, each with its placeholders' weight.
         let mut reached = vec![(0, 0)];
         let reach = |reached: &[(usize, usize)], part: &GlobPart, end: usize| {
             reached.iter().filter(|(from, _)| *from <= end).find_map(|&(from, replaced)| {
@@ -82,7 +82,7 @@ impl NameMatcher {
                 if stands_for(*placeholder, component)
                     && let Some(replaced) = reach(&reached, before, start)
                 {
-                    further.push((next, replaced + component.len()));
+                    further.push((next, replaced + placeholder::weight(component)));
                 }
                 start = next;
             }

@@ -161,7 +161,8 @@ impl RepositoryPattern {
         self.literal_bytes < self.text.len()
     }
 
-    /// If the pattern matches a name, returns its length in bytes with the placeholders replaced.
+    /// If the pattern matches a name, returns its length in bytes, in which a placeholder counts like
+    /// `**`.
     /// `stands_for` says whether a placeholder stands for a component of the name.
     #[must_use]
     pub fn expanded_match(

@@ -52,3 +52,9 @@ pub(super) fn mark(pattern: &str) -> String {
 pub(crate) fn strip(pattern: &str) -> String {
     mark(pattern).replace(Placeholder::is_marker, "")
 }
+
+/// The bytes that a placeholder adds to the length of its pattern. With the full length of
+/// `component`, a group with a long name would outrank a pattern that restricts all groups.
+pub(super) fn weight(component: &str) -> usize {
+    component.len().min("**".len())
+}

@@ -142,7 +142,7 @@ fn many_alternatives_with_wildcards_can_be_compiled() {
 fn the_name_of_a_client_is_literal_text() {
     let pattern = RepositoryPattern::new("home/${username}/**", PatternUse::AccessRule).unwrap();
     let length = |user: &str, name| pattern.expanded_match(name, &|_, found| found == user);
-    assert_eq!(length("anna", "home/anna/app"), Some("home/anna/**".len()));
+    assert_eq!(length("anna", "home/anna/app"), Some("home/**/**".len()));
     for user in ["*", "**", "a*", "{anna,bob}", "anna/app", ""] {
         assert_eq!(length(user, "home/anna/app"), None, "{user}");
     }
@@ -166,7 +166,7 @@ fn naive(pattern: &[&[char]], parts: &[&str]) -> Option<usize> {
         }
         ([component, rest @ ..], [part, parts @ ..]) => {
             let replaced = match component.first().copied().and_then(Placeholder::of_marker) {
-                Some(placeholder) => stands_for(placeholder, part).then_some(part.len()),
+                Some(placeholder) => stands_for(placeholder, part).then_some(part.len().min(2)),
                 None => naive_component(component, &part.chars().collect::<Vec<_>>()).then_some(0),
             };
             Some(replaced? + naive(rest, parts)?)

@@ -36,7 +36,7 @@ fn a_name_stands_for_exactly_one_component() {
 }
 
 #[test]
-fn the_longest_pattern_decides_after_names_are_filled_in() {
+fn the_longest_pattern_decides_also_with_placeholders() {
     let policy = policy(&json!({ "repositories": {
         "**": { "defaultPolicy": ["read"] },
         "${username}/**": { "defaultPolicy": ["create"] },
@@ -51,6 +51,20 @@ fn the_longest_pattern_decides_after_names_are_filled_in() {
     ] {
         let may = |action| may(&policy, &user(name, &[]), action, repository);
         assert_eq!((may(READ), may(RepositoryAction::Create)), expected, "{name} {repository}");
+    }
+}
+
+#[test]
+fn a_long_name_does_not_outrank_a_pattern_that_restricts_all_names() {
+    let policy = policy(&json!({ "repositories": {
+        "teams/*/**": { "defaultPolicy": ["read"] },
+        "teams/${group}/**": { "defaultPolicy": ["read", "create"] },
+        "teams/*/release/**": { "defaultPolicy": ["read"] },
+    } }));
+    for group in ["web", "platform-engineering"] {
+        let (member, create) = (user("alice", &[group]), RepositoryAction::Create);
+        assert!(may(&policy, &member, create, &format!("teams/{group}/app")));
+        assert!(!may(&policy, &member, create, &format!("teams/{group}/release/app")), "{group}");
     }
 }
 
