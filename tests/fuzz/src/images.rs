@@ -20,12 +20,13 @@ const HEADER_BYTES: usize = 512;
 const CHECKSUM: std::ops::Range<usize> = 148..156;
 const MAGIC: std::ops::Range<usize> = 257..262;
 
-/// The image of the signatures that `cluster/common/trust` has for its tests, and the certificates and the
+/// The image of the signatures that `cluster/foundation/trust` has for its tests, and the certificates and the
 /// key with which they count.
 const SIGNED: &str = "sha256:f20c43161d73848408ef247f0ec7111b19fe58ffebc0cbcaa0d2c8bda4967268";
 static TRUSTED: LazyLock<[TrustedKey; 3]> = LazyLock::new(|| {
-    let signer = include_bytes!("../../../cluster/common/trust/src/tests/stamped/signer.pem");
-    let authority = include_bytes!("../../../cluster/common/trust/src/tests/stamped/authority.pem");
+    let signer = include_bytes!("../../../cluster/foundation/trust/src/tests/stamped/signer.pem");
+    let authority =
+        include_bytes!("../../../cluster/foundation/trust/src/tests/stamped/authority.pem");
     let key = include_bytes!("../seeds/signatures/cosign.pub");
     let trusted = [
         (TrustStore::Ca, &signer[..]),

@@ -4,11 +4,11 @@ use super::{assert_nothing, is_product, sources};
 
 /// Code that shows a building block of its own, the only file that may have it, and what to use.
 const SIGNS: [(&str, &str, &str); 5] = [
-    ("reqwest::Client::builder", "cluster/common/http_client/src/lib.rs", "client_builder"),
-    ("tls_backend_preconfigured", "cluster/common/http_client/src/lib.rs", "client_builder"),
-    ("pause * 2", "cluster/common/timing/src/backoff.rs", "ExponentialBackoff"),
-    ("delay * 2", "cluster/common/timing/src/backoff.rs", "ExponentialBackoff"),
-    ("saturating_mul(2u32.", "cluster/common/timing/src/backoff.rs", "ExponentialBackoff"),
+    ("reqwest::Client::builder", "cluster/foundation/http_client/src/lib.rs", "client_builder"),
+    ("tls_backend_preconfigured", "cluster/foundation/http_client/src/lib.rs", "client_builder"),
+    ("pause * 2", "cluster/foundation/timing/src/backoff.rs", "ExponentialBackoff"),
+    ("delay * 2", "cluster/foundation/timing/src/backoff.rs", "ExponentialBackoff"),
+    ("saturating_mul(2u32.", "cluster/foundation/timing/src/backoff.rs", "ExponentialBackoff"),
 ];
 
 #[test]

@@ -125,8 +125,9 @@ fn sources_that_documents_name_exist() {
 fn every_key_of_the_configuration_is_documented() {
     let page = fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap();
     let documented: Vec<BTreeSet<&str>> = page.split("\n#").map(rows).collect();
-    let sources =
-        sources().into_iter().filter(|(path, _)| path.starts_with("cluster/common/config/src/"));
+    let sources = sources()
+        .into_iter()
+        .filter(|(path, _)| path.starts_with("cluster/foundation/config/src/"));
     let mut wrong = Vec::new();
     for (path, text) in sources {
         for section in text.split("\nsection! {").skip(1) {
