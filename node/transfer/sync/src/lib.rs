@@ -42,5 +42,5 @@ pub use referrers::merged as merged_referrers;
 pub use upstream::fuzzing;
 pub use upstream::{
     ClientError, InvalidUpstreamRegistry, OutgoingBlob, PeerError, RequestAllowance, SiteClient,
-    SiteDownloads, SiteLink, TargetClient, TargetState, is_request_of_site, referrers_tag,
+    SiteDownloads, SiteLink, TargetClient, TargetState, is_request_of_site,
 };

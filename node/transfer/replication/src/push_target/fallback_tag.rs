@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use zot_graph::{GraphManifest, GraphSource as _};
 use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, Tag, media_types::OCI_INDEX};
-use zot_sync::{PeerError, referrers_tag};
+use zot_sync::PeerError;
 
 use super::RepositoryPush;
 
@@ -13,7 +13,7 @@ impl RepositoryPush<'_> {
     async fn fallback_tag(&self, subject: &Digest) -> Result<Option<Tag>, PeerError> {
         let probe = || self.target.client.lists_referrers(self.there, subject);
         let has_api = *self.has_referrers_api.get_or_try_init(probe).await?;
-        Ok(referrers_tag(subject).filter(|_| !has_api))
+        Ok((!has_api).then(|| Tag::of_digest(subject)))
     }
 
     /// Returns the subject whose referrers the target lists under a tag, or would list.
@@ -22,7 +22,7 @@ impl RepositoryPush<'_> {
         reference: &ManifestReference,
     ) -> Result<Option<Digest>, PeerError> {
         let ManifestReference::Tag(tag) = reference else { return Ok(None) };
-        let is_its_list = |subject: &Digest| referrers_tag(subject).as_ref() == Some(tag);
+        let is_its_list = |subject: &Digest| Tag::of_digest(subject) == *tag;
         let Some(subject) = tag.digest_in_name().filter(is_its_list) else { return Ok(None) };
         let is_list = self.fallback_tag(&subject).await?.is_some()
             && self.listed_referrers(&subject, tag).await?.is_some();

@@ -38,7 +38,6 @@ pub use self::{
     peer::{
         OutgoingBlob, PeerError, SiteClient, SiteDownloads, SiteLink, TargetClient, TargetState,
     },
-    referrers::referrers_tag,
 };
 pub(crate) use self::{
     cache_chain::CacheChain,

@@ -19,9 +19,6 @@ use crate::failure::UpstreamFailure;
 /// The most result pages that are read of one list.
 const PAGES_MAX: usize = 16;
 
-/// The most characters of a digest's value in the tag of a list of referrers.
-const VALUE_MAX: usize = 64;
-
 /// The most manifests that are fetched for the incomplete entries of one list, and at a time.
 const FETCHED_MAX: usize = 100;
 const FETCHED_AT_A_TIME: usize = 8;
@@ -136,7 +133,7 @@ impl UpstreamRepository {
         subject: &Digest,
         patience: UpstreamDeadlines,
     ) -> Result<Vec<Descriptor>, UpstreamFailure> {
-        let Some(tag) = referrers_tag(subject) else { return Ok(Vec::new()) };
+        let tag = Tag::of_digest(subject);
         match self.manifest(&ManifestReference::Tag(tag), patience).await {
             // GitLab takes the tag for the digest and returns the subject itself.
             Ok(index) if index.info.digest == *subject => Ok(Vec::new()),
@@ -146,14 +143,6 @@ impl UpstreamRepository {
             Err(failure) => Err(failure),
         }
     }
-}
-
-/// Returns the tag of the list of a manifest's referrers: its digest with at most 64 characters of
-/// the value, so that it is short enough for a tag.
-pub fn referrers_tag(subject: &Digest) -> Option<Tag> {
-    let subject = subject.to_string();
-    let (algorithm, value) = subject.split_once(':')?;
-    format!("{algorithm}-{}", value.get(..VALUE_MAX).unwrap_or(value)).parse().ok()
 }
 
 fn parse<T: for<'de> Deserialize<'de>>(text: &[u8]) -> Result<T, UpstreamFailure> {
