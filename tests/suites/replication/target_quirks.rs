@@ -271,3 +271,14 @@ async fn a_new_target_gets_tags_in_the_order_of_their_pushes() {
     let pushed = requests.iter().filter_map(|it| it.strip_prefix("PUT /v2/app/manifests/"));
     assert_eq!(pushed.filter(|it| !it.contains(':')).collect::<Vec<_>>(), tags);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_tag_that_could_not_move_keeps_its_image() {
+    let it = MirroredRegistry::with(&[TargetQuirk::ImmutableTags]).await;
+    let first = Image::small(1);
+    it.replicate("app", "latest", &first).await;
+    it.here.push_image("app", "latest", &Image::small(2)).await;
+    it.delete(&first.digest()).await;
+    it.logs("a deleted manifest stays").await;
+    assert_eq!(it.target.digest("app", "latest"), Some(first.digest()));
+}

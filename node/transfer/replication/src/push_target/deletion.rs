@@ -1,4 +1,4 @@
-//! Deletes tags and manifests at a target, without touching the tags that only the target has.
+//! Deletes tags and manifests at a target, without touching the tags that differ there.
 
 use std::collections::HashSet;
 
@@ -20,7 +20,7 @@ impl RepositoryPush<'_> {
         // A manifest may have come back with a tag or an index, which would go with it.
         if !self.target.peer.allows(change, None)
             || client.state(self.there, reference).await? == TargetState::Absent
-            || self.exists_here(reference).await?
+            || self.digest_here(reference).await?.is_some()
             || self.is_maintained(reference).await?
         {
             return Ok(());
@@ -29,7 +29,7 @@ impl RepositoryPush<'_> {
             let in_use = self.in_use.get_or_init(|| self.manifests_of_own_tags()).await;
             if in_use.as_ref().map_err(Clone::clone)?.contains(digest) {
                 let (site, repository) = (&self.target.peer.name, self.there);
-                tracing::info!(site, %repository, %digest, "a deleted manifest stays at {site}, because a tag that only {site} has needs it");
+                tracing::info!(site, %repository, %digest, "a deleted manifest stays at {site}, because a tag at {site} needs it");
                 metrics::changed(site, "refused");
                 return Ok(());
             }
@@ -43,22 +43,27 @@ impl RepositoryPush<'_> {
         }
     }
 
-    async fn exists_here(&self, reference: &ManifestReference) -> Result<bool, PeerError> {
+    async fn digest_here(
+        &self,
+        reference: &ManifestReference,
+    ) -> Result<Option<Digest>, PeerError> {
         let source = &self.source;
         match source.registry.stat_manifest(&source.cx, source.name, reference).await {
-            Err(error) if is_absence(&error) => Ok(false),
-            found => found.map(|_| true).map_err(PeerError::failed),
+            Err(error) if is_absence(&error) => Ok(None),
+            found => found.map(|info| Some(info.digest)).map_err(PeerError::failed),
         }
     }
 
     /// Returns the manifests that the target's own tags point to, and those that these list.
-    /// Deleting one would remove the tag, or break its index.
+    /// Deleting one would remove the tag, or break its index. A tag whose update did not arrive counts
+    /// as the target's own.
     async fn manifests_of_own_tags(&self) -> Result<HashSet<Digest>, PeerError> {
         let mut in_use = HashSet::new();
         for tag in self.target.client.tags(self.there).await? {
             let tag = ManifestReference::from(tag);
-            let is_replicated =
-                self.target.peer.selection.may_have(&tag) && self.exists_here(&tag).await?;
+            let state = self.target.client.state(self.there, &tag).await?;
+            let is_replicated = self.target.peer.selection.may_have(&tag)
+                && self.digest_here(&tag).await?.map(TargetState::Present) == Some(state);
             if is_replicated || self.listed_subject(&tag).await?.is_some() {
                 continue;
             }
