@@ -31,6 +31,11 @@ pub trait GraphDestination<S: GraphSource + ?Sized>: Send + Sync {
 
     /// Stores a manifest, and points its tags to it.
     async fn put_manifest(&self, manifest: &GraphManifest) -> Result<(), Self::Error>;
+
+    /// Returns whether the other attachments would fail too after this error of one.
+    fn ends_copy(&self, _error: &Self::Error) -> bool {
+        false
+    }
 }
 
 /// Whether a destination has a blob or a manifest.
@@ -86,7 +91,8 @@ impl CopyReport {
 }
 
 /// Copies `root` with everything that it needs, and its attachments, in [the order](crate#order) of
-/// this crate. Stops at the first error.
+/// this crate. Stops at the first error, except that the other attachments are still copied if one
+/// fails.
 ///
 /// The root and every manifest with a tag are stored even if the destination has them.
 pub async fn copy_graph<S: GraphSource + ?Sized, D: GraphDestination<S> + ?Sized>(
@@ -143,13 +149,26 @@ impl<'a, S: GraphSource + ?Sized, D: GraphDestination<S> + ?Sized> GraphCopy<'a,
         Self { source, destination, options, walk, report }
     }
 
+    /// Goes on after an error, so that a broken referrer keeps no signature away. Returns the first.
     async fn copy_attachments(&mut self) -> Result<(), D::Error> {
-        while let Some(attachment) = self.walk.next_attachment().await? {
-            if !self.copy_parts(&attachment).await? || !attachment.tags.is_empty() {
-                self.put(&attachment).await?;
+        let mut outcome = Ok(());
+        loop {
+            match self.copy_next_attachment().await {
+                Ok(true) => {}
+                Ok(false) => return outcome,
+                Err(error) if self.destination.ends_copy(&error) => return Err(error),
+                Err(error) => outcome = outcome.and(Err(error)),
             }
         }
-        Ok(())
+    }
+
+    /// Returns `false` if no attachment was left. One that fails does not come again.
+    async fn copy_next_attachment(&mut self) -> Result<bool, D::Error> {
+        let Some(attachment) = self.walk.next_attachment().await? else { return Ok(false) };
+        if !self.copy_parts(&attachment).await? || !attachment.tags.is_empty() {
+            self.put(&attachment).await?;
+        }
+        Ok(true)
     }
 
     /// Copies everything below `top`. Returns whether the destination has `top` itself.

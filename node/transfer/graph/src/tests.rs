@@ -231,6 +231,17 @@ async fn the_root_can_follow_its_attachments_even_if_one_fails() {
 }
 
 #[tokio::test]
+async fn a_referrer_that_fails_keeps_no_signature_away() {
+    let (from, mut to) = (TestRepository::new(), RecordingDestination::new());
+    let image = from.put(from.image("amd64").await, &["v1"]).await;
+    let tag = cosign_tags(&image.digest).remove(0);
+    let cosign = from.put(from.image("cosign").await, &[tag.as_str()]).await;
+    to.refuses = Some(from.put(from.image("sbom").await.subject(&image), &[]).await.digest);
+    to.copy(&from, GraphOptions::default()).await.unwrap_err();
+    assert_eq!(to.inner.0.resolve(tag.as_str()).await, Some(cosign.digest));
+}
+
+#[tokio::test]
 async fn filtered_manifests_are_named() {
     let (from, to) = (TestRepository::new(), RecordingDestination::new());
     let manifests = from.signed_index().await;

@@ -110,4 +110,8 @@ impl<'s> GraphDestination<RegistryRepository<'s>> for TargetCopy<'_> {
             }
         }
     }
+
+    fn ends_copy(&self, error: &PeerError) -> bool {
+        matches!(error, PeerError::Unreachable { .. } | PeerError::Denied(_))
+    }
 }
