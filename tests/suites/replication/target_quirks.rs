@@ -282,3 +282,21 @@ async fn a_tag_that_could_not_move_keeps_its_image() {
     it.logs("a deleted manifest stays").await;
     assert_eq!(it.target.digest("app", "latest"), Some(first.digest()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_push_brings_the_layer_that_was_left_out() {
+    let (it, layer) = (MirroredRegistry::with(&[]).await, bytes(1, 100));
+    let foreign = descriptor("application/vnd.oci.image.layer.nondistributable.v1.tar", &layer);
+    let key = ("app".to_owned(), foreign["digest"].as_str().unwrap().to_owned());
+    let mut image = Image::small(1);
+    let mut manifest: Value = serde_json::from_slice(&image.manifest.bytes).unwrap();
+    manifest["layers"].as_array_mut().unwrap().push(foreign);
+    image.manifest = Manifest::new(&manifest);
+    // The mock accepts a manifest only with all its layers.
+    it.target.content().blobs.insert(key.clone());
+    it.replicate("app", "v1", &image).await;
+    it.target.content().blobs.remove(&key);
+    it.here.push_blob("app", &layer).await;
+    it.here.put_manifest("app", "v1", &image.manifest).await.expect(201);
+    wait::until("the layer is there", async || it.target.content().blobs.contains(&key)).await;
+}

@@ -173,9 +173,10 @@ impl RepositoryTaking<'_> {
             (ChangeFetch { replicator, site, repository, known: &known }, &known.change);
         let image = match (image, broken.get(&change.digest).cloned()) {
             (Some(image), _) => image.map(Some),
-            (None, _) if !needs_image => Ok(None),
+            (None, _) if change.digest.is_none() => Ok(None),
             (None, Some(error)) => Err(error),
-            (None, None) => fetch.image().await.map(Some),
+            // A repeated push of an image that is here may have brought optional blobs.
+            (None, None) => fetch.image().await.map(|image| needs_image.then_some(image)),
         };
         match image {
             Ok(image) => self.apply(&known, image.as_ref()).await,

@@ -207,8 +207,9 @@ impl RepositoryPush<'_> {
         }
         let state = client.state(self.there, reference).await?;
         let is_there = state == TargetState::Present(digest);
-        // An earlier attempt may have failed at the fallback tag, or at an attachment.
-        let may_be_unfinished = change.subject.is_some() || follows_attachments && is_queued;
+        // An earlier attempt may have failed at the fallback tag, or at an attachment. A repeated
+        // push may have brought optional blobs.
+        let may_be_unfinished = change.subject.is_some() || is_queued;
         let is_needed =
             if is_there { may_be_unfinished } else { self.allows(reference, state).await? };
         if !is_needed {
