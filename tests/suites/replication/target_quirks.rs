@@ -300,3 +300,19 @@ async fn a_repeated_push_brings_the_layer_that_was_left_out() {
     it.here.put_manifest("app", "v1", &image.manifest).await.expect(201);
     wait::until("the layer is there", async || it.target.content().blobs.contains(&key)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_downloads_no_image_and_passes_a_barred_one() {
+    let it = MirroredRegistry::with(&[]).await;
+    let [barred, kept, unused] = [1, 2, 3].map(Image::small);
+    for (tag, image) in [("v1", &barred), ("v2", &kept), ("v3", &unused)] {
+        it.replicate("app", tag, image).await;
+    }
+    it.tag_there("old", barred.digest());
+    it.tag_there("prod", kept.digest());
+    it.target.content().quirks = vec![TargetQuirk::Bars(barred.digest())];
+    it.delete(&unused.digest()).await;
+    it.has("app", &unused.digest(), None).await;
+    let requests = it.target.content().requests.clone();
+    assert!(!requests.iter().any(|it| it.starts_with("GET /v2/app/manifests/")), "{requests:?}");
+}

@@ -1,25 +1,51 @@
 //! Deletes tags and manifests at a target, without touching the tags that differ there.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, num::NonZeroUsize};
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future, stream};
+use lru::LruCache;
+use parking_lot::Mutex;
 use serde_json::json;
 use zot_contract::BlobBody;
-use zot_graph::{GraphManifest, GraphOptions, GraphSource, walk_graph};
-use zot_oci::{Descriptor, Digest, ManifestReference, Tag, media_types};
+use zot_graph::{GraphManifest, GraphOptions, GraphSource, OmissionReason, walk_graph};
+use zot_oci::{Descriptor, Digest, ManifestKind, ManifestReference, MediaType, Tag, media_types};
 use zot_storage::StampedChange;
 use zot_sync::{OutgoingBlob, PeerError, TargetState, is_absence};
 
-use super::RepositoryPush;
+use super::{RepositoryPush, unknown_state};
 use crate::metrics;
+
+/// The most indexes of a target whose contents are remembered.
+const INDEXES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
+
+/// The manifests below indexes at a target, which never change. A download may count as a pull.
+#[derive(Debug)]
+pub(super) struct IndexContents(Mutex<LruCache<Digest, Vec<Digest>>>);
+
+impl Default for IndexContents {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(INDEXES_MAX)))
+    }
+}
+
+/// The manifests that the target's own tags need.
+#[derive(Default)]
+pub(super) struct ManifestsInUse {
+    digests: HashSet<Digest>,
+    /// A tag whose image the target bars. It may point to any barred manifest.
+    barred: Option<ManifestReference>,
+}
 
 impl RepositoryPush<'_> {
     pub(super) async fn delete(&self, change: &StampedChange) -> Result<(), PeerError> {
         let (client, reference) = (&self.target.client, &change.reference);
+        if !self.target.peer.allows(change, None) {
+            return Ok(());
+        }
+        let state = client.state(self.there, reference).await?;
         // A manifest may have come back with a tag or an index, which would go with it.
-        if !self.target.peer.allows(change, None)
-            || client.state(self.there, reference).await? == TargetState::Absent
+        if state == TargetState::Absent
             || self.digest_here(reference).await?.is_some()
             || self.is_maintained(reference).await?
         {
@@ -27,7 +53,15 @@ impl RepositoryPush<'_> {
         }
         if let ManifestReference::Digest(digest) = reference {
             let in_use = self.in_use.get_or_init(|| self.manifests_of_own_tags()).await;
-            if in_use.as_ref().map_err(Clone::clone)?.contains(digest) {
+            let in_use = in_use.as_ref().map_err(Clone::clone)?;
+            if let Some(tag) = &in_use.barred
+                && state != TargetState::Present(*digest)
+            {
+                return Err(PeerError::Failed(format!(
+                    "the target bars this manifest and the tag {tag}, which may point to it; delete the manifest there"
+                )));
+            }
+            if in_use.digests.contains(digest) {
                 let (site, repository) = (&self.target.peer.name, self.there);
                 tracing::info!(site, %repository, %digest, "a deleted manifest stays at {site}, because a tag at {site} needs it");
                 metrics::changed(site, "refused");
@@ -57,21 +91,49 @@ impl RepositoryPush<'_> {
     /// Returns the manifests that the target's own tags point to, and those that these list.
     /// Deleting one would remove the tag, or break its index. A tag whose update did not arrive counts
     /// as the target's own.
-    async fn manifests_of_own_tags(&self) -> Result<HashSet<Digest>, PeerError> {
-        let mut in_use = HashSet::new();
+    async fn manifests_of_own_tags(&self) -> Result<ManifestsInUse, PeerError> {
+        let mut in_use = ManifestsInUse::default();
         for tag in self.target.client.tags(self.there).await? {
             let tag = ManifestReference::from(tag);
-            let state = self.target.client.state(self.there, &tag).await?;
+            let (state, kind) = self.target.client.state_and_kind(self.there, &tag).await?;
+            let digest = match state {
+                TargetState::Present(digest) => digest,
+                TargetState::Absent => continue,
+                TargetState::Barred => {
+                    in_use.barred = Some(tag);
+                    continue;
+                }
+                TargetState::Unknown => return Err(unknown_state(&tag)),
+            };
             let is_replicated = self.target.peer.selection.may_have(&tag)
-                && self.digest_here(&tag).await?.map(TargetState::Present) == Some(state);
+                && self.digest_here(&tag).await? == Some(digest);
             if is_replicated || self.listed_subject(&tag).await?.is_some() {
                 continue;
             }
-            let roots = Vec::from_iter(self.manifest_there(&tag).await?);
-            let graph = walk_graph(self, roots, GraphOptions::without_attachments()).await?;
-            in_use.extend(graph.manifests.iter().map(|manifest| manifest.digest));
+            in_use.digests.insert(digest);
+            if kind != Some(ManifestKind::Image) {
+                in_use.digests.extend(self.index_contents(digest).await?);
+            }
         }
         Ok(in_use)
+    }
+
+    /// Returns the manifests of an index at the target. Downloads only indexes.
+    async fn index_contents(&self, index: Digest) -> Result<Vec<Digest>, PeerError> {
+        let known = self.target.indexes.0.lock().get(&index).cloned();
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let Some(root) = self.manifest_there(&index.into()).await? else { return Ok(Vec::new()) };
+        let options =
+            GraphOptions { children: Some(&nested_indexes), ..GraphOptions::without_attachments() };
+        let graph = walk_graph(self, vec![root], options).await?;
+        let mut digests: Vec<Digest> = graph.manifests.iter().map(|it| it.digest).collect();
+        digests.extend(graph.omitted.iter().map(|it| it.digest));
+        if graph.omitted.iter().all(|it| it.reason == OmissionReason::Filtered) {
+            self.target.indexes.0.lock().put(index, digests.clone());
+        }
+        Ok(digests)
     }
 
     /// Deletes a tag at a registry that deletes only manifests, with all their tags: points it to a
@@ -104,6 +166,15 @@ impl RepositoryPush<'_> {
         }
         Ok(())
     }
+}
+
+fn nested_indexes(index: &GraphManifest) -> Vec<Descriptor> {
+    let mut nested = index.needs.children.clone();
+    nested.retain(|child| {
+        let media_type = child.media_type.parse::<MediaType>();
+        media_type.is_ok_and(|it| ManifestKind::of(&it) == Some(ManifestKind::Index))
+    });
+    nested
 }
 
 /// The manifests at the target.

@@ -54,7 +54,7 @@ impl<'s> GraphDestination<RegistryRepository<'s>> for TargetCopy<'_> {
         let (push, reference) = (self.push, (*digest).into());
         match push.target.client.state(push.there, &reference).await? {
             TargetState::Absent => Ok(DestinationState::Absent),
-            TargetState::Unknown => Ok(DestinationState::Unknown),
+            TargetState::Barred | TargetState::Unknown => Ok(DestinationState::Unknown),
             TargetState::Present(_) => {
                 // An earlier copy may have failed between a referrer and its entry in the list.
                 if let Some(manifest) = push.source.resolve(&reference).await? {

@@ -7,7 +7,7 @@ mod destination;
 mod fallback_tag;
 mod names;
 
-use std::{collections::HashSet, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use tokio::sync::{Mutex, OnceCell};
 use zot_config::extensions::{ReplicationAction, ReplicationTarget};
@@ -17,7 +17,11 @@ use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue, natural_orde
 use zot_storage::{ChangeCursor, ContentStore, KnownChange, StampedChange};
 use zot_sync::{PeerError, TargetClient, TargetState};
 
-use self::{destination::TargetCopy, names::TargetNames};
+use self::{
+    deletion::{IndexContents, ManifestsInUse},
+    destination::TargetCopy,
+    names::TargetNames,
+};
 use super::{
     Replicator,
     content::BlobTurns,
@@ -34,6 +38,7 @@ pub(super) struct PushTarget {
     client: TargetClient,
     names: TargetNames,
     turns: BlobTurns,
+    indexes: IndexContents,
 }
 
 /// The work on some changes of one repository.
@@ -45,7 +50,7 @@ struct RepositoryPush<'a> {
     /// Held while a fallback tag is read and written back.
     fallback_writer: Mutex<()>,
     /// The manifests that the target's own tags need.
-    in_use: OnceCell<Result<HashSet<Digest>, PeerError>>,
+    in_use: OnceCell<Result<ManifestsInUse, PeerError>>,
 }
 
 impl PushTarget {
@@ -65,6 +70,7 @@ impl PushTarget {
             client: TargetClient::new(config, credentials)?,
             names: TargetNames::new(config),
             turns: BlobTurns::default(),
+            indexes: IndexContents::default(),
         })
     }
 
@@ -238,7 +244,9 @@ impl RepositoryPush<'_> {
         let [creates, updates] = [ReplicationAction::Create, ReplicationAction::Update]
             .map(|action| peer.actions.contains(&action));
         let exists = match (state, reference) {
-            (TargetState::Unknown, ManifestReference::Tag(tag)) if creates != updates => {
+            (TargetState::Barred | TargetState::Unknown, ManifestReference::Tag(tag))
+                if creates != updates =>
+            {
                 self.target.client.tags(self.there).await?.contains(tag)
             }
             _ => matches!(state, TargetState::Present(_)),
@@ -249,6 +257,13 @@ impl RepositoryPush<'_> {
         }
         Ok(is_allowed)
     }
+}
+
+/// The error for a decision that depends on a state that the target does not reveal.
+fn unknown_state(reference: &ManifestReference) -> PeerError {
+    PeerError::Failed(format!(
+        "the target refuses to say whether it has {reference}; check its policies, and the account's permission to pull"
+    ))
 }
 
 fn is_digest(reference: &ManifestReference) -> bool {

@@ -18,7 +18,9 @@ use zot_config::{
     extensions::{ReplicationTarget, SyncRegistry},
 };
 use zot_contract::StoredManifest;
-use zot_oci::{Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag};
+use zot_oci::{
+    Digest, DigestAlgorithm, ManifestKind, ManifestReference, MediaType, RepositoryName, Tag,
+};
 
 pub use self::upload::OutgoingBlob;
 use self::upload::TargetUploads;
@@ -54,7 +56,10 @@ pub enum TargetState {
     Absent,
     /// It leads to this manifest.
     Present(Digest),
-    /// The target refuses to say. Harbor does so for vulnerable images, and still accepts pushes.
+    /// It exists, but a policy bars it (412). Harbor does so for vulnerable images, and still accepts
+    /// pushes.
+    Barred,
+    /// The target refuses to say.
     Unknown,
 }
 
@@ -87,14 +92,28 @@ impl TargetClient {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<TargetState, PeerError> {
+        Ok(self.state_and_kind(repository, reference).await?.0)
+    }
+
+    /// Returns the state of a tag or a manifest, and its kind if the target names that.
+    pub async fn state_and_kind(
+        &self,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+    ) -> Result<(TargetState, Option<ManifestKind>), PeerError> {
         let path = format!("manifests/{reference}");
         let answer = self.send(Method::HEAD, repository, &path, accept_manifests).await?;
-        if answer.status() == StatusCode::NOT_FOUND {
-            return Ok(TargetState::Absent);
-        }
+        let status = answer.status();
         let Some(answer) = self.unless_refused(answer, repository).await? else {
-            return Ok(TargetState::Unknown);
+            let state = match status {
+                StatusCode::NOT_FOUND => TargetState::Absent,
+                StatusCode::PRECONDITION_FAILED => TargetState::Barred,
+                _ => TargetState::Unknown,
+            };
+            return Ok((state, None));
         };
+        let media_type = answer.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let kind = media_type.and_then(|it| ManifestKind::of(&it.parse::<MediaType>().ok()?));
         let announced =
             answer.headers().get(DIGEST).and_then(|value| value.to_str().ok()?.parse().ok());
         let digest = match (announced, reference) {
@@ -102,7 +121,7 @@ impl TargetClient {
             (Some(announced), _) => Some(announced),
             (None, _) => self.manifest(repository, reference).await?.map(|it| it.info.digest),
         };
-        Ok(digest.map_or(TargetState::Absent, TargetState::Present))
+        Ok((digest.map_or(TargetState::Absent, TargetState::Present), kind))
     }
 
     /// Returns a manifest, if it exists.
