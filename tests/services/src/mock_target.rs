@@ -44,6 +44,8 @@ pub enum TargetQuirk {
     TagAsDigest,
     /// Responds once with 503, to the first request that contains this text after so many others.
     UnavailableOnce(&'static str, usize),
+    /// Responds with this status to every request that contains this text.
+    Refuses(String, u16),
 }
 
 /// A registry that runs until the tests end.
@@ -176,6 +178,9 @@ impl TargetContent {
                             == others + 1 =>
                 {
                     return status(503);
+                }
+                TargetQuirk::Refuses(text, code) if line.contains(text.as_str()) => {
+                    return status(*code);
                 }
                 _ => {}
             }

@@ -316,3 +316,14 @@ async fn a_deletion_downloads_no_image_and_passes_a_barred_one() {
     let requests = it.target.content().requests.clone();
     assert!(!requests.iter().any(|it| it.starts_with("GET /v2/app/manifests/")), "{requests:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_lookup_selects_no_attachment() {
+    let excluded = Image::small(1);
+    let quirks = [TargetQuirk::Refuses(excluded.digest(), 500)];
+    let it = MirroredRegistry::start(Shape::AllInOne, &quirks, json!({"tags": ["^v"]})).await;
+    it.here.push_image("app", "dev", &excluded).await;
+    let sbom = it.attach(1, &excluded.manifest).await;
+    it.logs("refuses to say whether it has").await;
+    assert_eq!(it.target.digest("app", &sbom.digest()), None);
+}

@@ -204,7 +204,12 @@ impl RepositoryPush<'_> {
             _ if !follows_attachments => true,
             SelectionReason::Tag => true,
             SelectionReason::AttachedTo(image) => {
-                client.state(self.there, &image.into()).await? != TargetState::Absent
+                let image = ManifestReference::from(image);
+                match client.state(self.there, &image).await? {
+                    TargetState::Present(_) | TargetState::Barred => true,
+                    TargetState::Absent => false,
+                    TargetState::Unknown => return Err(unknown_state(&image)),
+                }
             }
             SelectionReason::None => false,
         };
