@@ -62,7 +62,7 @@ impl SignedIndexManifests {
             return Ok(true);
         }
         Ok(has_signature_tag(source, digest, patience).await?
-            || is_signed(source, digest, patience).await?)
+            || source.lists_signature(digest, patience).await?)
     }
 }
 
@@ -115,14 +115,4 @@ pub(super) async fn attached_tags(
         }
     }
     Ok(attached)
-}
-
-/// Whether the list of a manifest's referrers has a signature.
-pub(super) async fn is_signed(
-    source: &UpstreamRepository,
-    digest: &Digest,
-    patience: UpstreamDeadlines,
-) -> Result<bool, UpstreamFailure> {
-    let referrers = source.referrers(digest, patience).await?;
-    Ok(referrers.iter().any(|referrer| referrer.referrer_kind().is_signature()))
 }

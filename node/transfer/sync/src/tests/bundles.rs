@@ -20,6 +20,8 @@ const EMPTY: &str = "application/vnd.oci.empty.v1+json";
 enum BundleListing {
     /// By the referrers API, with annotations.
     Complete,
+    /// The same, and requests for their manifests fail.
+    Unreadable,
     /// By the referrers API, without annotations.
     Bare,
     /// Under the fallback tag, with this artifact type and without annotations, as cosign 3 has
@@ -53,10 +55,12 @@ async fn with_bundles(attested: &[Option<&str>], listing: BundleListing) -> (Scr
     }
     let list = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": listed});
     there.add("app", Some(&image.to_string().replace(':', "-")), &list);
-    let is_complete = matches!(listing, BundleListing::Complete);
+    let is_unreadable = matches!(listing, BundleListing::Unreadable);
+    let is_complete = is_unreadable || matches!(listing, BundleListing::Complete);
     let registry =
         Scripted::start(move |asked| match is_complete && asked.path.contains("/referrers/") {
             true => Answer::new(200).header("content-type", INDEX).body(list.to_string()),
+            false if is_unreadable && asked.path.contains("/manifests/sha256:") => Answer::new(500),
             false => there.answer(asked),
         });
     (registry.await, image)
@@ -107,4 +111,15 @@ async fn the_cache_lists_referrers_as_their_manifests_describe_them() {
     }
     let requests = registry.requests();
     assert_eq!(requests.iter().filter(|it| it.contains("/manifests/sha256:")).count(), 1);
+}
+
+#[tokio::test]
+async fn a_manifest_that_fails_hides_no_signature_and_passes_for_none() {
+    for (readable, expected) in [(SIGNED, Some(2)), (PROVENANCE, None)] {
+        let attested = [Some(readable), None];
+        let (registry, image) = with_bundles(&attested, BundleListing::Unreadable).await;
+        let (here, page) = (Here::before(&registry.section()), PageRequest::first(10));
+        let listed = here.through.list_referrers(&cx(), &app(), &image, &page).await;
+        assert_eq!(listed.ok().map(|listed| listed.entries.len()), expected, "{readable}");
+    }
 }

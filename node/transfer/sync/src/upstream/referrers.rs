@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -44,48 +44,104 @@ pub(super) struct UpstreamReferrersIndex {
     manifests: Option<Vec<Descriptor>>,
 }
 
+/// A list of referrers whose incomplete entries were replaced as far as possible.
+#[derive(Default)]
+struct ExaminedReferrers {
+    complete: Vec<Descriptor>,
+    /// Entries as they were listed. Without its annotations, an attestation would pass for a
+    /// signature, so these count as none.
+    incomplete: Vec<Descriptor>,
+    /// Whether the list has more incomplete entries than are fetched.
+    exceeds_limit: bool,
+}
+
+impl ExaminedReferrers {
+    fn has_signature(&self) -> bool {
+        self.complete.iter().any(|entry| entry.referrer_kind().is_signature())
+    }
+}
+
 impl UpstreamRepository {
     /// Returns all referrers of `subject`, in no order. An entry that does not say what it is gets
-    /// the artifact type and the annotations of its manifest.
+    /// the artifact type and the annotations of its manifest, if that can be read.
     pub(crate) async fn referrers(
         &self,
         subject: &Digest,
         patience: UpstreamDeadlines,
     ) -> Result<Vec<Descriptor>, UpstreamFailure> {
-        let (mut referrers, mut fetches) = (Vec::new(), Vec::new());
+        let mut examined = self.examine_referrers(subject, patience).await?;
+        examined.complete.append(&mut examined.incomplete);
+        Ok(examined.complete)
+    }
+
+    /// Whether a referrer of `subject` is a signature. Fails if only an unread one could be.
+    pub(crate) async fn lists_signature(
+        &self,
+        subject: &Digest,
+        patience: UpstreamDeadlines,
+    ) -> Result<bool, UpstreamFailure> {
+        let examined = self.examine_referrers(subject, patience).await?;
+        if examined.exceeds_limit && !examined.has_signature() {
+            return Err(UpstreamFailure::unavailable(format!(
+                "{subject} has more than {FETCHED_MAX} referrers of unknown type; a retry reads the next ones"
+            )));
+        }
+        Ok(examined.has_signature())
+    }
+
+    /// Lists and completes the referrers. A manifest that fails may be the only signature, so it
+    /// fails the list unless that has another one.
+    async fn examine_referrers(
+        &self,
+        subject: &Digest,
+        patience: UpstreamDeadlines,
+    ) -> Result<ExaminedReferrers, UpstreamFailure> {
+        let (mut examined, mut fetches) = (ExaminedReferrers::default(), Vec::new());
         for entry in self.listed_referrers(subject, patience).await? {
             let key = (self.name.clone(), entry.digest);
             match self.upstream.completed_referrers.0.lock().get(&key) {
-                Some(completed) => referrers.push(completed.clone()),
-                None if entry.is_incomplete_referrer() && fetches.len() < FETCHED_MAX => {
-                    fetches.push(self.complete_referrer(entry, patience));
-                }
-                None => referrers.push(entry),
+                Some(completed) => examined.complete.push(completed.clone()),
+                None if !entry.is_incomplete_referrer() => examined.complete.push(entry),
+                None if fetches.len() < FETCHED_MAX => fetches.push(async move {
+                    let completed = self.complete_referrer(entry.digest, patience).await;
+                    (entry, completed)
+                }),
+                None => examined.incomplete.push(entry),
             }
         }
-        let completed: Vec<_> =
-            stream::iter(fetches).buffer_unordered(FETCHED_AT_A_TIME).try_collect().await?;
-        referrers.extend(completed.into_iter().flatten());
-        Ok(referrers)
+        examined.exceeds_limit = !examined.incomplete.is_empty();
+        let fetched: Vec<_> =
+            stream::iter(fetches).buffer_unordered(FETCHED_AT_A_TIME).collect().await;
+        let mut failed = None;
+        for (listed, completed) in fetched {
+            match completed {
+                Ok(Some(entry)) => examined.complete.push(entry),
+                // A bundle that was deleted.
+                Err(UpstreamFailure::Absent) if listed.referrer_kind().is_signature() => {}
+                Ok(None) | Err(UpstreamFailure::Absent) => examined.incomplete.push(listed),
+                Err(failure) => {
+                    failed = Some(failure);
+                    examined.incomplete.push(listed);
+                }
+            }
+        }
+        match failed {
+            Some(failure) if !examined.has_signature() => Err(failure),
+            _ => Ok(examined),
+        }
     }
 
-    /// Returns the entry that a manifest should have; `None` for a bundle that was deleted.
+    /// Returns the entry that a manifest should have; `None` if the manifest is invalid.
     async fn complete_referrer(
         &self,
-        listed: Descriptor,
+        digest: Digest,
         patience: UpstreamDeadlines,
     ) -> Result<Option<Descriptor>, UpstreamFailure> {
-        let digest = listed.digest;
-        let StoredManifest { info, bytes } = match self.manifest(&digest.into(), patience).await {
-            // Without its annotations, an attestation would pass for a signature.
-            Err(UpstreamFailure::Absent) => {
-                return Ok(Some(listed).filter(|it| !it.referrer_kind().is_signature()));
-            }
-            fetched => fetched?,
+        let StoredManifest { info, bytes } = self.manifest(&digest.into(), patience).await?;
+        let Ok(manifest) = Manifest::parse_served(&info.media_type, &bytes) else {
+            return Ok(None);
         };
-        let entry = Manifest::parse_served(&info.media_type, &bytes).map_or(listed, |manifest| {
-            manifest.referrer_entry(digest, info.media_type.as_str(), info.size)
-        });
+        let entry = manifest.referrer_entry(digest, info.media_type.as_str(), info.size);
         if entry.json_bytes() <= CACHED_BYTES_MAX {
             let key = (self.name.clone(), digest);
             self.upstream.completed_referrers.0.lock().put(key, entry.clone());

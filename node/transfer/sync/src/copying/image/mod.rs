@@ -18,9 +18,7 @@ use zot_oci::{Descriptor, Digest, Manifest, ManifestKind, ManifestReference, Rep
 
 use self::graph::UpstreamGraph;
 use super::{
-    platforms::PlatformFilter,
-    referrer_polling::is_lookup_due,
-    signed::{has_signature_tag, is_signed},
+    platforms::PlatformFilter, referrer_polling::is_lookup_due, signed::has_signature_tag,
     unfinished_copies::UnfinishedCopies,
 };
 use crate::{
@@ -310,7 +308,7 @@ impl ImageCopies<'_> {
         {
             return Ok(true);
         }
-        is_signed(self.source, digest, UpstreamDeadlines::scheduled()).await.map_err(unknown)
+        self.source.lists_signature(digest, UpstreamDeadlines::scheduled()).await.map_err(unknown)
     }
 
     /// Whether a manifest under a tag of cosign may be copied: if only signed images are wanted, it
