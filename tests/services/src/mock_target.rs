@@ -32,6 +32,8 @@ pub enum TargetQuirk {
     BodyBytesMax(usize),
     /// Closes the connection after so many bytes of a request body, and keeps those of a chunk.
     BreaksAfterBytes(usize),
+    /// Stores a blob of more than 1 MiB, but responds with 504 (a proxy before a slow registry).
+    CommitsSlowly,
     /// Responds with 412 to HEAD and GET of this manifest (Harbor, for vulnerable images).
     Bars(String),
     /// Refuses a referrer before its subject (Harbor).
@@ -267,8 +269,9 @@ impl TargetContent {
         self.uploaded_bytes += request.body.len();
         match request.parameter("digest") {
             Some(blob) if hashed(upload, blob) == blob => {
+                let is_slow = upload.len() > (1 << 20) && self.has(&TargetQuirk::CommitsSlowly);
                 self.blobs.insert(key(name, blob));
-                status(201)
+                status(if is_slow { 504 } else { 201 })
             }
             Some(_) => status(400),
             None => status(if request.method == "GET" { 204 } else { 202 })

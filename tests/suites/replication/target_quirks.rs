@@ -327,3 +327,11 @@ async fn a_failed_lookup_selects_no_attachment() {
     it.logs("refuses to say whether it has").await;
     assert_eq!(it.target.digest("app", &sbom.digest()), None);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_blob_that_was_stored_after_a_timeout_is_not_sent_again() {
+    let (it, size) = (MirroredRegistry::with(&[TargetQuirk::CommitsSlowly]).await, 2 << 20);
+    let image = Image::with_layers(1, vec![bytes(1, size)]);
+    it.replicate("app", "v1", &image).await;
+    assert_eq!(it.target.content().uploaded_bytes, size + image.config.len());
+}

@@ -119,6 +119,12 @@ impl TargetClient {
         loop {
             let mut session = match self.resume(repository, blob, chunked.as_ref()).await? {
                 Some(session) => session,
+                // A proxy may have given up while the target stored the blob.
+                None if failures > 0
+                    && self.has_blob(repository, &blob.digest).await? == Some(true) =>
+                {
+                    return Ok(());
+                }
                 None => match self.open(repository, &blob.digest).await? {
                     Some(session) => session,
                     None => return Ok(()),
@@ -139,7 +145,10 @@ impl TargetClient {
             };
             failures = if session.offset > furthest { 1 } else { failures + 1 };
             furthest = furthest.max(session.offset);
-            length_max = (length / 2).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+            // The closing request has no body, and says nothing about the size of chunks.
+            if length > 0 {
+                length_max = (length / 2).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+            }
             let status = failed.as_ref().ok().map(Response::status);
             if status == Some(StatusCode::PAYLOAD_TOO_LARGE) {
                 self.uploads.request_bytes_max.fetch_min(length_max, Ordering::Relaxed);
@@ -264,7 +273,7 @@ impl TargetUploadSession {
 }
 
 /// Whether smaller requests may succeed after this status. GHCR responds with 416 to a large chunk,
-/// and proxies with 408, 502 or 504 to a slow request.
+/// and proxies with 408, 502 or 504 to a slow request. A token may expire while a proxy buffers one.
 fn may_pass_in_chunks(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 408 | 413 | 416 | 502 | 504)
+    matches!(status.as_u16(), 401 | 408 | 413 | 416 | 502 | 504)
 }
