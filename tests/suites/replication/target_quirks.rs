@@ -335,3 +335,14 @@ async fn a_blob_that_was_stored_after_a_timeout_is_not_sent_again() {
     it.replicate("app", "v1", &image).await;
     assert_eq!(it.target.content().uploaded_bytes, size + image.config.len());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_target_gets_the_deletions_that_make_room() {
+    let (it, old) = (MirroredRegistry::with(&[]).await, Image::small(1));
+    it.replicate("app", "v1", &old).await;
+    it.target.content().quirks = vec![TargetQuirk::Refuses("POST /v2/app/blobs/".to_owned(), 403)];
+    it.here.push_image("app", "v2", &Image::small(2)).await;
+    it.logs("immutable tags and quotas").await;
+    it.delete(&old.digest()).await;
+    it.has("app", &old.digest(), None).await;
+}

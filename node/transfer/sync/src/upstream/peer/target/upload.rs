@@ -192,7 +192,7 @@ impl TargetClient {
             Some(opened) => opened,
             None => self.send_to((Method::POST, &url), repository, empty).await?,
         };
-        let opened = self.requests.succeeded(opened, repository.as_str()).await?;
+        let opened = self.accepted(opened, repository).await?;
         let minimum = opened.headers().get("oci-chunk-min-length");
         Ok(Some(TargetUploadSession {
             url: sent_on(opened.url(), opened.headers())?,
