@@ -59,3 +59,21 @@ async fn a_date_does_not_leave_out_an_older_image_that_was_imported_later() {
     result(&between, "import", &[&archive]);
     assert_eq!(result(&between, "export", &["--since", &date, "--dry-run"])["tags"], 1);
 }
+
+#[tokio::test]
+async fn a_date_leaves_out_neither_an_older_untagged_image_nor_its_layers() {
+    let (from, to, medium) = (alone().await, alone().await, Medium::new());
+    let (untagged, new, archive) = (on_base(1, 1000), on_base(2, 1000), medium.file("images.tar"));
+    from.client().push_image("app", &untagged.digest(), &untagged).await;
+    // This push takes time, so the date is later than the first one.
+    from.client().push_image("app", "new", &new).await;
+    let date = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+    let named = format!("app@{}", untagged.digest());
+    let planned = result(&from, "export", &[&named, "--since", &date, "--dry-run"]);
+    assert_eq!(planned["pinned_images"], 1);
+    from.client().push_image("app", "new", &new).await;
+    result(&from, "export", &["--since", &date, "--output", &archive]);
+    result(&to, "import", &[&archive]);
+    assert_serves(&to.client(), "app", "new", &new).await;
+    assert_serves(&to.client(), "app", &untagged.digest(), &untagged).await;
+}

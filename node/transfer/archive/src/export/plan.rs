@@ -126,7 +126,8 @@ fn content_of(tags: &DeliveredTags) -> impl Iterator<Item = &str> {
     tags.values().flat_map(|content| content.split(' '))
 }
 
-/// Returns the images that the registry had at a time. No referrer of these counts as delivered.
+/// Returns the tags that the registry had at a time. Neither referrers nor untagged images count as
+/// delivered: no earlier archive need have had them.
 pub(super) fn delivered_until(
     repositories: &[ExportedRepository],
     time: ExportTime,
@@ -136,7 +137,9 @@ pub(super) fn delivered_until(
         (1..time.unix_ms).contains(&image.pushed_unix_ms.max(image.arrived_unix_ms))
     };
     let old = |repository: &ExportedRepository| {
-        let images = repository.images.iter().filter(|(_, image)| is_old(image));
+        let images = repository.images.iter().filter(|(reference, image)| {
+            matches!(reference, ManifestReference::Tag(_)) && is_old(image)
+        });
         let images = images.map(|image| delivered_image(repository, image, false)).collect();
         (repository.name.to_string(), images)
     };
