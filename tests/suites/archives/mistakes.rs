@@ -233,6 +233,29 @@ async fn an_export_that_fails_leaves_no_file_and_replaces_none() {
 }
 
 #[tokio::test]
+async fn an_untagged_index_with_a_damaged_platform_is_left_out_after_a_scrub() {
+    let (mut from, medium) = (Sandbox::start().await, Medium::new());
+    let platform = Image::with_layers(1, vec![content::bytes(1, 300_000)]);
+    let index = content::Manifest::index(&[platform.manifest.descriptor()]);
+    from.client().push_image("app", "v1", &Image::small(2)).await;
+    from.client().push_image("app", &platform.digest(), &platform).await;
+    from.client().put_manifest("app", &index.digest(), &index).await.expect(201);
+    assert!(from.terminate().await.success());
+    let hex = content::digest_of(&platform.layers[0]).replace("sha256:", "");
+    let stored = from.root().join("_blobs/sha256").join(&hex[..2]).join(&hex);
+    File::options().write(true).open(stored).unwrap().write_all(b"rot").unwrap();
+
+    let archive = medium.file("a.tar");
+    assert_refused(&from.run_with("export", &["--output", &archive]), &["run `zot scrub`"]);
+    from.run("scrub");
+    let output = from.run_with("export", &["--output", &archive, "--json"]);
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let exported: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    assert_eq!((&exported[0]["tags"], &exported[0]["pinned_images"]), (&json!(1), &json!(0)));
+    assert_eq!(exported[0]["left_out"][0]["content"], format!("app@{}", index.digest()));
+}
+
+#[tokio::test]
 async fn an_image_that_exceeds_a_quota_does_not_stop_the_others() {
     let ((from, _), medium) = (filled().await, Medium::new());
     from.client().push_image("other", "v1", &Image::small(9)).await;

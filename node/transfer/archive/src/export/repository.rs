@@ -112,7 +112,7 @@ impl ExportedRepository {
         let attached = attached.flat_map(|(_, tags)| tags);
         self.images.extend(attached.map(|image| (image.tag.clone().into(), image.clone())));
         if self.is_whole {
-            self.pin_untagged(source.access).await?;
+            self.pin_untagged(source).await?;
         }
         self.read_graphs(source).await?;
         let is_lost = |(_, image): &mut (_, TaggedImage)| !self.graphs.contains_key(&image.digest);
@@ -151,7 +151,8 @@ impl ExportedRepository {
 
     /// Adds the untagged images that belong to no other image. One that lost its tag is usually
     /// garbage, or was withdrawn, unless clients have pulled it since.
-    async fn pin_untagged(&mut self, access: &RegistryAccess) -> Result<()> {
+    async fn pin_untagged(&mut self, source: &StoredRepository<'_>) -> Result<()> {
+        let access = source.access;
         let (mut roots, mut others, mut damaged) = (Vec::new(), Vec::new(), Vec::new());
         for (digest, image) in &self.stored {
             if image.is_pinned {
@@ -171,21 +172,21 @@ impl ExportedRepository {
             let is_attached =
                 needs.subject.is_some_and(|of| self.stored.contains_key(&of) && !is_child(of));
             if indexes.is_empty() && !is_attached {
-                untagged.push((digest, needs.blobs));
+                untagged.push(digest);
             }
         };
         access.describe(&self.name, &others, take).await?;
         let past =
             if untagged.is_empty() { Vec::new() } else { access.past_tags(&self.name).await? };
-        for (digest, blobs) in untagged {
+        for digest in untagged {
             let pulled = self.stored.get(&digest).map_or(0, |image| image.pulled_unix_ms);
             let last = past.iter().find(|past| past.digest == digest);
             if let Some(last) = last.filter(|last| pulled <= last.replaced_unix_ms) {
                 self.leave_out(digest, &format!("it lost its tag {}, and no client has pulled it since; name it to export it", last.tag));
-            } else if has_blobs(access, &self.name, &blobs).await? {
-                roots.push(digest);
-            } else {
+            } else if source.is_damaged(digest).await? {
                 damaged.push(digest);
+            } else {
+                roots.push(digest);
             }
         }
         for digest in damaged {
@@ -231,6 +232,24 @@ async fn has_blobs(
 }
 
 impl StoredRepository<'_> {
+    /// Returns whether a manifest of an image's graph cannot be read, or lacks a blob.
+    async fn is_damaged(&self, root: Digest) -> Result<bool> {
+        let graph = match self.graph(root).await {
+            Err(
+                RegistryError::Internal(_)
+                | RegistryError::DigestMismatch { .. }
+                | RegistryError::ManifestInvalid { .. },
+            ) => return Ok(true),
+            graph => graph?.unwrap_or_default(),
+        };
+        for manifest in &graph.manifests {
+            if !has_blobs(self.access, &self.name, &manifest.needs.blobs).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the graph of an image, if the repository has it.
     async fn graph(&self, root: Digest) -> Result<Option<ImageGraph>> {
         let Some(root) = self.access.manifest(&self.name, root).await? else { return Ok(None) };

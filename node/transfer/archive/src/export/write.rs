@@ -25,6 +25,10 @@ const WAITING_PIECES_MAX: usize = 32;
 /// Blobs up to this size are read ahead, because the time of a request would dominate.
 const READ_AHEAD_BYTES_MAX: u64 = 1 << 20;
 
+/// The remedy for a blob that cannot be exported. Scrub marks it, so the next export knows.
+const REMEDY: &str =
+    "run `zot scrub`, then push the tags that it names again and repeat the export";
+
 /// The entries of an archive.
 pub(super) struct ArchiveEntries<'a> {
     pub(super) created: ExportTime,
@@ -102,8 +106,13 @@ impl PieceSender<'_> {
         name: &RepositoryName,
         mut pieces: BoxStream<'static, zot_contract::Result<Bytes>>,
     ) -> Result<()> {
-        let failed =
-            |error| ArchiveError::registry(format!("read the blob {digest} of {name}"), error);
+        let failed = |error: RegistryError| {
+            let mut doing = format!("read the blob {digest} of {name}");
+            if matches!(error, RegistryError::Internal(_)) {
+                doing = format!("{doing} (if it is lost, {REMEDY})");
+            }
+            ArchiveError::registry(doing, error)
+        };
         self.begin_entry(&blob_name(&digest), size).await?;
         // Damage is found here, and not only where the archive arrives weeks later.
         let mut hasher = DigestHasher::new(digest.algorithm());
@@ -113,7 +122,7 @@ impl PieceSender<'_> {
         }
         if hasher.finish() != digest {
             return Err(ArchiveError::Refused(format!(
-                "the blob {digest} of {name} is damaged in the registry; `zot scrub` names its images: push them again"
+                "the blob {digest} of {name} is damaged in the registry; {REMEDY}"
             )));
         }
         self.send(Bytes::from_static(padding(size))).await
