@@ -334,6 +334,12 @@ impl GraphSource for RepositoryRestore<'_> {
     type Error = RestoreFailure;
 
     async fn manifest(&self, listed: &Descriptor) -> Attempt<Option<GraphManifest>> {
+        // An index may list a manifest that was only uploaded as a blob.
+        if !self.manifests.contains_key(&listed.digest)
+            && let Some((size, done)) = self.blobs.get(&listed.digest)
+        {
+            done.get_or_try_init(|| self.restore_blob(listed.digest, *size)).await?;
+        }
         let has_failed = self.restored.lock().failures.iter().any(|(of, _)| *of == listed.digest);
         Ok(if has_failed { None } else { self.read(listed.digest).await? })
     }

@@ -194,6 +194,21 @@ async fn everything_comes_back_with_its_times_and_users() {
 }
 
 #[tokio::test]
+async fn a_child_of_an_index_that_is_stored_as_a_blob_comes_back() {
+    let source = BackedUp::new().await;
+    let (web, child) = (source.client("web"), ManifestBuilder::image(&describe("c", b"{}"), &[]));
+    let bytes = child.push(&[]).bytes;
+    let digest = web.push_blob(bytes.clone()).await;
+    web.put(ManifestBuilder::index(&[child.descriptor()]).push(&["v1"])).await.unwrap();
+    source.back_up().await;
+    let (_root, other) = local().await;
+    let restored =
+        restore(&other.engine, source.files().await.as_ref(), RestoreOptions::default()).await;
+    assert_eq!((restored.tags.len(), restored.blobs, restored.failures.len()), (1, 1, 0));
+    assert_eq!(client(&other.engine, "web").read(&digest).await.unwrap(), bytes);
+}
+
+#[tokio::test]
 async fn a_tag_that_was_pushed_since_stays_unless_it_is_to_be_replaced() {
     let source = BackedUp::new().await;
     let web = source.client("web");
