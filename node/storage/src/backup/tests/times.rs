@@ -3,6 +3,7 @@
 use zot_contract::{ManifestPush, OriginalPush, PageRequest, TaggedImage};
 
 use super::*;
+use crate::metadata::{RowKey, rows::RepositoryRow};
 
 async fn listed(client: &SuiteClient, by_digest: bool) -> Vec<TaggedImage> {
     let page = PageRequest { by_digest, ..PageRequest::first(10) };
@@ -59,4 +60,15 @@ async fn an_image_stays_pinned_through_a_tag_a_restore_and_a_rebuild() {
     let images = listed(&client(&rebuilt.engine, "web"), true).await;
     let pins = images.iter().filter(|image| image.is_pinned).map(|image| image.digest);
     assert_eq!((images.len(), pins.collect::<Vec<_>>()), (2, vec![pinned]));
+}
+
+#[tokio::test]
+async fn a_repository_is_created_when_its_first_image_arrives() {
+    let engine = Engine::in_memory();
+    let (web, begun) = (client(&engine, "web"), engine.content.wall.unix_ms());
+    import(&web, 1, &["v1"], OriginalPush { unix_ms: 1000, is_exact: true, is_pinned: false })
+        .await;
+    let key = RowKey::Repository(web.repository.clone());
+    let row = engine.content.metadata.get(&key).await.unwrap().unwrap();
+    assert!(row.read::<RepositoryRow>(&key).unwrap().created_unix_ms >= begun);
 }

@@ -104,8 +104,9 @@ impl Engine {
         self.remember_tags(cx, &mut rows, repository, push, &found)?;
         rows.own.extend(row.address(repository, &push.digest).iter().map(uncondemned));
         if !found.contains_key(&home) {
-            let value =
-                RepositoryRow { created_unix_ms: row.pushed_unix_ms, index: None }.encode_to_vec();
+            // The push may be backdated. An index of a removed repository has to be older than this.
+            let created_unix_ms = self.content.wall.unix_ms();
+            let value = RepositoryRow { created_unix_ms, index: None }.encode_to_vec();
             rows.own.push(RowChange {
                 key: home,
                 expect: RowCondition::Absent,

@@ -34,6 +34,7 @@ impl Engine {
         let original = Some(OriginalPush { unix_ms, is_exact, is_pinned });
         let mut push = ManifestPush { tags: tags.into_iter().collect(), original, ..restored };
         let manifest = push.parse()?;
+        self.content.compare_layout(repository).await;
         let _name = self.content.storing(&digest).await;
         let row = self.place_manifest(cx, repository, &manifest, &push).await?;
         let row = ManifestRow {
