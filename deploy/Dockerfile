@@ -26,10 +26,10 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o 10001 -g 10001 -m 1777 /var/lib/zot /var/lib/registry \
+    && install -d /etc/zot /usr/local/bin \
     && ln -s zot /usr/local/bin/zot-gateway \
     && ln -s zot /usr/local/bin/zot-node \
     && ln -s /usr/local/bin/zot /usr/bin/zot \
-    && install -d /etc/zot \
     && echo '{"storage": {"rootDirectory": "/var/lib/registry"}, "http": {"address": "0.0.0.0", "port": "5000"}}' >/etc/zot/config.json
 # Finds known vulnerabilities, if the configuration asks for it.
 COPY --from=trivy /usr/local/bin/trivy /usr/local/bin/
