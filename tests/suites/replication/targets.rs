@@ -51,9 +51,11 @@ async fn distribution_follows_each_change(shape: Shape) {
     let listed = async || {
         let get =
             there.get_manifest("mirror/team/app", &referrers).header("accept", &index.media_type);
-        get.await.expect(200).json()["manifests"].clone()
+        // Distribution rewrites a tag in place, and responds with 500 meanwhile.
+        let reply = Some(get.await).filter(|reply| reply.status != 500)?;
+        Some(reply.expect(200).json()["manifests"].clone())
     };
-    assert_eq!(listed().await[0]["artifactType"], "application/vnd.example.signature");
+    assert_eq!(listed().await.unwrap()[0]["artifactType"], "application/vnd.example.signature");
 
     line.set(Fault::Cut);
     here.push_image("team/app", "multi", &small).await;
@@ -68,7 +70,7 @@ async fn distribution_follows_each_change(shape: Shape) {
     has(&there, "mirror/team/app", &["also", "multi", &referrers]).await;
     pull(&there, "mirror/team/app", "also", &large).await;
     pull(&there, "mirror/team/app", "multi", &small).await;
-    wait::until("the signature is unlisted", async || listed().await == json!([])).await;
+    wait::until("the signature is unlisted", async || listed().await == Some(json!([]))).await;
     assert_eq!(there.catalog().await, ["mirror/team/app"]);
 }
 
