@@ -132,9 +132,9 @@ fn write(directory: &Path, path: &str, text: &str) -> anyhow::Result<()> {
 
 fn mirrored(config: &Config) -> anyhow::Result<Vec<MirroredRegistry>> {
     let registries =
-        config.extensions.sync.iter().filter(|sync| sync.enable).flat_map(|sync| &sync.registries);
-    let used = registries.filter(|registry| registry.is_used());
-    let mirrored = |registry: &SyncRegistry| {
+        config.extensions.sync.iter().filter(|sync| sync.enable).flat_map(|sync| sync.upstreams());
+    let used = registries.map(|(_, registry)| registry).filter(SyncRegistry::is_used);
+    let mirrored = |registry: SyncRegistry| {
         let host = registry.namespace().context("find the host of an upstream")?.to_owned();
         Ok(MirroredRegistry { host, names: RepositoryNames::new(&registry.content)?.beginnings() })
     };

@@ -48,7 +48,12 @@ async fn alone(process: &ServerProcess) -> anyhow::Result<()> {
     let Some(node) = open(process, &front, None).await? else {
         return give_up(process, front).await;
     };
-    node.run_jobs(&process.config, &process.tasks, Arc::new(StandaloneRoles));
+    node.run_jobs(
+        &process.config,
+        process.configurations(),
+        &process.tasks,
+        Arc::new(StandaloneRoles),
+    );
     let served = serve_clients(process, front, &node).await;
     close(process, &node, served).await
 }
@@ -102,7 +107,12 @@ async fn serve_members(
         .unless_signalled(ClusteredNode::open(process, cluster, starting, node, ownership))
         .await;
     let Some(plane) = opened.transpose()? else { return front.drain().await.map(drop) };
-    node.run_jobs(&process.config, &process.tasks, plane.roles(ownership));
+    node.run_jobs(
+        &process.config,
+        process.configurations(),
+        &process.tasks,
+        plane.roles(ownership),
+    );
     let own = OwnNode { id: plane.node(), registry: plane.registry() };
     let registry = zot_gateway::cluster(process, cluster, Some(own))?;
     let (asked, is_removed) = (registry.clone(), plane.is_removed());

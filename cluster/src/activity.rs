@@ -17,6 +17,10 @@ pub struct BackgroundActivity {
     pub held_back: Vec<HeldBackTag>,
     /// Whether more may wait.
     pub is_held_back_cut: bool,
+    /// The cached tags that their upstream no longer has, at most [`HELD_BACK_MAX`].
+    pub deleted_upstream: Vec<String>,
+    /// The traffic from each upstream, and to the clients of its repositories.
+    pub traffic: Vec<CacheTraffic>,
     /// The space on disks and in quotas.
     pub spaces: Vec<LimitedSpace>,
     /// The last changes in the audit logs of gateways, the last one first.
@@ -181,6 +185,23 @@ pub struct HeldBackTag {
     pub digest: String,
     /// When clients get it; nothing if time alone does not end the wait.
     pub until_unix_ms: Option<u64>,
+    /// Whether the tag moves more often than its cooldown, so that no new image gets old enough.
+    pub is_frozen: bool,
+}
+
+/// The traffic of an upstream's repositories since the process started.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CacheTraffic {
+    /// The upstream, or a pattern of hosts.
+    pub name: String,
+    /// Requests to the upstream.
+    pub upstream_requests: u64,
+    /// Bytes of manifests and blobs from the upstream.
+    pub upstream_bytes: u64,
+    /// Client requests that were served.
+    pub served_requests: u64,
+    /// Bytes of manifests and blobs to clients.
+    pub served_bytes: u64,
 }
 
 /// The most images that wait which a node reports.

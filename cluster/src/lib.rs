@@ -12,9 +12,9 @@ mod stores;
 mod view;
 
 pub use activity::{
-    AppliedPolicy, AuditedChange, BackgroundActivity, CHANGES_MAX, HELD_BACK_MAX, HeldBackTag,
-    JobRun, LARGEST_MAX, LimitedSpace, RemovalForecast, ReplicationActivity, RepositoryRemovals,
-    UpstreamActivity,
+    AppliedPolicy, AuditedChange, BackgroundActivity, CHANGES_MAX, CacheTraffic, HELD_BACK_MAX,
+    HeldBackTag, JobRun, LARGEST_MAX, LimitedSpace, RemovalForecast, ReplicationActivity,
+    RepositoryRemovals, UpstreamActivity,
 };
 pub use claim::{
     CLAIM_LIFE, CallerKnows, Claim, ClaimKey, ClaimKeys, ClaimOpener, ClaimSealer, ClusterCall,

@@ -9,14 +9,15 @@ use std::{
 use futures::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
 use zot_cluster::{
-    BackgroundActivity, HELD_BACK_MAX, HeldBackTag, JobRun, LimitedSpace, UpstreamActivity,
+    BackgroundActivity, CacheTraffic, HELD_BACK_MAX, HeldBackTag, JobRun, LimitedSpace,
+    UpstreamActivity,
 };
 use zot_macros::boxed;
 use zot_metrics::DiskSpace;
 use zot_oci::RepositoryName;
 use zot_runtime::{schedule::JobRuns, telemetry::chain};
 use zot_storage::QuotaUsage;
-use zot_sync::RegistryCopier;
+use zot_sync::{RegistryCopier, TrafficTotals};
 
 use crate::StorageNode;
 
@@ -31,9 +32,15 @@ impl StorageNode {
     pub async fn activity(self: Arc<Self>) -> BackgroundActivity {
         let jobs =
             self.journal().runs().into_iter().map(|(name, runs)| job_run(name, runs)).collect();
-        let upstreams = self.copies().iter().map(|copying| upstream(copying)).collect();
-        let (forecast, spaces, (held_back, is_held_back_cut)) =
-            tokio::join!(self.forecasts().latest(&self), self.limited_spaces(), self.held_back());
+        let upstreams =
+            self.pull_through().copies().iter().map(|copying| upstream(copying)).collect();
+        let traffic = self.pull_through().traffic().into_iter().map(traffic).collect();
+        let (forecast, spaces, (held_back, is_held_back_cut), deleted_upstream) = tokio::join!(
+            self.forecasts().latest(&self),
+            self.limited_spaces(),
+            self.held_back(),
+            self.deleted_upstream()
+        );
         let changes = Vec::new();
         let replication = match self.replicator() {
             Some(replicator) => replicator.status().await.into_iter().map(Into::into).collect(),
@@ -44,6 +51,8 @@ impl StorageNode {
             upstreams,
             held_back,
             is_held_back_cut,
+            deleted_upstream,
+            traffic,
             forecast,
             spaces,
             changes,
@@ -70,7 +79,7 @@ impl StorageNode {
     async fn held_back(&self) -> (Vec<HeldBackTag>, bool) {
         let (mut held, mut is_cut) = (Vec::new(), false);
         let (owns, end) = (|name: &RepositoryName| self.owns(name), Instant::now() + LISTED_WITHIN);
-        for copying in self.copies() {
+        for copying in self.pull_through().copies() {
             if !copying.has_cooldown() {
                 continue;
             }
@@ -85,8 +94,20 @@ impl StorageNode {
             tag: held.tag.to_string(),
             digest: held.digest.to_string(),
             until_unix_ms: held.until_unix_ms,
+            is_frozen: held.is_frozen,
         });
         (shown.collect(), is_cut)
+    }
+
+    /// Returns cached tags that clients got although their upstream no longer has them.
+    async fn deleted_upstream(&self) -> Vec<String> {
+        let (owns, end) = (|name: &RepositoryName| self.owns(name), Instant::now() + LISTED_WITHIN);
+        let mut tags = Vec::new();
+        for copying in self.pull_through().copies() {
+            let listed = copying.deleted_upstream(&owns, HELD_BACK_MAX - tags.len());
+            tags.extend(timeout_at(end, listed).await.unwrap_or_default());
+        }
+        tags
     }
 
     /// Returns the space on the disks of this process, and in quotas.
@@ -135,6 +156,12 @@ fn job_run(name: &str, runs: JobRuns) -> JobRun {
         has_failed,
         ..run
     }
+}
+
+fn traffic(totals: TrafficTotals) -> CacheTraffic {
+    let TrafficTotals { name, upstream_requests, upstream_bytes, served_requests, served_bytes } =
+        totals;
+    CacheTraffic { name, upstream_requests, upstream_bytes, served_requests, served_bytes }
 }
 
 fn upstream(copying: &RegistryCopier) -> UpstreamActivity {

@@ -12,8 +12,10 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream, FuturesUnordered},
 };
+use parking_lot::Mutex;
+use tokio::sync::watch;
 use zot_cluster::UsedStores;
-use zot_config::{Config, extensions::SyncConfig, storage::StoreConfig};
+use zot_config::{Config, storage::StoreConfig};
 use zot_contract::{BoxError, Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
@@ -23,8 +25,7 @@ use zot_runtime::{
     tasks::BackgroundTasks,
 };
 use zot_storage::{Engine, Progress, RepositoryLimit, blobs::BlobCache, metadata::ChangeWatchers};
-use zot_sync::{HeldBackImages, PullThrough, RegistryCopier};
-use zot_trust::SignatureVerifier;
+use zot_sync::PullThrough;
 
 use crate::repositories::all_repositories;
 use crate::{
@@ -38,15 +39,13 @@ use crate::{
     routed_registry::{RoutedRegistry, route_of},
     scans::ImageScanner,
     stores::{self, OpenedStore, SharedStoreServices, StoreUser},
+    upstreams,
 };
 
 /// How long a client may use a link to a blob (`redirectBlobURL`), as with zot. The blob store
 /// checks the link when a request begins, so long transfers are not cut off, and a client that
 /// loses its connection may use the link again.
 const LINK_VALID_FOR: Duration = Duration::from_secs(20 * 60);
-
-/// A registry, and the copies that it makes of others.
-type CopyingRegistry = (Arc<dyn Registry>, Vec<Arc<RegistryCopier>>);
 
 /// The open stores of a configuration, as one registry.
 #[derive(Debug)]
@@ -56,12 +55,12 @@ pub struct StorageNode {
     stores: Vec<OpenedStore>,
     /// The number of the store of each route.
     routes: BTreeMap<String, usize>,
-    /// The copies of upstreams.
-    copies: Vec<Arc<RegistryCopier>>,
+    /// The upstreams. There may be none, until the configuration changes.
+    pull_through: Arc<PullThrough>,
     /// The replication with other sites and targets, if that is configured.
     replicator: Option<Arc<Replicator>>,
     /// The sinks of events.
-    receivers: Vec<Arc<EventReceiver>>,
+    receivers: Mutex<Vec<Arc<EventReceiver>>>,
     /// The repositories of this node, if it belongs to a cluster.
     ownership: Option<RepositoryOwnership>,
     /// Finds vulnerabilities, if that is configured.
@@ -131,10 +130,8 @@ impl StorageNode {
             if has_routes { Arc::clone(&routed) as _ } else { Arc::new(registry) };
         // Outside, so that fetched content is stored like a push, in the store that its
         // repository belongs to.
-        let (registry, copies) = match config.extensions.sync.as_ref().filter(|sync| sync.enable) {
-            Some(sync) => pulling_through(registry, Arc::clone(&routed), sync, config, tasks)?,
-            None => (registry, Vec::new()),
-        };
+        let pull_through = Arc::new(upstreams::open(registry, Arc::clone(&routed), config, tasks)?);
+        let registry: Arc<dyn Registry> = Arc::clone(&pull_through) as _;
         let all = stores.iter().map(|store| store.engine.content.clone()).collect();
         let replicated =
             ReplicatedStores { routed, all, owns: ownership_filter(ownership.cloned()) };
@@ -151,9 +148,9 @@ impl StorageNode {
             registry,
             stores,
             routes: numbers,
-            copies,
+            pull_through,
             replicator,
-            receivers,
+            receivers: Mutex::new(receivers),
             ownership,
             scans,
             blob_cache,
@@ -164,10 +161,11 @@ impl StorageNode {
     }
 
     /// Starts the jobs of the stores among `tasks`, and listens for commands. `roles` say which
-    /// jobs this process runs.
+    /// jobs this process runs. The node was opened with `config`, and applies later `configurations`.
     pub fn run_jobs(
         self: &Arc<Self>,
         config: &Config,
+        configurations: watch::Receiver<Arc<Config>>,
         tasks: &BackgroundTasks,
         roles: Arc<dyn ProcessRoles>,
     ) {
@@ -182,7 +180,7 @@ impl StorageNode {
             config,
             tasks,
         );
-        jobs::start(self, config, tasks, roles);
+        jobs::start(self, config, configurations, tasks, roles);
     }
 
     /// Returns once this process has to end, because it turned out to run on a copy of the database
@@ -210,9 +208,9 @@ impl StorageNode {
         &self.stores
     }
 
-    /// The copies of whole repositories, by the registry that they come from.
-    pub(crate) fn copies(&self) -> &[Arc<RegistryCopier>] {
-        &self.copies
+    /// The upstreams, with the copies of their repositories.
+    pub(crate) fn pull_through(&self) -> &PullThrough {
+        &self.pull_through
     }
 
     /// The replication with other sites and targets, if that is configured.
@@ -221,8 +219,13 @@ impl StorageNode {
     }
 
     /// The sinks of events.
-    pub(crate) fn receivers(&self) -> &[Arc<EventReceiver>] {
-        &self.receivers
+    pub(crate) fn receivers(&self) -> Vec<Arc<EventReceiver>> {
+        self.receivers.lock().clone()
+    }
+
+    /// Replaces the sinks of events.
+    pub(crate) fn replace_receivers(&self, receivers: Vec<Arc<EventReceiver>>) {
+        *self.receivers.lock() = receivers;
     }
 
     /// The cache of remote blobs, if there is one.
@@ -300,29 +303,6 @@ impl StorageNode {
 /// The engine of a store, with the options of one configuration section.
 fn serving(opened: &OpenedStore, store: &StoreConfig) -> Engine {
     opened.engine.clone().with_links(store.redirect_blob_url.then_some(LINK_VALID_FOR))
-}
-
-/// Wraps the registry so that it pulls missing images from upstreams. Returns the copies of whole
-/// repositories too.
-fn pulling_through(
-    registry: Arc<dyn Registry>,
-    stores: Arc<RoutedRegistry>,
-    sync: &SyncConfig,
-    config: &Config,
-    tasks: &BackgroundTasks,
-) -> Result<CopyingRegistry, OpenStoreError> {
-    let directory = sync.download_dir.as_ref().unwrap_or(&config.storage.default.root_directory);
-    let verifier =
-        config.extensions.verifies_new_images().then(|| SignatureVerifier::configured(config));
-    let verifier = verifier
-        .transpose()
-        .map_err(|error| OpenStoreError::new("extensions.trust.trustedRoot", error))?;
-    let verifier = verifier.inspect(|verifier| verifier.watch_trusted_root(tasks));
-    let cooldowns = HeldBackImages::new(stores.clone(), verifier);
-    let registry = PullThrough::new(registry, stores, cooldowns, sync, directory, tasks)
-        .map_err(|error| OpenStoreError::new("extensions.sync", error))?;
-    let copies = registry.copies().to_vec();
-    Ok((Arc::new(registry), copies))
 }
 
 /// Says that every bucket of a configuration and the metadata beside it belong together from now

@@ -7,7 +7,7 @@ use zot_contract::RegistryError;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::{CooldownRecord, NewWait};
-use zot_sync::{CooldownRecords, HeldTag, RegistryCopier, StoredCooldown};
+use zot_sync::{CooldownRecords, HeldTag, StoredCooldown};
 
 use crate::{StorageNode, routed_registry::RoutedRegistry};
 
@@ -18,19 +18,18 @@ const POLL_EVERY: Duration = Duration::from_secs(300);
 /// The longest that one run may take. The next one continues.
 const RUN_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// Starts a job for each registry whose new images wait.
+/// Starts the job, if new images of some upstream wait.
 pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
-    for copying in node.copies().iter().filter(|copying| copying.has_cooldown()) {
-        let job = WatchNewImages { node: Arc::clone(node), copying: Arc::clone(copying) };
+    if node.pull_through().has_cooldown() {
+        let job = WatchNewImages { node: Arc::clone(node) };
         scheduler.start(job, JobTiming { period: POLL_EVERY, run_max: RUN_MAX });
     }
 }
 
-/// Looks up tags of one registry whose new images wait, so that their time counts also while no
+/// Looks up tags whose new images wait, so that their time counts also while no
 /// client wants them.
 struct WatchNewImages {
     node: Arc<StorageNode>,
-    copying: Arc<RegistryCopier>,
 }
 
 impl Job for WatchNewImages {
@@ -39,7 +38,7 @@ impl Job for WatchNewImages {
 
     async fn run(&self, cx: &JobContext) -> Result<JobReport, BoxError> {
         let owns = |name: &RepositoryName| cx.owns(name.as_str()) && self.node.owns(name);
-        self.copying.watch_held_tags(&owns).await?;
+        self.node.pull_through().watch_held_tags(&owns).await?;
         Ok(JobReport::nothing())
     }
 }

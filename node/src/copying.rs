@@ -21,18 +21,22 @@ const RUN_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The pause between two checks whether the copies are within their size.
 const TRIM_EVERY: Duration = Duration::from_secs(10);
 
-/// Starts a job for each registry with a schedule, and one that keeps copies within their size.
-pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
+/// Starts the job that keeps copies within their size, if they have one.
+pub(crate) fn start_trimming(node: &Arc<StorageNode>, scheduler: &Scheduler) {
     if node.stores().iter().any(|store| store.engine.content.has_size_of_copies()) {
         scheduler.start(
             TrimCopies { node: Arc::clone(node) },
             JobTiming { period: TRIM_EVERY, run_max: RUN_MAX },
         );
     }
-    for copying in node.copies() {
+}
+
+/// Starts a job for each registry with a schedule.
+pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
+    for copying in node.pull_through().copies() {
         if let Some(interval) = copying.interval() {
             let every = JobTiming { period: interval.min(POLL_EVERY), run_max: RUN_MAX };
-            let job = CopyImages { node: Arc::clone(node), copying: Arc::clone(copying) };
+            let job = CopyImages { node: Arc::clone(node), copying };
             // Until the first run, a new mirror is empty and its status shows no schedule.
             scheduler.start(job, every).now();
         }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::sleep;
+use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
 use zot_runtime::{
     schedule::{
@@ -12,10 +12,7 @@ use zot_runtime::{
     telemetry::chain,
 };
 
-use crate::{
-    StorageNode, cooldown, copying, events, metrics, quotas, retention, scans, scrub, sizes,
-    stores::OpenedStore,
-};
+use crate::{StorageNode, metrics, reload, retention, scans, scrub, sizes, stores::OpenedStore};
 
 /// How often idle uploads are looked for within the time after which they expire.
 const REAPS_PER_EXPIRY: u32 = 10;
@@ -31,6 +28,7 @@ const REPLACED_AFTER: Duration = Duration::from_secs(120);
 pub(crate) fn start(
     node: &Arc<StorageNode>,
     config: &Config,
+    configurations: watch::Receiver<Arc<Config>>,
     tasks: &BackgroundTasks,
     roles: Arc<dyn ProcessRoles>,
 ) {
@@ -73,12 +71,9 @@ pub(crate) fn start(
     scheduler.start(ReapOpenUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
     scheduler.start(ReapUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
     retention::start(node, &scheduler);
-    quotas::start(node, &scheduler, tasks);
+    reload::start(node, config, configurations, &scheduler, tasks);
     scrub::start(node, config, &scheduler);
-    copying::start(node, &scheduler);
-    cooldown::start(node, &scheduler);
     sizes::start(node, config, &scheduler);
-    events::start(node, &scheduler, tasks);
     scans::start(node, tasks);
     if let Some(replicator) = node.replicator() {
         replicator.start(tasks);

@@ -19,6 +19,7 @@ mod plane;
 mod program;
 mod quotas;
 mod rebuild;
+mod reload;
 mod repositories;
 mod retention;
 mod routed_registry;
@@ -27,6 +28,7 @@ mod scrub;
 mod sizes;
 mod stores;
 mod traced_registry;
+mod upstreams;
 
 pub use assembly::{StorageNode, pair};
 pub use authorized_registry::AuthorizedRegistry;

@@ -1,7 +1,14 @@
 //! Storage quotas for groups of repositories (`storage.quotas`) and for each repository
 //! (`storage.maxRepoBytes`), and the size limit of the pull-through cache.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use zot_config::{
     Config, InvalidRepositoryPattern, RepositoryPatternList, SpaceShare, storage::StoreConfig,
@@ -13,7 +20,7 @@ use zot_runtime::{
 };
 use zot_storage::{ContentStore, QuotaCounters, SpaceQuota};
 
-use crate::StorageNode;
+use crate::{StorageNode, retention};
 
 /// How often everything is counted again.
 const COUNT_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -59,8 +66,14 @@ pub(crate) fn size_of_copies(config: &Config, store: &StoreConfig) -> io::Result
     }
 }
 
-/// Starts what keeps the usage of quotas up to date, if there are any.
-pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &BackgroundTasks) {
+/// Starts what keeps the usage of quotas up to date, if there are any. If they `have_changed`, it
+/// counts everything anew: a quota may return after a time in which nothing counted for it.
+pub(crate) fn start(
+    node: &Arc<StorageNode>,
+    scheduler: &Scheduler,
+    tasks: &BackgroundTasks,
+    have_changed: bool,
+) {
     let contents = || node.stores().iter().map(|store| &store.engine.content);
     for content in contents().filter(|content| content.has_quotas() || content.has_size_of_copies())
     {
@@ -76,10 +89,11 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
         });
     }
     if contents().any(ContentStore::has_quotas) {
+        retention::start_upgrading(node, scheduler);
         // At once, because a new quota refuses nothing before its first count.
         scheduler
             .start(
-                CountQuotas { node: Arc::clone(node) },
+                CountQuotas { node: Arc::clone(node), is_due: have_changed.into() },
                 JobTiming { period: POLL_EVERY, run_max: COUNT_MAX },
             )
             .now();
@@ -89,6 +103,8 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
 /// Counts what the repositories of each quota have.
 struct CountQuotas {
     node: Arc<StorageNode>,
+    /// Whether the next run counts, however recent the last count is.
+    is_due: AtomicBool,
 }
 
 impl Job for CountQuotas {
@@ -96,10 +112,12 @@ impl Job for CountQuotas {
     const SCOPE: JobScope = JobScope::Leader;
 
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
+        let every = if self.is_due.load(Ordering::Relaxed) { Duration::ZERO } else { COUNT_EVERY };
         let mut counted = 0;
         for store in self.node.stores() {
-            counted += usize::from(store.engine.content.recount_quotas(COUNT_EVERY).await?);
+            counted += usize::from(store.engine.content.recount_quotas(every).await?);
         }
+        self.is_due.store(false, Ordering::Relaxed);
         if counted == 0 {
             Ok(JobReport::nothing())
         } else {

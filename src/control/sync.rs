@@ -109,6 +109,11 @@ fn draw_status(copies: &[CopiedRepository], now: SystemTime) -> String {
     let mut text = String::new();
     align(&mut text, &rows);
     draw_waiting(&mut text, copies, now);
+    let deleted = copies.iter().flat_map(|copied| &copied.deleted_upstream);
+    let deleted: Vec<String> = deleted.map(|tag| format!("{tag}\n")).collect();
+    if !deleted.is_empty() {
+        text += &format!("\nDELETED UPSTREAM, STILL SERVED\n{}", deleted.concat());
+    }
     let mut allowances: Vec<String> = copies.iter().filter_map(allowance).collect();
     allowances.dedup();
     if !allowances.is_empty() {
@@ -121,10 +126,11 @@ fn draw_status(copies: &[CopiedRepository], now: SystemTime) -> String {
 fn draw_waiting(text: &mut String, copies: &[CopiedRepository], now: SystemTime) {
     let mut rows = vec![["TAG", "NEW IMAGE", "AVAILABLE"].map(str::to_owned)];
     let waiting = copies.iter().flat_map(|copied| &copied.waiting);
-    rows.extend(waiting.map(|WaitingTag { image, digest, until_unix_ms }| {
+    rows.extend(waiting.map(|WaitingTag { image, digest, until_unix_ms, is_frozen }| {
         let until = until_unix_ms
             .map_or_else(|| "after `zot sync now --accept`".to_owned(), |at| until(at, now));
-        [image.clone(), digest.clone(), until]
+        let frozen = if *is_frozen { " (frozen: moves more often than its cooldown)" } else { "" };
+        [image.clone(), digest.clone(), until + frozen]
     }));
     if rows.len() > 1 {
         text.push('\n');
@@ -204,6 +210,7 @@ mod tests {
             image: image.to_owned(),
             digest: "sha256:12".to_owned(),
             until_unix_ms,
+            is_frozen: false,
         };
         let docker = CopiedRepository {
             waiting: vec![waiting("alpine:3", Some(172_860_000)), waiting("new:1", None)],

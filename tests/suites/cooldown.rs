@@ -26,7 +26,7 @@ fn pulls_in_all() -> usize {
 fn section(url: &str) -> Value {
     let entry = |prefix: &str, cooldown: &str| json!({"prefix": prefix, "destination": "/there", "cooldown": cooldown});
     let content = json!([entry("quick/*", "2s"), entry("**", "72h")]);
-    json!({"registries": [{"urls": [url], "onDemand": true, "content": content}]})
+    json!({"registries": [{"urls": [url], "onDemand": true, "listUpstreamTags": false, "content": content}]})
 }
 
 /// An image that is replaced by a new one.

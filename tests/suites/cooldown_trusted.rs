@@ -89,7 +89,7 @@ async fn signatures_decide_when_new_images_come(shape: Shape) {
     let only = json!({"signedBy": signed_by, "provenance": [{"source": acme}], "only": true, "cooldown": "0s"});
     let entry = |destination: &str, cooldown: &str, trusted: Value| json!({"prefix": "**", "destination": destination, "cooldown": cooldown, "cooldownTrusted": trusted});
     let content = [entry("/sooner", "72h", sooner), entry("/only", "1ms", only)];
-    let there = json!({"urls": [publisher.registry.url()], "onDemand": true, "content": content});
+    let there = json!({"urls": [publisher.registry.url()], "onDemand": true, "listUpstreamTags": false, "content": content});
     let extensions =
         json!({"sync": {"registries": [there]}, "trust": {"cosign": true, "trustedRoot": root}});
     let test = |registry: Registry| async move {

@@ -244,10 +244,9 @@ async fn a_cache_at_the_edge_asks_the_one_of_its_region_first() {
     let image = Image::small(1);
     there.client().push_image("team/app", "v1", &image).await;
     let content = json!([{"prefix": "**", "destination": "/there"}]);
-    let region =
-        json!({"registries": [{"urls": [there.url()], "onDemand": true, "content": content}]});
+    let region = json!({"registries": [{"urls": [there.url()], "onDemand": true, "listUpstreamTags": false, "content": content}]});
     let region = Sandbox::builder().set("/extensions/sync", region).start().await;
-    let edge = json!({"registries": [{"urls": [there.url(), region.url()], "onDemand": true}]});
+    let edge = json!({"registries": [{"urls": [there.url(), region.url()], "onDemand": true, "listUpstreamTags": false}]});
     let edge = Sandbox::builder().set("/extensions/sync", edge).start().await;
     here(&edge.client(), "team/app", "v1", &image).await;
     let asked = |registry: &Sandbox| {
@@ -309,8 +308,7 @@ async fn images_that_were_not_pulled_for_longest_make_room_for_new_ones(shape: S
     for (number, image) in images.iter().enumerate() {
         there.client().push_image("app", &format!("v{number}"), image).await;
     }
-    let section =
-        json!({"cacheSize": "1MB", "registries": [{"urls": [there.url()], "onDemand": true}]});
+    let section = json!({"cacheSize": "1MB", "registries": [{"urls": [there.url()], "onDemand": true, "listUpstreamTags": false}]});
     let registry =
         shape.start(Settings::of(|settings| settings.set("/extensions/sync", section))).await;
     let client = registry.client();
@@ -335,8 +333,7 @@ async fn images_make_no_room_in_a_store_whose_retention_is_a_dry_run() {
     let there = Sandbox::start().await;
     let builder = Sandbox::builder();
     let wet = json!({"/wet": {"rootDirectory": builder.directory().join("wet"), "gc": true}});
-    let section =
-        json!({"cacheSize": "1MB", "registries": [{"urls": [there.url()], "onDemand": true}]});
+    let section = json!({"cacheSize": "1MB", "registries": [{"urls": [there.url()], "onDemand": true, "listUpstreamTags": false}]});
     let builder =
         builder.set("/storage/retention", json!({"dryRun": true})).set("/storage/subPaths", wet);
     let registry = builder.set("/extensions/sync", section).start().await;
@@ -401,7 +398,7 @@ async fn two_registries_that_copy_each_other_come_to_rest() {
 async fn a_tag_that_is_deleted_where_it_was_pushed_does_not_come_back_from_a_copy(shape: Shape) {
     let section = |url: &str| {
         let content = json!([{"prefix": "**"}]);
-        json!({"registries": [{"urls": [url], "onDemand": true, "pollInterval": "1s", "content": content}]})
+        json!({"registries": [{"urls": [url], "onDemand": true, "listUpstreamTags": false, "pollInterval": "1s", "content": content}]})
     };
     let mut other = Sandbox::builder().prepare();
     // `gcDelay` is also the time that a push may take from a blob to the manifest, on a busy

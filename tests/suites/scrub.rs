@@ -132,7 +132,7 @@ async fn the_command_fails_if_it_cannot_read_content_and_succeeds_once_it_can() 
 async fn damaged_content_of_another_registry_is_fetched_again() {
     let there = Sandbox::start().await;
     there.client().push_image("team/app", "v1", &image(1)).await;
-    let section = json!({"registries": [{"urls": [there.url()], "onDemand": true, "content": [{"prefix": "**"}]}]});
+    let section = json!({"registries": [{"urls": [there.url()], "onDemand": true, "listUpstreamTags": false, "content": [{"prefix": "**"}]}]});
     let mut here = Sandbox::builder().set("/extensions/sync", section).start().await;
     let client = here.client();
     client.get_manifest("team/app", "v1").await.expect(200);

@@ -24,11 +24,11 @@ use crate::tls;
 const PREFIX: &str = "there";
 const APP: &str = "there/team/app";
 
-/// Returns the configuration section that makes the registry at `url` the upstream.
+/// Returns the configuration section that makes the registry at `url` the upstream. Tag lists
+/// show what is stored.
 fn section(url: &str, more: Value) -> Value {
     let content = json!([{"prefix": "**", "destination": PREFIX}]);
-    let mut registry =
-        json!({"urls": [url], "onDemand": true, "retryDelay": "100ms", "content": content});
+    let mut registry = json!({"urls": [url], "onDemand": true, "listUpstreamTags": false, "retryDelay": "100ms", "content": content});
     registry.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     json!({"registries": [registry]})
 }

@@ -6,9 +6,9 @@ use std::{
 };
 
 use zot_cluster::{
-    AuditedChange, BackgroundActivity, ClusterState, HeldBackTag, JobRun, LimitedSpace, Member,
-    MemberState, MemberStorage, NodeId, RemovalForecast, ReplicationActivity, RepositoryPlacement,
-    UpstreamActivity,
+    AuditedChange, BackgroundActivity, CacheTraffic, ClusterState, HeldBackTag, JobRun,
+    LimitedSpace, Member, MemberState, MemberStorage, NodeId, RemovalForecast, ReplicationActivity,
+    RepositoryPlacement, UpstreamActivity,
 };
 use zot_oci::RepositoryName;
 
@@ -142,6 +142,29 @@ impl StorageOverview {
         held.sort_by_key(|&held| (&held.repository, &held.tag));
         held.dedup_by_key(|held| (held.repository.clone(), held.tag.clone()));
         (held, self.activities().any(|(_, activity)| activity.is_held_back_cut))
+    }
+
+    /// The cached tags that their upstream no longer has, by name.
+    pub(crate) fn deleted_upstream(&self) -> Vec<&String> {
+        let mut tags: Vec<&String> =
+            self.activities().flat_map(|(_, activity)| &activity.deleted_upstream).collect();
+        tags.sort();
+        tags.dedup();
+        tags
+    }
+
+    /// The traffic of each upstream, on all nodes together.
+    pub(crate) fn traffic(&self) -> Vec<CacheTraffic> {
+        let mut sums: BTreeMap<&str, CacheTraffic> = BTreeMap::new();
+        for traffic in self.activities().flat_map(|(_, activity)| &activity.traffic) {
+            let sum = sums.entry(&traffic.name).or_default();
+            sum.name.clone_from(&traffic.name);
+            sum.upstream_requests += traffic.upstream_requests;
+            sum.upstream_bytes += traffic.upstream_bytes;
+            sum.served_requests += traffic.served_requests;
+            sum.served_bytes += traffic.served_bytes;
+        }
+        sums.into_values().collect()
     }
 
     /// The sync status of each upstream. Every node syncs its own repositories.

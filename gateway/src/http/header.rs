@@ -32,6 +32,8 @@ pub(crate) const OCI_FILTERS_APPLIED: HeaderName = HeaderName::from_static("oci-
 /// `Zot-Pushed`: whether a client is known to have pushed the tag or the manifest here. Registries
 /// that copy each other do not restore what was deleted where it was pushed.
 pub(crate) const PUSHED: HeaderName = HeaderName::from_static("zot-pushed");
+/// `Zot-Use`: a `HEAD` of a manifest is made for a client that runs the image. Caches send it.
+pub(crate) const USE: HeaderName = HeaderName::from_static("zot-use");
 /// `X-Request-Id`: the request's ID, as in the log.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// `traceparent`: the trace that the request belongs to (W3C Trace Context section 3.2).

@@ -52,6 +52,10 @@ pub struct CopiedRepository {
     /// first entry about the registry has them.
     #[serde(default)]
     pub waiting: Vec<WaitingTag>,
+    /// The cached tags that clients got although this registry no longer has them. Only the first
+    /// entry about the registry has them.
+    #[serde(default)]
+    pub deleted_upstream: Vec<String>,
 }
 
 /// A tag whose new image at the upstream waits.
@@ -64,6 +68,9 @@ pub struct WaitingTag {
     /// When clients get it, in milliseconds since the Unix epoch; nothing if an administrator has
     /// to accept it.
     pub until_unix_ms: Option<u64>,
+    /// Whether the tag moves more often than its cooldown, so that no new image gets old enough.
+    #[serde(default)]
+    pub is_frozen: bool,
 }
 
 /// The result of copying a repository, or one of its tags, on request.
@@ -99,20 +106,20 @@ impl ControlExecutor {
         if !self.is_running {
             return Err("no registry runs with this configuration, and only a running one knows its sync status".into());
         }
-        self.copies()?;
-        for copying in self.node.copies() {
+        for copying in &self.copies()? {
             let states = copying.states();
             let mut upstream = described(copying);
             if copying.has_cooldown() {
                 let held = copying.held_tags(&*self.owns).await?;
                 upstream.waiting = held.into_iter().map(waiting).collect();
             }
+            upstream.deleted_upstream = copying.deleted_upstream(&*self.owns, usize::MAX).await;
             if states.is_empty() {
                 answers.item(&upstream).await?;
             }
             for state in states {
                 answers.item(&of_state(upstream.clone(), state)).await?;
-                upstream.waiting = Vec::new();
+                (upstream.waiting, upstream.deleted_upstream) = Default::default();
             }
         }
         Ok(())
@@ -145,7 +152,7 @@ impl ControlExecutor {
             answers
                 .item(
                     &copy(
-                        copies,
+                        &self.node.pull_through().copies_of(&repository.0),
                         &repository.0,
                         tag.as_ref().map(|tag| &tag.0),
                         &image.to_string(),
@@ -161,7 +168,7 @@ impl ControlExecutor {
         if copies.iter().all(|copying| copying.interval().is_none()) {
             return Err("no upstream in `extensions.sync` has a `pollInterval` with `content`: name the images to copy".into());
         }
-        for copying in copies {
+        for copying in &copies {
             for (repository, outcome) in copying.copy_all(&*self.owns, &on_progress).await {
                 answers.item(&result(repository.to_string(), copying, &outcome)).await?;
             }
@@ -190,9 +197,10 @@ impl ControlExecutor {
         images: &[AcceptedName],
         answers: &ControlResponseSender,
     ) -> Result<(), BoxError> {
-        let copies = self.copies()?;
+        self.copies()?;
         for image in images {
             let (repository, reference) = (&image.repository.0, &image.reference.0);
+            let copies = &self.node.pull_through().copies_of(repository);
             let accepted = accept(copies, repository, reference).await?;
             let AcceptedImage { digest, mut tags } = accepted
                 .ok_or_else(|| format!("no upstream in `extensions.sync` has {repository}"))?;
@@ -218,11 +226,12 @@ impl ControlExecutor {
         Ok(())
     }
 
-    fn copies(&self) -> Result<&[std::sync::Arc<RegistryCopier>], BoxError> {
-        match self.node.copies() {
-            [] => Err("the configuration has no active upstream in `extensions.sync`".into()),
-            copies => Ok(copies),
+    fn copies(&self) -> Result<Vec<std::sync::Arc<RegistryCopier>>, BoxError> {
+        let upstreams = self.node.pull_through();
+        if !upstreams.has_upstreams() {
+            return Err("the configuration has no active upstream in `extensions.sync`".into());
         }
+        Ok(upstreams.copies())
     }
 }
 
@@ -241,9 +250,9 @@ async fn accept(
     Ok(None)
 }
 
-fn waiting(HeldTag { repository, tag, digest, until_unix_ms }: HeldTag) -> WaitingTag {
+fn waiting(HeldTag { repository, tag, digest, until_unix_ms, is_frozen }: HeldTag) -> WaitingTag {
     let (image, digest) = (format!("{repository}:{tag}"), digest.to_string());
-    WaitingTag { image, digest, until_unix_ms }
+    WaitingTag { image, digest, until_unix_ms, is_frozen }
 }
 
 /// Copies an image from the first registry that has it.

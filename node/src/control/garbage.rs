@@ -64,7 +64,7 @@ impl ControlExecutor {
             });
             self.remark_on_dry_run(store, settings, answers).await?;
             let Some(GarbageCollectionPlan { removals, has_more }) =
-                store.collector.plan_collection(&settings.policies, &|_| true).await?
+                store.collector.plan_collection(&*settings.policies(), &|_| true).await?
             else {
                 let place = store.place();
                 answers
@@ -189,7 +189,7 @@ impl ControlExecutor {
         settings: &GarbageSettings,
         answers: &ControlResponseSender,
     ) -> Result<bool, BoxError> {
-        let is_dry_run = settings.policies.is_dry_run();
+        let is_dry_run = settings.policies().is_dry_run();
         if is_dry_run {
             answers
                 .remark(format!(

@@ -71,10 +71,11 @@ impl ControlExecutor {
                     done: done as u64,
                     all: names.len() as u64,
                 });
-                let decisions = store.collector.plan_retention(&settings.policies, name).await?;
-                let freed = store.collector.freed_by(&settings.policies, name, &decisions).await?;
+                let decisions = store.collector.plan_retention(&*settings.policies(), name).await?;
+                let freed =
+                    store.collector.freed_by(&*settings.policies(), name, &decisions).await?;
                 let hold =
-                    store.collector.retention_hold(&settings.policies, name, &decisions).await?;
+                    store.collector.retention_hold(&*settings.policies(), name, &decisions).await?;
                 let held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
                 for (decision, bytes) in decisions.into_iter().zip(freed) {
                     answers.item(&decided(decision, bytes, held_until_unix_ms)).await?;
@@ -99,7 +100,7 @@ impl ControlExecutor {
                     all: names.len() as u64,
                 });
                 let Some(hold) =
-                    store.collector.confirm_retention(&settings.policies, name).await?
+                    store.collector.confirm_retention(&*settings.policies(), name).await?
                 else {
                     continue;
                 };

@@ -98,7 +98,8 @@ impl Serving {
         let config = Config::parse(Path::new("c.json"), &text).unwrap().config;
         let tasks = BackgroundTasks::new();
         let node = Arc::new(StorageNode::open(&config, None, &|_, _| {}, &tasks).await.unwrap());
-        node.run_jobs(&config, &tasks, Arc::new(StandaloneRoles));
+        let (_, configurations) = tokio::sync::watch::channel(Arc::new(config.clone()));
+        node.run_jobs(&config, configurations, &tasks, Arc::new(StandaloneRoles));
         Self { directory, config, node, tasks }
     }
 

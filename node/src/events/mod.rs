@@ -87,7 +87,7 @@ pub(crate) fn open(config: &Config) -> Result<Vec<Arc<EventReceiver>>, OpenStore
 pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &BackgroundTasks) {
     for receiver in node.receivers() {
         for store in node.stores() {
-            let delivery = EventDelivery::new(store.engine.content.clone(), Arc::clone(receiver));
+            let delivery = EventDelivery::new(store.engine.content.clone(), Arc::clone(&receiver));
             let stop = tasks.stop();
             tasks.spawn("send-events", async move {
                 stop.run_until_cancelled(delivery.run()).await;
@@ -110,15 +110,15 @@ impl Job for LimitEvents {
     const SCOPE: JobScope = JobScope::EveryNode;
 
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
-        let mut waiting =
-            BTreeMap::from_iter(self.node.receivers().iter().map(|receiver| (receiver.kind, 0)));
+        let receivers = self.node.receivers();
+        let mut waiting = BTreeMap::from_iter(receivers.iter().map(|receiver| (receiver.kind, 0)));
         let mut dropped = 0;
         for store in self.node.stores() {
             for (id, limited) in store.engine.content.limit_events(EventLimits::default()).await? {
                 if self.node.replicator().is_some_and(|it| it.note_dropped(id, limited.dropped)) {
                     continue;
                 }
-                let receiver = self.node.receivers().iter().find(|receiver| receiver.id == id);
+                let receiver = receivers.iter().find(|receiver| receiver.id == id);
                 if let Some(receiver) = receiver {
                     *waiting.entry(receiver.kind).or_default() += limited.waiting;
                 }

@@ -59,7 +59,7 @@ impl EventReceiver {
                 tracing::error!(
                     sink = self.place,
                     reason,
-                    "the sink wants no more events, and gets none until the registry restarts: remove it from `extensions.events.sinks`"
+                    "the sink wants no more events, and gets none until the registry restarts or its sinks change: remove it from `extensions.events.sinks`"
                 );
             }
             _ => {}

@@ -93,7 +93,12 @@ async fn serve(
         .unless_signalled(ClusteredNode::open(process, cluster, starting, node, ownership))
         .await;
     let Some(plane) = opened.transpose()? else { return Ok(None) };
-    node.run_jobs(&process.config, &process.tasks, plane.roles(ownership));
+    node.run_jobs(
+        &process.config,
+        process.configurations(),
+        &process.tasks,
+        plane.roles(ownership),
+    );
     let ended = tokio::select! {
         () = process.signal() => Ok(()),
         error = plane.ended() => Err(error),

@@ -66,6 +66,11 @@ impl ForecastCache {
         last()
     }
 
+    /// Forgets the last forecast, because the policies have changed.
+    pub(crate) fn forget(&self) {
+        *self.last.lock() = None;
+    }
+
     async fn renew(&self, node: &StorageNode) {
         match foresee(node).await {
             Ok(forecast) => *self.last.lock() = Some((Instant::now(), forecast)),
@@ -100,7 +105,7 @@ async fn foresee(node: &StorageNode) -> Result<RemovalForecast, BoxError> {
         ..RemovalForecast::default()
     };
     for settings in node.stores().iter().filter_map(|store| store.garbage.as_ref()) {
-        settings.policies.descriptions().cloned().for_each(|policy| forecast.apply(policy));
+        settings.policies().descriptions().cloned().for_each(|policy| forecast.apply(policy));
     }
     let mut gathered = ForecastInProgress { node, forecast, removals: BTreeMap::new() };
     gathered.add_garbage().await?;
@@ -118,10 +123,10 @@ impl ForecastInProgress<'_> {
         let node = self.node;
         for store in node.stores() {
             let Some(settings) = &store.garbage else { continue };
-            self.forecast.is_dry_run &= settings.policies.is_dry_run();
+            self.forecast.is_dry_run &= settings.policies().is_dry_run();
             let plan = store
                 .collector
-                .plan_collection(&settings.policies, &|name| node.owns(name))
+                .plan_collection(&*settings.policies(), &|name| node.owns(name))
                 .await?;
             let Some(GarbageCollectionPlan { removals, has_more }) = plan else {
                 self.forecast.is_whole = false;
@@ -150,7 +155,7 @@ impl ForecastInProgress<'_> {
         for name in self.node.repositories().await? {
             let store = self.node.store_of(&name);
             let Some(settings) = &store.garbage else { continue };
-            let rules = &settings.policies;
+            let rules = &*settings.policies();
             let mut policy = rules.description_for(&name).cloned().unwrap_or_default();
             policy.matching = 1;
             if !(rules.limits_tags(&name) || rules.limits_untagged(&name)) {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zot_config::storage::{StoreConfig, TimeWindow};
+use zot_config::storage::{RetentionConfig, StoreConfig, TimeWindow};
 use zot_oci::RepositoryName;
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, RetentionRules};
@@ -39,7 +39,9 @@ pub(crate) struct GarbageSettings {
     window: Option<TimeWindow>,
     /// The beginning of the last run that did not fail.
     last: Mutex<Option<Instant>>,
-    pub(crate) policies: RetentionPolicies,
+    policies: Mutex<Arc<RetentionPolicies>>,
+    /// The section that they were made from.
+    retention: Mutex<RetentionConfig>,
     pub(crate) clock: ClockWatch,
 }
 
@@ -53,9 +55,25 @@ impl GarbageSettings {
             interval: if store.gc_interval.is_zero() { NEVER } else { store.gc_interval },
             window: store.gc_time_window,
             last: Mutex::default(),
-            policies: RetentionPolicies::of(store)?,
+            policies: Mutex::new(Arc::new(RetentionPolicies::of(store)?)),
+            retention: Mutex::new(store.retention.clone()),
             clock: ClockWatch::default(),
         }))
+    }
+
+    /// The current retention policies.
+    pub(crate) fn policies(&self) -> Arc<RetentionPolicies> {
+        Arc::clone(&self.policies.lock())
+    }
+
+    /// Applies the retention policies of a section from the next run on, if they have changed.
+    pub(crate) fn replace_policies(&self, store: &StoreConfig) -> Result<(), BoxError> {
+        let mut retention = self.retention.lock();
+        if *retention != store.retention {
+            *self.policies.lock() = Arc::new(RetentionPolicies::of(store)?);
+            retention.clone_from(&store.retention);
+        }
+        Ok(())
     }
 
     /// The pause after a run; with a window, after a check of the clock.
@@ -91,25 +109,23 @@ impl GarbageSettings {
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
         on_progress: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
     ) -> zot_storage::Result<RetentionResult> {
-        let retained = collector.retain(&self.policies, owns).await;
-        if self.policies.is_dry_run() {
+        let policies = self.policies();
+        let retained = collector.retain(&*policies, owns).await;
+        if policies.is_dry_run() {
             return retained;
         }
         // If a policy cannot be applied, what clients deleted still goes.
-        let collected = collector.collect(&self.policies, owns, on_progress).await?;
+        let collected = collector.collect(&*policies, owns, on_progress).await?;
         let mut retained = retained?;
         retained.collected += collected;
         Ok(retained)
     }
 }
 
-/// Starts the jobs of every store that collects garbage, and upgrades those that only have quotas.
+/// Starts the jobs of every store that collects garbage.
 pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
     let mut poll_every = None;
     for (index, store) in node.stores().iter().enumerate() {
-        if store.engine.content.has_quotas() {
-            poll_every = poll_every.or(Some(SWEEP_POLL_EVERY));
-        }
         let Some(settings) = &store.garbage else { continue };
         poll_every = Some(settings.interval.min(poll_every.unwrap_or(SWEEP_POLL_EVERY)));
         scheduler.start(
@@ -118,11 +134,22 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
         );
     }
     if let Some(period) = poll_every {
-        // At once, because nothing is collected or counted before an upgraded store was swept.
-        scheduler
-            .start(SweepStores { node: Arc::clone(node) }, JobTiming { period, run_max: RUN_MAX })
-            .now();
+        start_sweeping(node, scheduler, period);
     }
+}
+
+/// Upgrades stores that have quotas, unless the jobs of garbage collection do that.
+pub(crate) fn start_upgrading(node: &Arc<StorageNode>, scheduler: &Scheduler) {
+    if node.stores().iter().all(|store| store.garbage.is_none()) {
+        start_sweeping(node, scheduler, SWEEP_POLL_EVERY);
+    }
+}
+
+fn start_sweeping(node: &Arc<StorageNode>, scheduler: &Scheduler, period: Duration) {
+    // At once, because nothing is collected or counted before an upgraded store was swept.
+    scheduler
+        .start(SweepStores { node: Arc::clone(node) }, JobTiming { period, run_max: RUN_MAX })
+        .now();
 }
 
 /// When the next run begins, in milliseconds since the Unix epoch; zero if that is not known.

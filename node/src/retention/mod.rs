@@ -35,7 +35,7 @@ use crate::activity::unix_ms;
 use clock::ClockWatch;
 use description::described;
 pub(crate) use forecast::ForecastCache;
-pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start};
+pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start, start_upgrading};
 use rules::KeepRules;
 
 /// The policies of a store. The first one that matches a repository decides.

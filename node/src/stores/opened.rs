@@ -47,7 +47,7 @@ impl OpenedStore {
 
     /// Whether the store collects garbage, and does more than to log what retention would remove.
     pub(crate) fn removes_garbage(&self) -> bool {
-        self.garbage.as_ref().is_some_and(|settings| !settings.policies.is_dry_run())
+        self.garbage.as_ref().is_some_and(|settings| !settings.policies().is_dry_run())
     }
 
     /// The place of the store, for people.

@@ -1728,6 +1728,25 @@ pub struct NodeActivity {
     pub is_held_back_cut: bool,
     #[prost(message, repeated, tag = "8")]
     pub replication: ::prost::alloc::vec::Vec<ReplicationActivity>,
+    /// Cached tags that their upstream no longer has, as REPOSITORY:TAG.
+    #[prost(string, repeated, tag = "12")]
+    pub deleted_upstream: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "13")]
+    pub traffic: ::prost::alloc::vec::Vec<CacheTraffic>,
+}
+/// The traffic of an upstream's repositories since the node started.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheTraffic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub upstream_requests: u64,
+    #[prost(uint64, tag = "3")]
+    pub upstream_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub served_requests: u64,
+    #[prost(uint64, tag = "5")]
+    pub served_bytes: u64,
 }
 /// The replication with another site or a target, for the repositories of a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1888,6 +1907,9 @@ pub struct HeldBackTag {
     pub digest: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "4")]
     pub until_unix_ms: ::core::option::Option<u64>,
+    /// Whether the tag moves more often than its cooldown.
+    #[prost(bool, tag = "5")]
+    pub is_frozen: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainRequest {
@@ -3895,6 +3917,9 @@ pub struct StatManifestRequest {
     /// A tag or a digest.
     #[prost(string, tag = "3")]
     pub reference: ::prost::alloc::string::String,
+    /// Whether the client runs the image, so that retention keeps it.
+    #[prost(bool, tag = "9")]
+    pub is_use: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ManifestInfo {

@@ -30,7 +30,7 @@ async fn a_cache_with_a_full_disk_passes_images_through_and_serves_what_it_has()
     for (name, image) in &images {
         there.client().push_image(name, "v1", image).await;
     }
-    let sync = json!({"registries": [{"urls": [there.url()], "onDemand": true}]});
+    let sync = json!({"registries": [{"urls": [there.url()], "onDemand": true, "listUpstreamTags": false}]});
     let here = disk.sandbox().set("/extensions/sync", sync).start().await;
     let client = here.client();
     pull(&client, "cached", &images[0].1).await;

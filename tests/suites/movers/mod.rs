@@ -40,7 +40,7 @@ movers! {
     ];
     target in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/replication/src/push_target/"];
     scheduled_sync in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/copying/"];
-    on_demand_cache in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/images.rs"];
+    on_demand_cache in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/images/storing.rs"];
     export_and_import in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/archive/"];
     // These two work on one store, below everything in which the shapes differ.
     backup_and_restore in [all_in_one: AllInOne] is ["node/storage/src/backup/"];

@@ -8,7 +8,13 @@ use std::{
 };
 
 use tokio::sync::{Notify, watch};
-use zot_config::{Config, ConfigError, LoadedConfig, http::HttpConfig, log::LogConfig};
+use zot_config::{
+    Config, ConfigError, LoadedConfig,
+    extensions::{ExtensionsConfig, SyncConfig},
+    http::HttpConfig,
+    log::LogConfig,
+    storage::{StorageConfig, StoreConfig},
+};
 use zot_runtime::{
     fingerprint::FileSetFingerprint,
     tasks::BackgroundTasks,
@@ -126,8 +132,43 @@ fn taken_up(old: &Config, new: &Config) -> Config {
     Config {
         http: HttpConfig { auth, access_control, realm, ..old.http.clone() },
         log,
+        storage: storage_taken_up(&old.storage, &new.storage),
+        extensions: ExtensionsConfig {
+            sync: sync_taken_up(old.extensions.sync.as_ref(), new.extensions.sync.clone()),
+            events: new.extensions.events.clone(),
+            ..old.extensions.clone()
+        },
         ..old.clone()
     }
+}
+
+/// The old stores with their new retention policies and quotas. Those of a store that has moved are
+/// meant for other content, and wait for the restart too.
+fn storage_taken_up(old: &StorageConfig, new: &StorageConfig) -> StorageConfig {
+    let take_up = |store: &mut StoreConfig, new: &StoreConfig| {
+        if store.place() == new.place() {
+            // Without `gc`, the new policies are meant to have no effect.
+            if new.gc || !store.gc {
+                store.retention = new.retention.clone();
+            }
+            (store.quotas, store.max_repo_bytes) = (new.quotas.clone(), new.max_repo_bytes);
+        }
+    };
+    let mut storage = old.clone();
+    take_up(&mut storage.default, &new.default);
+    for (route, store) in &mut storage.sub_paths {
+        new.sub_paths.get(route).into_iter().for_each(|new| take_up(store, new));
+    }
+    storage
+}
+
+/// The new upstreams. A download directory that is in use stays: it may have the control socket.
+fn sync_taken_up(old: Option<&SyncConfig>, new: Option<SyncConfig>) -> Option<SyncConfig> {
+    let mut new = new?;
+    if let Some(old) = old.filter(|old| old.enable) {
+        new.download_dir.clone_from(&old.download_dir);
+    }
+    Some(new)
 }
 
 /// The paths of the changed settings that apply after a restart: those that were not taken up.
@@ -161,6 +202,22 @@ mod tests {
             (taken.http.port, taken.http.realm.as_str(), &taken.storage),
             (1, "here", &old.storage)
         );
+    }
+
+    #[test]
+    fn upstreams_retention_quotas_and_webhooks_need_no_restart() {
+        let with = |root: &str| {
+            config(&format!(
+                r#"{{"storage": {{"rootDirectory": "{root}", "maxRepoBytes": "1GB", "retention": {{"delay": "2h"}},
+                        "quotas": [{{"repositories": ["a/**"], "size": "1GB"}}]}},
+                    "extensions": {{"sync": {{"cacheSize": "1GB", "registries": [{{"hosts": ["quay.io"], "onDemand": true}}]}},
+                        "events": {{"sinks": [{{"type": "http", "address": "http://hook.example"}}]}}}}}}"#
+            ))
+        };
+        let old = config(r#"{"storage": {"rootDirectory": "/a"}}"#);
+        assert_eq!(taken_up(&old, &with("/a")), with("/a"));
+        assert_eq!(taken_up(&with("/a"), &old), old);
+        assert_eq!(taken_up(&old, &with("/b")).storage, old.storage, "it is another store");
     }
 
     #[test]

@@ -22,6 +22,7 @@ impl Manifests for RemoteRegistry {
             context: Some(cx.into()),
             repository: repository.to_string(),
             reference: reference.to_string(),
+            is_use: cx.is_use,
         };
         let call = async |request| self.manifests().stat_manifest(request).await;
         Ok(self.often(message, Question::StatManifest, call).await?.try_into()?)

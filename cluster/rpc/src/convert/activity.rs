@@ -1,8 +1,8 @@
 //! A node's background work, on the wire.
 
 use zot_cluster::{
-    AppliedPolicy, AuditedChange, BackgroundActivity, HeldBackTag, JobRun, LimitedSpace,
-    RemovalForecast, ReplicationActivity, RepositoryRemovals, UpstreamActivity,
+    AppliedPolicy, AuditedChange, BackgroundActivity, CacheTraffic, HeldBackTag, JobRun,
+    LimitedSpace, RemovalForecast, ReplicationActivity, RepositoryRemovals, UpstreamActivity,
 };
 use zot_proto::v1;
 
@@ -94,8 +94,9 @@ macro_rules! same_fields {
 same_fields! {
     AppliedPolicy is AppliedPolicy { repositories, rules, matching, kept, removed }
     AuditedChange is AuditedChange { time, request, user, action, object, status }
-    BackgroundActivity is NodeActivity { is_held_back_cut; jobs, forecast, upstreams, held_back, spaces, changes, replication }
-    HeldBackTag is HeldBackTag { repository, tag, digest, until_unix_ms }
+    BackgroundActivity is NodeActivity { is_held_back_cut, deleted_upstream; jobs, forecast, upstreams, held_back, traffic, spaces, changes, replication }
+    CacheTraffic is CacheTraffic { name, upstream_requests, upstream_bytes, served_requests, served_bytes }
+    HeldBackTag is HeldBackTag { repository, tag, digest, until_unix_ms, is_frozen }
     JobRun is JobRun { name, is_running, ended_unix_ms, took_ms, result, has_failed, failing_since_unix_ms, next_unix_ms }
     LimitedSpace is LimitedSpace { name, is_quota, used, limit }
     ReplicationActivity is ReplicationActivity { name, direction, waiting, waiting_since_unix_ms, compared_unix_ms, conflicts, last_conflict, failure }

@@ -19,7 +19,8 @@ impl ManifestService for GrpcRegistry {
         let asked = request.into_inner();
         let (repository, reference) =
             (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
-        let cx = required("context", asked.context)?;
+        let cx: CallContext = required("context", asked.context)?;
+        let cx = CallContext { is_use: asked.is_use, ..cx };
         let info = self
             .registry
             .stat_manifest(&cx, &repository, &reference)

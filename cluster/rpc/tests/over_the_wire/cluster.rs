@@ -119,6 +119,8 @@ fn activity() -> BackgroundActivity {
         upstreams: vec![upstream],
         held_back: vec![HeldBackTag { until_unix_ms: Some(12), ..HeldBackTag::default() }],
         is_held_back_cut: true,
+        deleted_upstream: vec!["app:v1".to_owned()],
+        traffic: vec![zot_cluster::CacheTraffic { served_bytes: 20, ..Default::default() }],
         spaces: vec![space],
         changes: Vec::new(),
         replication: vec![zot_cluster::ReplicationActivity {

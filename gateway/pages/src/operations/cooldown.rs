@@ -27,13 +27,16 @@ pub(super) fn held_back(overview: &StorageOverview, now_unix_ms: i64, may_accept
 }
 
 fn row(held: &HeldBackTag, now_unix_ms: i64, may_accept: bool) -> Markup {
-    let HeldBackTag { repository, tag, digest, until_unix_ms } = held;
+    let HeldBackTag { repository, tag, digest, until_unix_ms, is_frozen } = held;
     let name = format!("{repository}:{tag}");
     html! {
         tr {
             td.name { (name) }
             td { code title=(digest) { (digest.get(..DIGEST_SHOWN).unwrap_or(digest)) } }
-            td { @match until_unix_ms { Some(until) => (time_left(*until, now_unix_ms)), None => "when accepted" } }
+            td {
+                @match until_unix_ms { Some(until) => (time_left(*until, now_unix_ms)), None => "when accepted" }
+                @if *is_frozen { " " span.error { "frozen: the tag moves more often than its cooldown" } }
+            }
             td { @if may_accept { button data-accept={ "/v2/" (repository) "/_zot/accepted/" (digest) } data-name=(name) aria-label={ "Accept the new image of " (name) } hidden { "Accept now" } } }
         }
     }

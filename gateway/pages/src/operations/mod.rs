@@ -1,5 +1,6 @@
 //! The Operations page for administrators: problems, storage usage, and running and scheduled jobs.
 
+mod cache;
 mod changes;
 mod cooldown;
 mod health;
@@ -44,6 +45,8 @@ pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
             (plans::removals(overview.forecast().as_ref(), frame.now_unix_ms))
             (cooldown::held_back(overview, frame.now_unix_ms, *may_change))
             (plans::copies(&overview.upstreams(), frame.now_unix_ms))
+            (cache::savings(&overview.traffic()))
+            (cache::deleted_upstream(&overview.deleted_upstream()))
             @if let Some(changes) = changes { (changes::last_changes(changes, frame.now_unix_ms)) }
         }
         @if let Some(keys) = keys { (trust::trusted_keys(frame, keys, *may_change)) }

@@ -5,10 +5,12 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
-use zot_contract::{ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest, RegistryError};
+use zot_contract::{
+    CallContext, ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest, RegistryError,
+};
 use zot_oci::{Digest, ErrorCode, ManifestReference, MediaType, RepositoryName, Tag, media_types};
 
-use super::pulls;
+use super::{pulls, runtimes};
 use crate::http::{
     context::HandlerContext,
     error::HttpRefusal,
@@ -33,7 +35,7 @@ pub(crate) async fn get(
     reference: &ManifestReference,
 ) -> Result<Response, HttpRefusal> {
     if call.headers().contains_key(header::IF_NONE_MATCH) {
-        let info = call.registry.stat_manifest(call.cx, repository, reference).await?;
+        let info = stat(call, repository, reference).await?;
         if condition::is_known(call.headers(), &info.digest) {
             return Ok(not_modified(&info.digest));
         }
@@ -48,13 +50,23 @@ pub(crate) async fn head(
     repository: &RepositoryName,
     reference: &ManifestReference,
 ) -> Result<Response, HttpRefusal> {
-    let info = call.registry.stat_manifest(call.cx, repository, reference).await?;
+    let info = stat(call, repository, reference).await?;
     if condition::is_known(call.headers(), &info.digest) {
         return Ok(not_modified(&info.digest));
     }
     let mut response = described(&info, Bytes::new());
     response.headers_mut().insert(header::CONTENT_LENGTH, info.size.into());
     Ok(response)
+}
+
+/// Returns the properties of a manifest, and marks it as used if a container runtime asks.
+async fn stat(
+    call: &HandlerContext<'_>,
+    repository: &RepositoryName,
+    reference: &ManifestReference,
+) -> Result<ManifestInfo, RegistryError> {
+    let cx = CallContext { is_use: runtimes::is_use(call.headers()), ..call.cx.clone() };
+    call.registry.stat_manifest(&cx, repository, reference).await
 }
 
 fn described(info: &ManifestInfo, bytes: Bytes) -> Response {

@@ -8,6 +8,7 @@ mod paging;
 mod parts;
 pub(super) mod pulls;
 pub(super) mod referrers;
+mod runtimes;
 pub(super) mod sites;
 pub(super) mod tags;
 pub(super) mod uploads;

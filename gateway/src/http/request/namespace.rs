@@ -30,12 +30,12 @@ pub(crate) fn resolve(
     let in_header = || head.headers.get(OCI_NAMESPACE)?.to_str().ok();
     let registry = namespaces.known(query.all("ns").next().or_else(in_header)?)?;
     if let Some(here) = namespaces
-        .here(registry, repository.as_str())
+        .here(&registry, repository.as_str())
         .and_then(|here| here.parse::<RepositoryName>().ok())
     {
         *repository = here;
     }
-    Some(registry.to_owned())
+    Some(registry)
 }
 
 #[cfg(test)]

@@ -7,17 +7,23 @@
 //!
 //! A copy that clients get while a newer image waits (`cooldown`) counts, but is not evicted.
 //!
+//! Copies without a tag count too, as long as their last use keeps them (`content/untagged_copies.rs`).
+//!
 //! An evicted image is treated like one that a client deletes: [garbage collection](super::collect)
 //! removes its content after `gcDelay`. Until then the copies may take more space.
 
 use std::collections::{HashMap, HashSet};
 
 use zot_macros::boxed;
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::{Digest, ManifestReference, RepositoryName};
 
-use super::retention::{TagDecision, tag_pulled_at};
+use super::{
+    AUDITED,
+    retention::{TagDecision, tag_pulled_at},
+};
 use crate::{
     GarbageCollector, Result,
+    engine::PullStatistics,
     metadata::{
         RowKey, RowRange,
         rows::{ImageOrigin, ManifestRow, TagRow},
@@ -35,10 +41,12 @@ const FREE_PERCENT: u64 = 10;
 /// The user in the history of a tag that was removed.
 const REMOVED_BY: &str = "extensions.sync.cacheSize";
 
+const REASON: &str = "the cache is full";
+
 /// The removed copies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TrimmedCopies {
-    /// Removed tags.
+    /// Removed tags, and evicted images that had none.
     pub tags: usize,
     /// The bytes that only they needed.
     pub bytes: u64,
@@ -50,15 +58,15 @@ struct ImageInventory {
     /// The number of each blob in the lists below.
     numbers: HashMap<Digest, usize>,
     sizes: Vec<u64>,
-    /// How many copied tags need each blob.
+    /// How many copied images need each blob.
     needed: Vec<u32>,
     /// Whether an image that was not copied needs each blob.
     is_pinned: Vec<bool>,
-    copies: Vec<CopiedTag>,
+    copies: Vec<CopiedImage>,
 }
 
 #[derive(Debug)]
-struct CopiedTag {
+struct CopiedImage {
     decision: TagDecision,
     last_used_unix_ms: u64,
     blobs: Vec<usize>,
@@ -76,6 +84,8 @@ struct ManifestDependencies {
     children: Vec<Digest>,
     /// Whether it may belong to the image that its tag names.
     is_attachment: bool,
+    /// Whether it comes from an upstream.
+    is_copied: bool,
 }
 
 impl GarbageCollector {
@@ -86,11 +96,10 @@ impl GarbageCollector {
     /// [sweep](Self::sweep) has completed a store of an older release.
     #[boxed]
     pub async fn trim_copies(&self) -> Result<TrimmedCopies> {
-        let Some((counter, limit)) = self.content.copies.as_ref().and_then(|copies| copies.only())
-        else {
+        let Some(copies) = self.content.copies.load_full() else {
             return Ok(TrimmedCopies::default());
         };
-        let Some(copies) = &self.content.copies else { return Ok(TrimmedCopies::default()) };
+        let Some((counter, limit)) = copies.only() else { return Ok(TrimmedCopies::default()) };
         let is_within = copies
             .used(counter, self.content.metadata.as_ref())
             .await
@@ -99,16 +108,29 @@ impl GarbageCollector {
             return Ok(TrimmedCopies::default());
         }
         let before = counter.stored(self.content.metadata.as_ref()).await?.0;
+        // If this fails, the order lacks the last seconds.
+        self.pulls.save(self.content.metadata.as_ref()).await.ok();
         let (used, oldest) = self.inventory().await?.oldest(limit);
         let mut trimmed = TrimmedCopies::default();
         for (repository, decisions, bytes) in oldest {
-            let removed = self.remove_tags(REMOVED_BY, &repository, &decisions).await?;
+            let removed = self.evict(&repository, &decisions).await?;
             trimmed.tags += removed;
             // One that was pulled meanwhile stays. The next count finds that.
             trimmed.bytes += if removed == decisions.len() { bytes } else { 0 };
         }
         self.content.correct(counter, before, used - trimmed.bytes).await?;
         Ok(trimmed)
+    }
+
+    /// Evicts images of a repository. Returns how many.
+    async fn evict(&self, name: &RepositoryName, decisions: &[TagDecision]) -> Result<usize> {
+        let (tags, untagged): (Vec<_>, Vec<_>) =
+            decisions.iter().cloned().partition(|decision| decision.tag.is_some());
+        for TagDecision { digest, pulled_unix_ms, .. } in &untagged {
+            self.content.evict_copy(name, digest, pulled_unix_ms.unwrap_or_default()).await?;
+            tracing::info!(target: AUDITED, module = "retention", repository = %name, %digest, decision = "delete", reason = REASON, "evicted a cached image without a tag");
+        }
+        Ok(untagged.len() + self.remove_tags(REMOVED_BY, name, &tags).await?)
     }
 
     async fn inventory(&self) -> Result<ImageInventory> {
@@ -154,7 +176,7 @@ impl GarbageCollector {
                     all.iter().chain([&digest]).filter_map(|digest| pulls.get(&(*digest).into()));
                 let pulled = pulled
                     .chain(pulls.get(&tag.clone().into()))
-                    .map(|pulls| pulls.last_unix_ms)
+                    .filter_map(PullStatistics::last_use)
                     .max();
                 tags.push((tag, digest, tagged, pulled, all, blobs));
             }
@@ -169,6 +191,7 @@ impl GarbageCollector {
                 all.iter().map(|digest| (*digest, tagged.stored_unix_ms().max(pulled.unwrap_or(0))))
             })
             .collect();
+        inventory.add_untagged(name, &manifests, &pulls, &used);
         let former = self.content.former_tags(name).await?;
         for (tag, digest, tagged, _, _, blobs) in tags {
             let blobs: Vec<usize> =
@@ -194,12 +217,12 @@ impl GarbageCollector {
                 tag: Some(tag),
                 digest,
                 keeps: false,
-                reason: "the cache is full".to_owned(),
+                reason: REASON.to_owned(),
                 pushed_unix_ms: tagged.pushed_unix_ms,
                 pulled_unix_ms,
                 is_attached: subject.is_some(),
             };
-            inventory.add(CopiedTag { decision, last_used_unix_ms, blobs });
+            inventory.add(CopiedImage { decision, last_used_unix_ms, blobs });
         }
         Ok(())
     }
@@ -224,10 +247,10 @@ impl GarbageCollector {
                 };
                 let blobs = parsed.blobs.iter().map(|blob| (blob.digest, blob.size)).collect();
                 let children = parsed.children.iter().map(|child| child.digest).collect();
-                manifests.insert(
-                    digest,
-                    ManifestDependencies { blobs, children, is_attachment: parsed.is_attachment() },
-                );
+                let is_attachment = parsed.is_attachment();
+                let is_copied = row.provenance() == ImageOrigin::Copied;
+                let needs = ManifestDependencies { blobs, children, is_attachment, is_copied };
+                manifests.insert(digest, needs);
             }
             if !is_full {
                 return Ok(manifests);
@@ -269,9 +292,44 @@ impl ImageInventory {
         blobs.iter().for_each(|blob| self.needed[*blob] += 1);
     }
 
-    fn add(&mut self, tag: CopiedTag) {
-        self.hold(&tag.blobs);
-        self.copies.push(tag);
+    fn add(&mut self, image: CopiedImage) {
+        self.hold(&image.blobs);
+        self.copies.push(image);
+    }
+
+    /// Adds the copies that their last use keeps, and that belong to no `tagged` image. An index
+    /// stands for its platforms.
+    fn add_untagged(
+        &mut self,
+        name: &RepositoryName,
+        manifests: &Manifests,
+        pulls: &HashMap<ManifestReference, PullStatistics>,
+        tagged: &HashMap<Digest, u64>,
+    ) {
+        let last_use = |digest: &Digest| pulls.get(&(*digest).into())?.last_use_since_release();
+        let kept = || {
+            manifests.iter().filter(|&(digest, needs)| {
+                needs.is_copied && !tagged.contains_key(digest) && last_use(digest).is_some()
+            })
+        };
+        let listed: HashSet<&Digest> = kept().flat_map(|(_, needs)| &needs.children).collect();
+        for (digest, _) in kept().filter(|&(digest, _)| !listed.contains(digest)) {
+            let (all, blobs) = reached(manifests, *digest);
+            let pulled_unix_ms = all.iter().filter_map(last_use).max();
+            let decision = TagDecision {
+                repository: name.clone(),
+                tag: None,
+                digest: *digest,
+                keeps: false,
+                reason: REASON.to_owned(),
+                pushed_unix_ms: 0,
+                pulled_unix_ms,
+                is_attached: false,
+            };
+            let blobs = blobs.into_iter().map(|(blob, size)| self.number(blob, size)).collect();
+            let last_used_unix_ms = pulled_unix_ms.unwrap_or_default();
+            self.add(CopiedImage { decision, last_used_unix_ms, blobs });
+        }
     }
 
     /// Returns the bytes that copies use, and those that have to go: by repository, with the bytes
@@ -286,7 +344,7 @@ impl ImageInventory {
         let target = if used > limit { limit - limit / 100 * FREE_PERCENT } else { u64::MAX };
         self.copies.sort_by_key(|copy| copy.last_used_unix_ms);
         let mut oldest: Vec<(RepositoryName, Vec<TagDecision>, u64)> = Vec::new();
-        for CopiedTag { decision, blobs, .. } in self.copies {
+        for CopiedImage { decision, blobs, .. } in self.copies {
             if left <= target {
                 break;
             }

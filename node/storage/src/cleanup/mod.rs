@@ -4,7 +4,7 @@
 //! | file | removes |
 //! |---|---|
 //! | `retention/` | tags and untagged manifests that the policy of a repository does not keep |
-//! | `copies.rs` | tags that were copied from upstreams, if their images take too much space |
+//! | `copies.rs` | images that were copied from upstreams, if they take too much space |
 //! | `collect/` | content that no tag needs any more: garbage collection |
 //! | `sweep.rs` | nothing itself: finds content that garbage collection has missed |
 //! | `files.rs` | files of a local store that no row refers to |
@@ -35,7 +35,10 @@ mod retention;
 mod round;
 mod sweep;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use crate::{ContentStore, Engine, engine::PullCounts};
 
@@ -66,7 +69,9 @@ pub struct GarbageCollector {
     /// The pulls that this process has counted. They may keep an image that looks unused.
     pulls: Arc<PullCounts>,
     /// Whether copies of upstream images must not restore what clients deleted.
-    remembers_deletions: bool,
+    remembers_deletions: Arc<AtomicBool>,
+    /// Whether use keeps cached images that have no tag. It does not in a plan of their removal.
+    keeps_used_copies: bool,
     /// Whether images are scanned for vulnerabilities.
     are_scanned: bool,
 }
@@ -78,7 +83,8 @@ impl Engine {
         GarbageCollector {
             content: self.content.clone(),
             pulls: Arc::clone(&self.pulls),
-            remembers_deletions: false,
+            remembers_deletions: Arc::default(),
+            keeps_used_copies: true,
             are_scanned: false,
         }
     }
@@ -88,7 +94,12 @@ impl GarbageCollector {
     /// Remembers what clients deleted after its images are gone: see [`ContentStore::was_deleted`].
     #[must_use]
     pub fn with_deletions(self, remembers_deletions: bool) -> Self {
-        Self { remembers_deletions, ..self }
+        Self { remembers_deletions: Arc::new(remembers_deletions.into()), ..self }
+    }
+
+    /// Changes what [`Self::with_deletions`] has set, in all handles.
+    pub fn remember_deletions(&self, remembers_deletions: bool) {
+        self.remembers_deletions.store(remembers_deletions, Ordering::Relaxed);
     }
 
     /// Forgets the vulnerabilities of images that it removes.

@@ -5,6 +5,7 @@
 //! | `manifests.rs`, `links.rs` | the rows of manifests, tags and blobs |
 //! | `references.rs` | which manifests need some content |
 //! | `untagged.rs` | the manifests that no tag points to |
+//! | `untagged_copies.rs` | how long cached images stay without a tag |
 //! | `deletions.rs` | what clients deleted, after its rows are gone |
 //! | `image_layouts.rs` | the image layouts that show the same content to other tools |
 //! | `places.rs`, `names.rs` | what keeps pushes and removals of the same bytes apart |
@@ -19,12 +20,15 @@ mod places;
 mod probe;
 mod references;
 mod untagged;
+mod untagged_copies;
 
 use std::{
-    sync::{Arc, atomic::AtomicBool, atomic::Ordering},
+    sync::{Arc, OnceLock, atomic::AtomicBool, atomic::Ordering},
     time::Duration,
 };
 
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::{
@@ -37,7 +41,7 @@ use crate::{
         rows::{ProgressRow, SchemaRow},
     },
     projection::Projector,
-    quota::QuotaCounters,
+    quota::{OpenUploadLedger, QuotaCounters},
     replication::{ChangeSource, OwnSite},
     writers::WriterGuard,
 };
@@ -46,6 +50,7 @@ pub(crate) use deletions::DeletionId;
 use names::NameLocks;
 pub(crate) use places::{too_late, uncondemned};
 pub(crate) use references::{references, referring_manifest};
+pub(crate) use untagged_copies::CopyLifetime;
 
 /// The rows, bytes and image layouts of repositories, and what keeps their concurrent writers
 /// apart.
@@ -71,11 +76,13 @@ pub struct ContentStore {
     is_indexed: Arc<AtomicBool>,
     pub(crate) wall: WallClock,
     /// The space that groups of repositories may use; any without it.
-    pub(crate) quotas: Option<Arc<QuotaCounters>>,
+    pub(crate) quotas: Arc<ArcSwapOption<QuotaCounters>>,
+    /// The bytes that open uploads hold; set with the first quota. It outlasts changes of quotas.
+    pub(crate) open_uploads: Arc<OnceLock<Mutex<OpenUploadLedger>>>,
     /// The space that copies of upstream images may use; any without it.
-    pub(crate) copies: Option<Arc<QuotaCounters>>,
+    pub(crate) copies: Arc<ArcSwapOption<QuotaCounters>>,
     /// The receivers of events; none without it.
-    pub(crate) events: Option<Arc<EventSinks>>,
+    pub(crate) events: Arc<ArcSwapOption<EventSinks>>,
     /// This registry as one of several sites; changes get no stamps without it.
     pub(crate) site: Option<Arc<OwnSite>>,
     /// The source of the changes that this handle makes.
@@ -99,9 +106,10 @@ impl ContentStore {
             names: Arc::default(),
             is_indexed: Arc::default(),
             wall: WallClock::default(),
-            quotas: None,
-            copies: None,
-            events: None,
+            quotas: Arc::default(),
+            open_uploads: Arc::default(),
+            copies: Arc::default(),
+            events: Arc::default(),
             site: None,
             source: ChangeSource::Here,
             writer_guard: None,
@@ -167,7 +175,7 @@ impl ContentStore {
         if let Some(projector) = &self.projector {
             projector.wake();
         }
-        if let Some(events) = &self.events {
+        if let Some(events) = &*self.events.load() {
             events.wake();
         }
         if let Some(site) = &self.site {

@@ -23,7 +23,6 @@ use crate::{
     ContentStore, Result, WallClock,
     blobs::{BlobStore, MemoryBlobs},
     error::chain,
-    events::EventSinks,
     metadata::{ChangeWatchers, MemoryMetadata, MetadataStore},
     projection::Projector,
     quota::{QuotaCounters, RepositoryLimit},
@@ -122,7 +121,8 @@ impl Engine {
     /// Limits the space that groups of repositories use.
     #[must_use]
     pub fn with_quotas(mut self, quotas: Option<QuotaCounters>) -> Self {
-        self.content.quotas = quotas.map(Arc::new);
+        (self.content.quotas, self.content.open_uploads) = Default::default();
+        self.content.swap_quotas(quotas);
         self
     }
 
@@ -130,7 +130,8 @@ impl Engine {
     /// [`GarbageCollector::trim_copies`](crate::GarbageCollector::trim_copies).
     #[must_use]
     pub fn with_size_of_copies(mut self, size: Option<u64>) -> Self {
-        self.content.copies = size.map(QuotaCounters::of_copies).map(Arc::new);
+        self.content.copies = Arc::default();
+        self.content.swap_size_of_copies(size);
         self
     }
 
@@ -144,7 +145,8 @@ impl Engine {
     /// [`ContentStore::waiting_events`].
     #[must_use]
     pub fn with_events(mut self, sinks: Vec<u64>) -> Self {
-        self.content.events = (!sinks.is_empty()).then(|| Arc::new(EventSinks::new(sinks)));
+        self.content.events = Arc::default();
+        self.content.replace_event_sinks(sinks);
         self
     }
 

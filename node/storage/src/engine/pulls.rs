@@ -1,6 +1,7 @@
 //! Pull statistics: how often and when each tag and manifest was pulled.
 //!
-//! A `GET` of a manifest is a pull; a `HEAD` is not. Requests count in memory and wait for nothing.
+//! A `GET` of a manifest is a pull. A `HEAD` is not, but one by a container runtime is a *use*, which
+//! keeps the image as a pull does. Requests count in memory and wait for nothing.
 //! Every few seconds, a task adds the counts to rows, and a crash loses those since then. Several
 //! members may count pulls of one image: each adds to the row that it read, and starts over if the
 //! row has changed.
@@ -19,7 +20,7 @@ use prost::Message;
 use tokio::time::{Instant, sleep};
 use zot_contract::{CallSubject, StoredManifest};
 use zot_macros::boxed;
-use zot_oci::{Manifest, ManifestReference, RepositoryName, Tag};
+use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
 use super::Engine;
 use crate::{
@@ -60,10 +61,26 @@ pub struct PullStatistics {
     pub last_unix_ms: u64,
     /// The user who made it, if it had one.
     pub last_by: Option<Arc<str>>,
+    /// The last use that was no pull; zero if there was none.
+    pub used_unix_ms: u64,
+    /// Uses up to this time do not keep a cached image without a tag.
+    pub released_unix_ms: u64,
 }
 
 impl PullStatistics {
+    /// The last pull or other use, in milliseconds since the Unix epoch.
+    pub(crate) fn last_use(&self) -> Option<u64> {
+        Some(self.last_unix_ms.max(self.used_unix_ms)).filter(|last| *last > 0)
+    }
+
+    /// The same, unless the image was released since.
+    pub(crate) fn last_use_since_release(&self) -> Option<u64> {
+        self.last_use().filter(|last| *last > self.released_unix_ms)
+    }
+
     fn add(&mut self, other: Self) {
+        self.used_unix_ms = self.used_unix_ms.max(other.used_unix_ms);
+        self.released_unix_ms = self.released_unix_ms.max(other.released_unix_ms);
         self.count = self.count.saturating_add(other.count);
         if other.last_unix_ms >= self.last_unix_ms {
             (self.last_unix_ms, self.last_by) = (other.last_unix_ms, other.last_by);
@@ -72,14 +89,16 @@ impl PullStatistics {
 
     fn row(self) -> Vec<u8> {
         let last_by = self.last_by.as_deref().unwrap_or_default().to_owned();
-        PullsRow { count: self.count, last_unix_ms: self.last_unix_ms, last_by }.encode_to_vec()
+        let Self { count, last_unix_ms, used_unix_ms, released_unix_ms, .. } = self;
+        PullsRow { count, last_unix_ms, last_by, used_unix_ms, released_unix_ms }.encode_to_vec()
     }
 }
 
 impl From<PullsRow> for PullStatistics {
-    fn from(PullsRow { count, last_unix_ms, last_by }: PullsRow) -> Self {
+    fn from(row: PullsRow) -> Self {
+        let PullsRow { count, last_unix_ms, last_by, used_unix_ms, released_unix_ms } = row;
         let last_by = Some(last_by).filter(|name| !name.is_empty()).map(Arc::from);
-        Self { count, last_unix_ms, last_by }
+        Self { count, last_unix_ms, last_by, used_unix_ms, released_unix_ms }
     }
 }
 
@@ -180,8 +199,22 @@ impl Engine {
             CallSubject::Anonymous => None,
             CallSubject::User(name) => Some(Arc::clone(name)),
         };
-        let pull = PullStatistics { count: 1, last_unix_ms: self.content.wall.unix_ms(), last_by };
+        let last_unix_ms = self.content.wall.unix_ms();
+        let pull = PullStatistics { count: 1, last_unix_ms, last_by, ..PullStatistics::default() };
         self.pulls.count(first, pulled.map(|reference| (repository.clone(), reference)), &pull);
+    }
+
+    /// Notes a use of a manifest that is no pull. The last use of a tag includes that of its
+    /// manifest.
+    pub(super) fn note_use(&self, repository: &RepositoryName, digest: &Digest) {
+        let used_unix_ms = self.content.wall.unix_ms();
+        let first = digest.value().first().copied().map_or(0, usize::from);
+        let used = std::iter::once((repository.clone(), (*digest).into()));
+        self.pulls.count(
+            first,
+            used,
+            &PullStatistics { used_unix_ms, ..PullStatistics::default() },
+        );
     }
 
     /// Writes pull statistics every few seconds, until the future is dropped.
@@ -241,7 +274,7 @@ impl ContentStore {
         }
     }
 
-    /// Returns when any of these tags and manifests was pulled last, as far as that is in rows.
+    /// Returns when any of these tags and manifests was used last, as far as that is in rows.
     pub(crate) async fn last_pull(
         &self,
         repository: &RepositoryName,
@@ -254,9 +287,36 @@ impl ContentStore {
         let mut last = None;
         for (key, row) in keys.iter().zip(self.metadata.get_many(&keys).await?) {
             let pulls = row.map(|row| row.read::<PullsRow>(key)).transpose()?;
-            last = last.max(pulls.map(|pulls| pulls.last_unix_ms));
+            last = last.max(pulls.and_then(|pulls| PullStatistics::from(pulls).last_use()));
         }
         Ok(last)
+    }
+
+    /// Returns the last use of a manifest, unless it was released since.
+    pub(crate) async fn last_use_since_release(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<u64>> {
+        let key = RowKey::Pulls(repository.clone(), (*digest).into());
+        let Some(row) = self.metadata.get(&key).await? else { return Ok(None) };
+        Ok(PullStatistics::from(row.read::<PullsRow>(&key)?).last_use_since_release())
+    }
+
+    /// Notes that uses of a manifest up to a time no longer keep it.
+    pub(crate) async fn note_release(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        released_unix_ms: u64,
+    ) -> Result<()> {
+        let released = PullStatistics { released_unix_ms, ..PullStatistics::default() };
+        let change = [((repository.clone(), (*digest).into()), released)];
+        let mut attempts = ConflictRetries::default();
+        while add_pulls(self.metadata.as_ref(), &change).await? == CommitOutcome::Conflict {
+            attempts.again().await?;
+        }
+        Ok(())
     }
 }
 

@@ -25,7 +25,7 @@ impl ContentStore {
     /// Returns a receiver that changes when this process has written events; nothing if it writes
     /// none.
     pub fn new_event_signal(&self) -> Option<watch::Receiver<()>> {
-        self.events.as_ref().map(|sinks| sinks.signal())
+        self.events.load_full().map(|sinks| sinks.signal())
     }
 
     /// Returns some events that wait for a sink, by repository and number, and where to continue;

@@ -1,5 +1,7 @@
 //! Writes events in the transactions of their changes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
@@ -25,13 +27,18 @@ pub(crate) struct NewEvents<'a>(Option<EventWriter<'a>>);
 
 #[derive(Debug)]
 struct EventWriter<'a> {
-    sinks: &'a EventSinks,
+    sinks: Arc<EventSinks>,
     repository: &'a RepositoryName,
     /// The part of the row that all events of the change have in common.
     common: EventRow,
 }
 
 impl ContentStore {
+    /// Writes the events of later changes for the sinks with these identifiers, in all handles.
+    pub fn replace_event_sinks(&self, sinks: Vec<u64>) {
+        self.events.store((!sinks.is_empty()).then(|| Arc::new(EventSinks::new(sinks))));
+    }
+
     /// Begins the events of a change that a call makes in a repository. Costs nothing without
     /// sinks.
     pub(crate) async fn new_events<'a>(
@@ -39,7 +46,7 @@ impl ContentStore {
         cx: &CallContext,
         repository: &'a RepositoryName,
     ) -> Result<NewEvents<'a>> {
-        let Some(sinks) = self.events.as_deref() else { return Ok(NewEvents(None)) };
+        let Some(sinks) = self.events.load_full() else { return Ok(NewEvents(None)) };
         let unix_ms = self.wall.unix_ms();
         for sink in &sinks.ids {
             let newer =
@@ -75,7 +82,7 @@ impl ContentStore {
         reference: &str,
         digest: &Digest,
     ) -> Result<Vec<RowChange>> {
-        if self.events.is_none() {
+        if self.events.load().is_none() {
             return Ok(Vec::new());
         }
         let media_type = self

@@ -17,9 +17,9 @@ use crate::{
 const RECLAIMED_MAX: usize = 256;
 
 /// One limit that applies to a repository, and the content that counts against it.
-struct QuotaBudget<'a> {
+struct QuotaBudget {
     scope: QuotaScope,
-    name: &'a str,
+    name: String,
     limit: u64,
     used: u64,
 }
@@ -48,14 +48,14 @@ pub(crate) struct QuotaShortage {
     pub(crate) idle: Vec<UploadId>,
 }
 
-impl QuotaBudget<'_> {
+impl QuotaBudget {
     fn fits(&self, bytes: u64) -> bool {
         self.used.saturating_add(bytes) <= self.limit
     }
 
     fn shortage(&self, open: u64, idle: Vec<UploadId>) -> QuotaShortage {
         let used = self.used.saturating_add(open);
-        QuotaShortage { quota: self.name.to_owned(), limit: self.limit, used, idle }
+        QuotaShortage { quota: self.name.clone(), limit: self.limit, used, idle }
     }
 }
 
@@ -110,11 +110,11 @@ impl ContentStore {
                 let grows = bytes > ledger.held_by(upload);
                 // These have left the ledger, and the budgets may have been read without them.
                 let published = ledger.published_bytes().wrapping_sub(published_before);
-                let open = |budget: &QuotaBudget<'_>| {
+                let open = |budget: &QuotaBudget| {
                     let held = ledger.held_besides(&budget.scope, upload);
                     if grows { held.saturating_add(published) } else { 0 }
                 };
-                let is_short = |budget: &QuotaBudget<'_>| {
+                let is_short = |budget: &QuotaBudget| {
                     bytes > 0 && !budget.fits(bytes.saturating_add(open(budget)))
                 };
                 let Some(short) = budgets.iter().position(is_short) else {
@@ -145,12 +145,12 @@ impl ContentStore {
 
     /// Locks the record of what open uploads hold, if any repository may have a quota.
     pub(crate) fn open_upload_ledger(&self) -> Option<MutexGuard<'_, OpenUploadLedger>> {
-        self.quotas.as_ref().map(|quotas| quotas.open_uploads.lock())
+        self.open_uploads.get().map(|ledger| ledger.lock())
     }
 
     /// The scopes in which the content of a repository counts.
     pub(crate) fn quota_scopes(&self, repository: &RepositoryName) -> Vec<QuotaScope> {
-        let Some(quotas) = &self.quotas else { return Vec::new() };
+        let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
         let group = quotas.of(repository).map(|(number, _)| QuotaScope::Group(number));
         let own =
             quotas.repository_sizes.as_ref().map(|_| QuotaScope::Repository(repository.clone()));
@@ -159,17 +159,13 @@ impl ContentStore {
 
     /// The limits for a repository that is to get `wanted` more bytes. A quota that was never
     /// counted limits nothing.
-    async fn budgets<'a>(
-        &'a self,
-        repository: &'a RepositoryName,
-        wanted: u64,
-    ) -> Result<Vec<QuotaBudget<'a>>> {
-        let Some(quotas) = &self.quotas else { return Ok(Vec::new()) };
+    async fn budgets(&self, repository: &RepositoryName, wanted: u64) -> Result<Vec<QuotaBudget>> {
+        let Some(quotas) = self.quotas.load_full() else { return Ok(Vec::new()) };
         let mut budgets = Vec::new();
         if let Some((number, counter)) = quotas.of(repository)
             && let Some(used) = quotas.used(counter, self.metadata.as_ref()).await
         {
-            let (name, limit) = (counter.quota.name.as_str(), counter.quota.limit);
+            let (name, limit) = (counter.quota.name.clone(), counter.quota.limit);
             budgets.push(QuotaBudget { scope: QuotaScope::Group(number), name, limit, used });
         }
         if let Some(sizes) = &quotas.repository_sizes {
@@ -177,7 +173,7 @@ impl ContentStore {
             let scope = QuotaScope::Repository(repository.clone());
             budgets.push(QuotaBudget {
                 scope,
-                name: repository.as_str(),
+                name: repository.to_string(),
                 limit: sizes.limit,
                 used,
             });

@@ -69,7 +69,7 @@ impl ContentStore {
         link: &LinkRow,
         change: SpaceChange,
     ) {
-        let Some(quotas) = &self.quotas else { return };
+        let Some(quotas) = self.quotas.load_full() else { return };
         if let Some(sizes) = &quotas.repository_sizes {
             sizes.change(repository, change);
         }
@@ -99,7 +99,7 @@ impl ContentStore {
         digest: &Digest,
         besides: Option<&RepositoryName>,
     ) -> Result<bool> {
-        let Some(quotas) = &self.quotas else { return Ok(false) };
+        let Some(quotas) = self.quotas.load_full() else { return Ok(false) };
         let mut after = None;
         for _ in 0..PAGES_MAX {
             let page = self.metadata.keys(&RowRange::Holders(*digest, after.take()), PAGE).await?;

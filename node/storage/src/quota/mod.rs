@@ -32,7 +32,7 @@ mod space_change;
 mod usage;
 
 pub(crate) use admission::UploadAdmission;
-pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, QuotaScope};
+pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, OpenUploadLedger, QuotaScope};
 pub use recount::QuotaUsage;
 pub use repositories::RepositoryLimit;
 pub use usage::{QuotaCounters, SpaceQuota};

@@ -107,7 +107,9 @@ impl OpenUploadLedger {
 
     /// The bytes that the other uploads hold in one of an upload's scopes.
     pub(super) fn held_besides(&self, scope: &QuotaScope, upload: UploadId) -> u64 {
-        self.totals.get(scope).map_or(0, |total| total.wrapping_sub(self.held_by(upload)))
+        // An upload from before a change of quotas may hold its bytes in other scopes.
+        let own = self.uploads.get(&upload).filter(|held| held.scopes.contains(scope));
+        self.totals.get(scope).map_or(0, |total| total.wrapping_sub(own.map_or(0, |it| it.bytes)))
     }
 
     /// Whether an upload may be ended to make room.

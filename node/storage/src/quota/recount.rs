@@ -13,7 +13,7 @@ use zot_oci::Digest;
 
 use super::{
     space_change::{GATHERED_FOR, SpaceChange},
-    usage::QuotaCounter,
+    usage::{QuotaCounter, QuotaCounters},
 };
 use crate::{
     ContentStore, Result,
@@ -48,7 +48,7 @@ impl ContentStore {
     /// Returns the usage of each quota.
     #[boxed]
     pub async fn quota_usage(&self) -> Vec<QuotaUsage> {
-        let Some(quotas) = &self.quotas else { return Vec::new() };
+        let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
         let usage = quotas.counters.iter().map(|counter| async {
             let used = quotas.used(counter, self.metadata.as_ref()).await;
             QuotaUsage { quota: counter.quota.name.clone(), limit: counter.quota.limit, used }
@@ -63,7 +63,7 @@ impl ContentStore {
     /// older release.
     #[boxed]
     pub async fn recount_quotas(&self, every: Duration) -> Result<bool> {
-        let Some(quotas) = &self.quotas else { return Ok(false) };
+        let Some(quotas) = self.quotas.load_full() else { return Ok(false) };
         self.save_usage().await?;
         let mut before = Vec::with_capacity(quotas.counters.len());
         for counter in &quotas.counters {
@@ -76,7 +76,7 @@ impl ContentStore {
         if before.iter().all(is_recent) || !self.is_indexed().await? {
             return Ok(false);
         }
-        let counted = self.counted().await?;
+        let counted = self.counted(&quotas).await?;
         // By then, all processes have stored what they gathered during the count.
         sleep(2 * GATHERED_FOR).await;
         self.save_usage().await?;
@@ -87,8 +87,7 @@ impl ContentStore {
     }
 
     /// Counts the bytes of each quota.
-    async fn counted(&self) -> Result<Vec<u64>> {
-        let Some(quotas) = &self.quotas else { return Ok(Vec::new()) };
+    async fn counted(&self, quotas: &QuotaCounters) -> Result<Vec<u64>> {
         let mut counted = vec![0; quotas.counters.len()];
         let mut after = None;
         loop {
@@ -97,7 +96,7 @@ impl ContentStore {
                 let RowKey::Blob(digest) = key else { return Ok((0, Vec::new())) };
                 Ok::<_, crate::Error>((
                     row.read::<BlobRow>(&key)?.size,
-                    self.quotas_with(&digest).await?,
+                    self.quotas_with(quotas, &digest).await?,
                 ))
             });
             let held: Vec<(u64, Vec<usize>)> =
@@ -130,8 +129,7 @@ impl ContentStore {
     }
 
     /// The numbers of the quotas of which a repository has a shared blob.
-    async fn quotas_with(&self, digest: &Digest) -> Result<Vec<usize>> {
-        let Some(quotas) = &self.quotas else { return Ok(Vec::new()) };
+    async fn quotas_with(&self, quotas: &QuotaCounters, digest: &Digest) -> Result<Vec<usize>> {
         let (mut found, mut after) = (Vec::new(), None);
         loop {
             let page = self.metadata.keys(&RowRange::Holders(*digest, after.take()), PAGE).await?;

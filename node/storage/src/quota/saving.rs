@@ -1,6 +1,9 @@
 //! Stores the usage of quotas in the background.
 
+use std::sync::Arc;
+
 use futures::future::join;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use zot_macros::boxed;
 
@@ -11,38 +14,61 @@ use super::{
 use crate::{ContentStore, Result, error::chain};
 
 impl ContentStore {
+    /// Replaces the quotas and the size of the pull-through cache, in all handles. A quota whose
+    /// patterns are unchanged keeps its usage.
+    #[boxed]
+    pub async fn replace_limits(&self, quotas: Option<QuotaCounters>, size_of_copies: Option<u64>) {
+        let replaced = [self.swap_quotas(quotas), self.swap_size_of_copies(size_of_copies)];
+        for replaced in replaced.into_iter().flatten() {
+            // If this fails, the next recount corrects the usage.
+            replaced.save(self.metadata.as_ref()).await.ok();
+        }
+    }
+
+    pub(crate) fn swap_quotas(&self, quotas: Option<QuotaCounters>) -> Option<Arc<QuotaCounters>> {
+        if quotas.is_some() {
+            self.open_uploads.get_or_init(Mutex::default);
+        }
+        self.quotas.swap(quotas.map(Arc::new))
+    }
+
+    pub(crate) fn swap_size_of_copies(&self, size: Option<u64>) -> Option<Arc<QuotaCounters>> {
+        self.copies.swap(size.map(QuotaCounters::of_copies).map(Arc::new))
+    }
+
     /// Whether any group of repositories has a quota, whose usage is stored.
     pub fn has_quotas(&self) -> bool {
-        self.quotas.as_ref().is_some_and(|quotas| !quotas.counters.is_empty())
+        self.quotas.load().as_ref().is_some_and(|quotas| !quotas.counters.is_empty())
     }
 
     /// Whether open uploads count against any limit: a quota, or that of each repository.
     pub fn counts_open_uploads(&self) -> bool {
-        self.quotas.is_some()
+        self.quotas.load().is_some()
     }
 
     /// Whether copies of upstream images have a size.
     pub fn has_size_of_copies(&self) -> bool {
-        self.copies.is_some()
+        self.copies.load().is_some()
     }
 
     /// Counts a blob that was copied from an upstream.
     pub(crate) fn count_copied(&self, bytes: u64) {
-        if let Some((copies, (counter, _))) =
-            self.copies.as_ref().and_then(|copies| Some((copies, copies.only()?)))
+        if let Some(copies) = self.copies.load_full()
+            && let Some((counter, _)) = copies.only()
         {
             copies.gather(counter, SpaceChange { added: bytes, removed: 0 });
         }
     }
 
     /// Stores what is counted about once a second while it changes, until the future is dropped.
+    /// Start it again after the limits were replaced.
     #[boxed]
     pub async fn keep_saving_usage(&self) {
-        join(self.keep_saving(self.quotas.as_deref()), self.keep_saving(self.copies.as_deref()))
+        join(self.keep_saving(self.quotas.load_full()), self.keep_saving(self.copies.load_full()))
             .await;
     }
 
-    async fn keep_saving(&self, quotas: Option<&QuotaCounters>) {
+    async fn keep_saving(&self, quotas: Option<Arc<QuotaCounters>>) {
         let Some(quotas) = quotas else { return };
         loop {
             quotas.changed.notified().await;
@@ -59,7 +85,7 @@ impl ContentStore {
 
     /// Stores the usage of quotas.
     pub(crate) async fn save_usage(&self) -> Result<()> {
-        match &self.quotas {
+        match self.quotas.load_full() {
             Some(quotas) => quotas.save(self.metadata.as_ref()).await.map(drop),
             None => Ok(()),
         }

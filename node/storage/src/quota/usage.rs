@@ -11,7 +11,6 @@ use tokio::{
 use zot_oci::{Digest, RepositoryName};
 
 use super::{
-    open_uploads::OpenUploadLedger,
     repository_sizes::RepositorySizes,
     space_change::{GATHERED_FOR, SpaceChange},
 };
@@ -38,7 +37,6 @@ pub struct QuotaCounters {
     pub(super) counters: Vec<QuotaCounter>,
     of: QuotaOf,
     pub(super) repository_sizes: Option<RepositorySizes>,
-    pub(super) open_uploads: Mutex<OpenUploadLedger>,
     /// Whether there is something to store.
     pub(super) changed: Notify,
     /// Held while changes are stored, so that none is stored twice.
@@ -97,7 +95,6 @@ impl QuotaCounters {
             counters,
             of,
             repository_sizes: None,
-            open_uploads: Mutex::default(),
             changed: Notify::new(),
             saving: AsyncMutex::default(),
         }

@@ -63,6 +63,16 @@ impl UpstreamFailure {
     }
 }
 
+/// Whether an error means "not found".
+pub fn is_absence(error: &RegistryError) -> bool {
+    matches!(
+        error,
+        RegistryError::NameUnknown { .. }
+            | RegistryError::BlobUnknown { .. }
+            | RegistryError::ManifestUnknown { .. }
+    )
+}
+
 impl From<SlowTransfer> for UpstreamFailure {
     fn from(slow: SlowTransfer) -> Self {
         Self::unavailable(slow)

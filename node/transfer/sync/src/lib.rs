@@ -26,21 +26,27 @@ mod pull_through;
 mod pulled_blobs;
 mod referrers;
 mod storage_availability;
+mod tag_lists;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod upstream;
+mod upstream_set;
 
 pub use cooldown::{AcceptedImage, CooldownRecords, HeldBackImages, HeldTag, StoredCooldown, date};
 pub use copying::{
     CopyCounts, CopyOutcome, CopyProgress, CopyState, OnCopyProgress, Owns, RegistryCopier,
 };
 pub use deleted_images::DeletedImages;
-pub use pull_through::{OpenPullThroughError, PullThrough, is_absence, unusable};
+pub use failure::is_absence;
+pub use pull_through::PullThrough;
 pub use referrers::merged as merged_referrers;
+pub use traffic::TrafficTotals;
 #[cfg(any(test, fuzzing))]
 pub use upstream::fuzzing;
 pub use upstream::{
     ClientError, InvalidUpstreamRegistry, OutgoingBlob, PeerError, RequestAllowance, SiteClient,
     SiteDownloads, SiteLink, TargetClient, TargetState, is_request_of_site,
 };
+pub use upstream_set::{OpenPullThroughError, unusable};

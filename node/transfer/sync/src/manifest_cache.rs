@@ -11,7 +11,7 @@ use zot_oci::{Digest, Manifest, RepositoryName};
 /// How many manifests are remembered, and how many bytes. One that was forgotten is fetched again.
 const MANIFESTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 const BYTES_MAX: u64 = 64 << 20;
-/// The most indexes that are searched for a manifest. A client pulls it right after its index.
+/// The most manifests that are searched for one of their parts. A client pulls it right after them.
 const SEARCHED_MAX: usize = 16;
 
 /// The manifests by repository and digest.
@@ -26,7 +26,7 @@ struct CachedManifests {
 
 impl Default for UpstreamManifestCache {
     fn default() -> Self {
-        Self(Mutex::new(CachedManifests { manifests: LruCache::new(MANIFESTS_MAX), bytes: 0 }))
+        Self(Mutex::new(CachedManifests { manifests: LruCache::sparse(MANIFESTS_MAX), bytes: 0 }))
     }
 }
 
@@ -66,6 +66,20 @@ impl UpstreamManifestCache {
             parsed.is_ok_and(|parsed| parsed.children.iter().any(|child| child.digest == *digest))
         };
         last.iter().find(lists).map(|index| index.info.digest)
+    }
+
+    /// Whether one of the last manifests of a repository has a blob.
+    pub(crate) fn has_blob(&self, repository: &RepositoryName, digest: &Digest) -> bool {
+        let of_repository =
+            |((name, _), manifest): (&(RepositoryName, Digest), &StoredManifest)| {
+                (name == repository).then(|| manifest.clone())
+            };
+        let last: Vec<StoredManifest> =
+            self.0.lock().manifests.iter().filter_map(of_repository).take(SEARCHED_MAX).collect();
+        last.iter().any(|manifest| {
+            let parsed = Manifest::parse_served(&manifest.info.media_type, &manifest.bytes);
+            parsed.is_ok_and(|parsed| parsed.blobs.iter().any(|blob| blob.digest == *digest))
+        })
     }
 
     /// Forgets a manifest that is stored.

@@ -1,5 +1,7 @@
 //! Upstream metrics, by the host of the upstream's URL.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
 use zot_metrics::{Counters, Gauges};
 
@@ -9,6 +11,21 @@ static ANSWERS: Counters<2> = Counters::new(
     "zot_upstream_requests_total",
     "Requests to upstream registries, by host and status; the status is `none` if there was no response.",
     ["registry", "code"],
+);
+pub(crate) static FETCHED_BYTES: Counters<1> = Counters::new(
+    "zot_upstream_bytes_total",
+    "Bytes of manifests and blobs downloaded from an upstream.",
+    ["registry"],
+);
+pub(crate) static SERVED_BYTES: Counters<1> = Counters::new(
+    "zot_upstream_served_bytes_total",
+    "Bytes of manifests and blobs sent to clients from the repositories of an upstream.",
+    ["registry"],
+);
+pub(crate) static SERVED_REQUESTS: Counters<1> = Counters::new(
+    "zot_upstream_served_requests_total",
+    "Client requests served from the repositories of an upstream.",
+    ["registry"],
 );
 static LEFT: Gauges<1> = Gauges::new(
     "zot_upstream_requests_left",
@@ -57,7 +74,8 @@ pub(crate) fn held_back(registry: &str, is_dry_run: bool) {
     HELD_BACK.add([registry, if is_dry_run { "true" } else { "false" }], 1);
 }
 
-/// Sets how many tags have an image that waits.
-pub(crate) fn waiting(registry: &str, tags: f64) {
-    WAITING.set([registry], tags);
+/// Sets how many tags of each registry have an image that waits.
+pub(crate) fn waiting(tags: &BTreeMap<&str, usize>) {
+    WAITING.clear();
+    tags.iter().for_each(|(registry, tags)| WAITING.set([registry], *tags as f64));
 }

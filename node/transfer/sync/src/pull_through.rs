@@ -1,15 +1,16 @@
 //! The pull-through cache: a registry that serves and stores upstream images.
 
-use std::{fmt, io, path::Path, sync::Arc, time::Duration};
+use std::{fmt, path::Path, sync::Arc, time::Duration};
 
-use zot_config::extensions::{SyncConfig as Section, SyncRegistry};
+use arc_swap::ArcSwap;
+use zot_config::extensions::SyncConfig as Section;
 use zot_contract::{
     BlobBody, BlobInfo, CallContext, FetchedBlob, ListPage, ManifestInfo, ManifestPush,
     PageRequest, PushedManifest, Registry, RegistryCall, RegistryError, RegistryGate,
     RegistryMethod, Result, StoredManifest,
 };
 use zot_metrics::MeasuredCache;
-use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
+use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
@@ -17,10 +18,13 @@ use crate::{
     copying::RegistryCopier,
     deleted_images::DeletedImages,
     download::{RunningDownloads, prepare_directory},
-    failure::UpstreamFailure,
+    failure::{UpstreamFailure, is_absence},
     images::UpstreamImages,
     referrers::merged,
-    upstream::{CacheChain, InvalidUpstreamRegistry, Sources, UpstreamDeadlines, UpstreamRegistry},
+    tag_lists::UpstreamTagLists,
+    traffic::{TrafficTotals, UpstreamTraffic},
+    upstream::{CacheChain, Sources, UpstreamDeadlines, UpstreamRegistry},
+    upstream_set::{OpenPullThroughError, UpstreamSet},
 };
 
 /// How long to wait for an upstream registry's list of referrers.
@@ -29,54 +33,14 @@ const REFERRERS_PATIENCE: Duration = Duration::from_secs(10);
 /// A registry with upstream registries behind it.
 ///
 /// Tags are looked up there each time, unless the last result is recent enough
-/// (`manifestCheckInterval`). Everything else is fetched once. Pushes, deletions and lists of tags
-/// and repositories concern only the registry here.
+/// (`manifestCheckInterval`). Everything else is fetched once. Pushes, deletions and the list of
+/// repositories concern only the registry here. Without upstreams, it forwards every call.
 pub struct PullThrough {
     pub(crate) registry: Arc<dyn Registry>,
-    /// Those that are asked when a client wants an image.
-    upstreams: Vec<Arc<UpstreamRegistry>>,
+    pub(crate) upstreams: ArcSwap<UpstreamSet>,
     pub(crate) images: Arc<UpstreamImages>,
-    copies: Vec<Arc<RegistryCopier>>,
-}
-
-/// The pull-through cache cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenPullThroughError {
-    /// The configuration of an upstream registry is not valid.
-    #[error("use the registry `{registry}`")]
-    Upstream {
-        /// Its host.
-        registry: String,
-        /// Why.
-        #[source]
-        source: InvalidUpstreamRegistry,
-    },
-    /// The directory for downloads cannot be used.
-    #[error("write a file to `{directory}`, the download directory for upstream images")]
-    Directory {
-        /// The directory.
-        directory: String,
-        /// Why.
-        #[source]
-        source: io::Error,
-    },
-}
-
-/// The registries that are asked, with their numbers in the configuration.
-fn used(section: &Section) -> impl Iterator<Item = (usize, &SyncRegistry)> {
-    section.registries.iter().enumerate().filter(|(_, config)| config.is_used())
-}
-
-/// Finds the registries of `section` that cannot be used, by their numbers in the configuration.
-/// [`PullThrough::new`] refuses them.
-pub fn unusable(section: &Section) -> Vec<(usize, InvalidUpstreamRegistry)> {
-    // With any file of credentials, nothing is logged about Docker credentials.
-    let credentials = Some(section.credentials_file.as_deref().unwrap_or(Path::new("")));
-    used(section)
-        .filter_map(|(index, config)| {
-            Some((index, UpstreamRegistry::new(config, credentials).err()?))
-        })
-        .collect()
+    tag_lists: UpstreamTagLists,
+    tasks: BackgroundTasks,
 }
 
 impl PullThrough {
@@ -94,54 +58,115 @@ impl PullThrough {
         directory: &Path,
         tasks: &BackgroundTasks,
     ) -> std::result::Result<Self, OpenPullThroughError> {
-        prepare_directory(directory).map_err(|source| OpenPullThroughError::Directory {
-            directory: directory.display().to_string(),
-            source,
-        })?;
         let flights =
             RunningDownloads::new(Arc::clone(&registry), directory.to_owned(), tasks.clone());
-        let images = UpstreamImages::new(Arc::clone(&registry), deleted, cooldowns, flights, tasks);
-        let images = Arc::new(images);
-        let (mut upstreams, mut copies) = (Vec::new(), Vec::new());
-        for (_, config) in used(section) {
-            let invalid = |source| OpenPullThroughError::Upstream {
-                registry: config.namespace().unwrap_or_default().to_owned(),
-                source,
-            };
-            let upstream = UpstreamRegistry::new(config, section.credentials_file.as_deref())
-                .map(Arc::new)
-                .map_err(invalid)?;
-            let copying =
-                RegistryCopier::new(config, Arc::clone(&upstream), Arc::clone(&images), tasks);
-            copies.push(Arc::new(copying.map_err(|error| invalid(error.into()))?));
-            if config.on_demand {
-                upstreams.push(upstream);
-            }
-        }
-        Ok(Self { upstreams, images, copies, registry })
+        let images = UpstreamImages::new(registry, deleted, cooldowns, flights, tasks);
+        let cache = Self::of(&Arc::new(images), UpstreamSet::default(), tasks);
+        cache.reconfigure(section, directory)?;
+        Ok(cache)
     }
 
-    /// A cache of one registry, also of one that is only mirrored by scheduled sync.
+    /// A cache of one registry, also of one that is only mirrored by scheduled sync. It is for
+    /// reading signatures, and lists no tags.
     pub(crate) fn of_one(images: &Arc<UpstreamImages>, upstream: &Arc<UpstreamRegistry>) -> Self {
+        Self::of(images, UpstreamSet::of_one(upstream), &BackgroundTasks::new())
+    }
+
+    fn of(images: &Arc<UpstreamImages>, upstreams: UpstreamSet, tasks: &BackgroundTasks) -> Self {
         Self {
             registry: Arc::clone(&images.registry),
-            upstreams: vec![Arc::clone(upstream)],
+            upstreams: ArcSwap::from_pointee(upstreams),
             images: Arc::clone(images),
-            copies: Vec::new(),
+            tag_lists: UpstreamTagLists::new(tasks),
+            tasks: tasks.clone(),
         }
+    }
+
+    /// Replaces the upstreams. Pulls in progress finish with the previous ones. Calls must not
+    /// overlap.
+    ///
+    /// # Errors
+    /// As for [`Self::new`]. Nothing has changed then.
+    pub fn reconfigure(
+        &self,
+        section: &Section,
+        directory: &Path,
+    ) -> std::result::Result<(), OpenPullThroughError> {
+        if section.enable {
+            prepare_directory(directory).map_err(|source| OpenPullThroughError::Directory {
+                directory: directory.display().to_string(),
+                source,
+            })?;
+        }
+        let next = Arc::new(self.upstreams.load().next(section, &self.images, &self.tasks)?);
+        self.images.flights.move_to(directory);
+        self.upstreams.swap(Arc::clone(&next)).retire(&next, &self.images);
+        self.tag_lists.clear();
+        Ok(())
+    }
+
+    /// The images that wait.
+    pub fn cooldowns(&self) -> &HeldBackImages {
+        &self.images.cooldowns
     }
 
     /// The copies of whole repositories, by upstream registry.
-    pub fn copies(&self) -> &[Arc<RegistryCopier>] {
-        &self.copies
+    pub fn copies(&self) -> Vec<Arc<RegistryCopier>> {
+        self.upstreams.load().all()
+    }
+
+    /// Those of the upstream registries that have a repository.
+    pub fn copies_of(&self, repository: &RepositoryName) -> Vec<Arc<RegistryCopier>> {
+        self.upstreams.load().of(repository)
+    }
+
+    /// Whether there is an upstream.
+    pub fn has_upstreams(&self) -> bool {
+        !self.upstreams.load().is_empty()
+    }
+
+    /// The traffic of each upstream since the process started.
+    pub fn traffic(&self) -> Vec<TrafficTotals> {
+        self.upstreams.load().traffic()
+    }
+
+    /// Counts a client's request for the upstream of a repository, and returns its counters. Of
+    /// several upstreams, it is the one with the longest `destination`.
+    pub(crate) fn count_served(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        bytes: u64,
+    ) -> Option<Arc<UpstreamTraffic>> {
+        let copies = self.copies_of(repository);
+        let upstreams = copies.iter().map(|copying| copying.registry());
+        let upstream = upstreams
+            .filter(|upstream| upstream.is_wanted(cx.origin.as_deref()))
+            .min_by_key(|upstream| upstream.names.there(repository.as_str()).map(|name| name.len()))
+            .filter(|_| cx.request != CallContext::internal().request)?;
+        upstream.traffic.count_served(bytes);
+        Some(Arc::clone(&upstream.traffic))
+    }
+
+    /// Notices that a request comes from this process itself: one of the hosts in `urls` is this one.
+    fn note_own_request(&self, cx: &CallContext) {
+        if self.has_upstreams() {
+            // The trail itself is for requests to upstreams.
+            drop(CacheChain::after(&cx.request));
+        }
     }
 
     /// Returns the upstream registries for a repository: all that have it, or only the one that the
     /// client names. There are none if the request began here and came back through other caches.
     pub(crate) fn sources(&self, cx: &CallContext, repository: &RepositoryName) -> Option<Sources> {
-        let trail = CacheChain::after(&cx.request)?;
-        let wanted =
-            self.upstreams.iter().filter(|upstream| upstream.is_wanted(cx.origin.as_deref()));
+        let upstreams = self.upstreams.load();
+        if upstreams.is_empty() {
+            return None;
+        }
+        let trail = CacheChain::after(&cx.request)?.with_use(cx.is_use);
+        let wanted = upstreams
+            .on_demand(repository)
+            .filter(|upstream| upstream.is_wanted(cx.origin.as_deref()));
         let sources: Sources =
             wanted.filter_map(|upstream| upstream.source(repository, &trail)).collect();
         (!sources.is_empty()).then_some(sources)
@@ -149,8 +174,8 @@ impl PullThrough {
 
     /// Whether a repository here may also have images of registries that the client does not want.
     fn is_shared(&self, cx: &CallContext, repository: &RepositoryName, sources: &Sources) -> bool {
-        let mut others = self
-            .copies
+        let copies = self.copies_of(repository);
+        let mut others = copies
             .iter()
             .map(|copying| copying.registry())
             .filter(|other| !other.is_wanted(cx.origin.as_deref()));
@@ -169,6 +194,7 @@ impl PullThrough {
         reference: &ManifestReference,
         is_pulled: bool,
     ) -> Result<StoredManifest> {
+        let cx = &CallContext { is_use: cx.is_use || (is_pulled && !cx.is_internal), ..cx.clone() };
         // Only a pull is counted as one.
         let read =
             if is_pulled { cx.clone() } else { CallContext { is_internal: true, ..cx.clone() } };
@@ -212,15 +238,18 @@ impl PullThrough {
         let mut manifest = found.map_err(|failure| failure.into_error(unknown))?;
         if let ManifestReference::Tag(tag) = reference {
             let digest = &manifest.info.digest;
-            manifest.info.warning = self.images.cooldowns.warning(repository, tag, digest);
+            let waiting = self.images.cooldowns.warning(repository, tag, digest);
+            manifest.info.warning =
+                self.images.warn_of_deletion(repository, tag, &sources).or(waiting);
         }
         self.images.cover(repository, &manifest, &sources);
         let is_kept = kept == Some(manifest.info.digest);
         MeasuredCache::Images.read(is_kept);
         // Many clients look up a tag by `HEAD` and pull by digest. If the image is here already,
-        // only the lookup can move the tag.
-        if !is_kept && (is_pulled || self.stores(repository, &manifest.info.digest).await) {
-            self.images.keep(repository, &manifest, &sources);
+        // only the lookup can move the tag. A runtime that has the image sends nothing else.
+        let is_using = is_pulled || cx.is_use;
+        if !is_kept && (is_using || self.stores(repository, &manifest.info.digest).await) {
+            self.images.keep(repository, &manifest, &sources, is_using);
         }
         Ok(manifest)
     }
@@ -248,6 +277,7 @@ impl PullThrough {
         for blob in &manifest.blobs {
             if let Err(error) = self.registry.stat_blob(cx, repository, &blob.digest).await
                 && is_absence(&error)
+                && self.images.admit_blob(&sources, repository, &blob.digest).await.is_ok()
                 && let Err(error) =
                     self.images.ensure_blob(repository, &blob.digest, &sources).await
                 && !is_absence(&error)
@@ -259,26 +289,10 @@ impl PullThrough {
     }
 }
 
-/// Notices that a request comes from this process itself: one of the hosts in `urls` is this one.
-fn note_own_request(cx: &CallContext) {
-    // The trail itself is for requests to upstreams.
-    drop(CacheChain::after(&cx.request));
-}
-
-/// Whether an error means "not found".
-pub fn is_absence(error: &RegistryError) -> bool {
-    matches!(
-        error,
-        RegistryError::NameUnknown { .. }
-            | RegistryError::BlobUnknown { .. }
-            | RegistryError::ManifestUnknown { .. }
-    )
-}
-
 impl RegistryGate for PullThrough {
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
-        if matches!(call.method, RegistryMethod::ListRepositories | RegistryMethod::ListTags) {
-            note_own_request(cx);
+        if matches!(call.method, RegistryMethod::ListRepositories) {
+            self.note_own_request(cx);
         }
         Ok(&*self.registry)
     }
@@ -289,7 +303,9 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<BlobInfo> {
-        self.stat_or_fetch(cx, repository, digest).await
+        let info = self.stat_or_fetch(cx, repository, digest).await?;
+        self.count_served(cx, repository, 0);
+        Ok(info)
     }
 
     async fn read_blob(
@@ -299,10 +315,11 @@ impl RegistryGate for PullThrough {
         digest: &Digest,
         range: Option<ByteRange>,
     ) -> Result<BlobBody> {
-        match self.registry.read_blob(cx, repository, digest, range).await {
-            Err(error) => self.coming(cx, repository, digest, range, error).await,
-            here => here,
-        }
+        let body = match self.registry.read_blob(cx, repository, digest, range).await {
+            Ok(body) => body,
+            Err(error) => self.coming(cx, repository, digest, range, error).await?,
+        };
+        Ok(self.counted(cx, repository, body))
     }
 
     async fn fetch_blob(
@@ -311,12 +328,15 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<FetchedBlob> {
-        match self.registry.fetch_blob(cx, repository, digest).await {
-            Err(error) => {
-                self.coming(cx, repository, digest, None, error).await.map(FetchedBlob::Here)
+        let body = match self.registry.fetch_blob(cx, repository, digest).await {
+            Ok(FetchedBlob::Here(body)) => body,
+            Ok(elsewhere) => {
+                self.count_redirected(cx, repository, digest).await;
+                return Ok(elsewhere);
             }
-            here => here,
-        }
+            Err(error) => self.coming(cx, repository, digest, None, error).await?,
+        };
+        Ok(FetchedBlob::Here(self.counted(cx, repository, body)))
     }
 
     async fn stat_manifest(
@@ -325,7 +345,12 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<ManifestInfo> {
-        self.manifest(cx, repository, reference, false).await.map(|manifest| manifest.info)
+        if !self.has_upstreams() {
+            return self.registry.stat_manifest(cx, repository, reference).await;
+        }
+        let manifest = self.manifest(cx, repository, reference, false).await?;
+        self.count_served(cx, repository, 0);
+        Ok(manifest.info)
     }
 
     async fn get_manifest(
@@ -334,7 +359,26 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<StoredManifest> {
-        self.manifest(cx, repository, reference, true).await
+        if !self.has_upstreams() {
+            return self.registry.get_manifest(cx, repository, reference).await;
+        }
+        let manifest = self.manifest(cx, repository, reference, true).await?;
+        self.count_served(cx, repository, manifest.info.size);
+        Ok(manifest)
+    }
+
+    /// Lists the tags here and upstream.
+    async fn list_tags(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        page: &PageRequest,
+    ) -> Result<ListPage<Tag>> {
+        let here = self.registry.list_tags(cx, repository, page).await;
+        let Some(sources) = self.sources(cx, repository) else { return here };
+        let tags = self.tag_lists.merge(&self.images, repository, &sources, here, page).await?;
+        self.count_served(cx, repository, 0);
+        Ok(tags)
     }
 
     async fn put_manifest(
@@ -347,8 +391,7 @@ impl RegistryGate for PullThrough {
         let tags =
             push.tags.iter().map(|pushed| pushed.tag.as_str()).collect::<Vec<_>>().join(", ");
         let pushed = self.registry.put_manifest(cx, repository, push).await?;
-        let is_upstream =
-            !tags.is_empty() && self.copies.iter().any(|copying| copying.serves(repository));
+        let is_upstream = !tags.is_empty() && !self.copies_of(repository).is_empty();
         let warning = is_upstream
             .then(|| format!("{repository} also comes from an upstream: {tags} stays as pushed here, until the tag is deleted here"));
         Ok(PushedManifest { warning: warning.or(pushed.warning), ..pushed })
@@ -360,7 +403,7 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<()> {
-        for copying in &self.copies {
+        for copying in self.copies_of(repository) {
             if let Some(accepted) = copying.accept(repository, &(*digest).into()).await {
                 return accepted.map(drop);
             }
@@ -398,6 +441,7 @@ impl RegistryGate for PullThrough {
         if let Some(failure) = failed.filter(|_| here.entries.is_empty() && there.is_empty()) {
             return Err(failure.into_error(|| RegistryError::internal("never")));
         }
+        self.count_served(cx, repository, 0);
         Ok(merged(here, there, page))
     }
 }
@@ -406,7 +450,7 @@ impl fmt::Debug for PullThrough {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PullThrough")
             .field("registry", &self.registry)
-            .field("upstreams", &self.upstreams)
+            .field("upstreams", &self.copies())
             .finish_non_exhaustive()
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use zot_contract::{BlobBody, BlobInfo, CallContext, RegistryError, Result};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
-use crate::{PullThrough, pull_through::is_absence};
+use crate::{PullThrough, failure::is_absence};
 
 /// How long to wait for the size of an upstream blob.
 const SIZE_PATIENCE: Duration = Duration::from_secs(10);
@@ -28,11 +28,41 @@ impl PullThrough {
             here => return here,
         };
         let Some(sources) = self.sources(cx, repository) else { return Err(refusal) };
+        if self.images.admit_blob(&sources, repository, digest).await.is_err() {
+            return Err(refusal);
+        }
         let flight = self.images.flights.begin(repository, digest, &sources);
         match timeout(SIZE_PATIENCE, flight.size()).await {
             Ok(Ok(Some(size))) => Ok(BlobInfo { size }),
             Ok(Ok(None)) => self.registry.stat_blob(cx, repository, digest).await,
             Ok(Err(_)) | Err(_) => Err(refusal),
+        }
+    }
+
+    /// Counts a blob that a client reads, if the repository has an upstream.
+    pub(crate) fn counted(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        body: BlobBody,
+    ) -> BlobBody {
+        match self.count_served(cx, repository, 0) {
+            Some(traffic) => traffic.counting(body),
+            None => body,
+        }
+    }
+
+    /// Counts a whole blob that the client reads from the blob store instead.
+    pub(crate) async fn count_redirected(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) {
+        if !self.copies_of(repository).is_empty()
+            && let Ok(BlobInfo { size }) = self.registry.stat_blob(cx, repository, digest).await
+        {
+            self.count_served(cx, repository, size);
         }
     }
 
@@ -49,6 +79,9 @@ impl PullThrough {
         let Some(sources) = self.sources(cx, repository) else { return Err(refusal) };
         let flights = &self.images.flights;
         let flight = if is_absence(&refusal) {
+            if let Err(failure) = self.images.admit_blob(&sources, repository, digest).await {
+                return Err(failure.into_error(|| refusal));
+            }
             flights.begin(repository, digest, &sources)
         } else {
             flights.begin_again(repository, digest, &sources)

@@ -51,7 +51,7 @@ struct CachedTagLookup {
 
 impl Default for UpstreamTagCache {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(TAGS_MAX)))
+        Self(Mutex::new(LruCache::sparse(TAGS_MAX)))
     }
 }
 
@@ -73,6 +73,18 @@ impl UpstreamTagCache {
     /// Notes what a tag points to, or that no registry has it.
     pub(crate) fn note(&self, looked_up: &LookedUp, digest: Option<Digest>) {
         self.0.lock().put(looked_up.clone(), CachedTagLookup { digest, at: Instant::now() });
+    }
+
+    /// Forgets the tags that were looked up in a registry: other rules apply to it now.
+    pub(crate) fn forget(&self, registry: &str) {
+        let mut tags = self.0.lock();
+        let is_there =
+            |looked_up: &&LookedUp| looked_up.registries.0.iter().any(|it| it == registry);
+        let stale: Vec<LookedUp> =
+            tags.iter().map(|(key, _)| key).filter(is_there).cloned().collect();
+        for looked_up in &stale {
+            tags.pop(looked_up);
+        }
     }
 
     /// Corrects what is remembered of a tag of a registry, if anything is: a scheduled copy has

@@ -32,6 +32,9 @@ pub struct CallContext {
     /// Whether this registry makes the call for itself. A read is no pull then, and a manifest that
     /// it stores is a copy from an upstream.
     pub is_internal: bool,
+    /// Whether the client runs the image although it does not pull it, as a container runtime that
+    /// only resolves a tag does. Reading a manifest then renews its last use, and counts no pull.
+    pub is_use: bool,
 }
 
 impl CallContext {
@@ -47,6 +50,7 @@ impl CallContext {
             client: None,
             origin: None,
             is_internal: false,
+            is_use: false,
         }
     }
 

@@ -22,7 +22,7 @@ pub use search::{
     CveConfig, DetectionPriority, SbomConfig, SbomFormat, ScannerName, SearchConfig, TrivyConfig,
 };
 pub use sync::{
-    CooldownException, CooldownNewTags, CooldownTrusted, CredentialHelper, DOCKER_HUB,
+    CooldownException, CooldownNewTags, CooldownTrusted, CredentialHelper, DOCKER_HUB, HostPattern,
     InvalidPrefix, OAuth2CredentialHelper, RepositoryNames, SyncConfig, SyncContent, SyncRegistry,
     SyncTags, UpstreamNamespaces,
 };

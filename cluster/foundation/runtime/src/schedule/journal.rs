@@ -70,6 +70,16 @@ impl JobJournal {
         self.0.lock().entry(job).or_default().next = SystemTime::now().checked_add(pause);
     }
 
+    /// Notes that a job has no next run, and so no longer fails.
+    pub(super) fn stops(&self, job: &'static str) {
+        let mut runs = self.0.lock();
+        let Some(run) = runs.get_mut(job) else { return };
+        run.next = None;
+        if run.failing_since.take().is_some() {
+            run.last = None;
+        }
+    }
+
     /// Notes the state of work that has no runs, because it goes on all the time: whether there is
     /// something to do, and a few words about it.
     pub fn note(&self, job: &'static str, is_running: bool, state: String) {

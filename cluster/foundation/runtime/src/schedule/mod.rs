@@ -158,6 +158,12 @@ impl Scheduler {
         Self { journal, ..self }
     }
 
+    /// Returns a scheduler with the same workers and journal, whose jobs end with other `tasks`.
+    #[must_use]
+    pub fn among(&self, tasks: BackgroundTasks) -> Self {
+        Self { tasks, ..self.clone() }
+    }
+
     /// Starts a job. Its first run comes after a random part of its period, so that the nodes do
     /// not run it all at once.
     pub fn start<J: Job>(&self, job: J, every: JobTiming) -> JobTrigger {

@@ -73,6 +73,7 @@ impl JobRunner {
                 stop.run_until_cancelled(self.rounds(None)).await;
             }
         }
+        self.journal.stops(self.job.name());
     }
 
     /// Runs the job whenever this process has its lease.

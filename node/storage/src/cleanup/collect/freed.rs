@@ -32,6 +32,8 @@ impl GarbageCollector {
             .iter()
             .filter(|decision| decision.tag.is_some())
             .for_each(|decision| *tags.entry(decision.digest).or_default() += 1);
+        // Retention releases the cached images that it removes.
+        let releasing = Self { keeps_used_copies: false, ..self.clone() };
         let untagged = rules.untagged(name);
         let untagged = UntaggedRules {
             are_removed: untagged.are_removed || rules.limits_untagged(name),
@@ -51,7 +53,7 @@ impl GarbageCollector {
                 }
                 let candidate =
                     GarbageCandidate { since: self.content.wall.unix_ms(), digest: *digest };
-                plan = self.plan_repository(name, untagged, vec![candidate], plan).await?;
+                plan = releasing.plan_repository(name, untagged, vec![candidate], plan).await?;
             }
             ends.push(plan.removals.len());
         }

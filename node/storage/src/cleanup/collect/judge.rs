@@ -9,6 +9,7 @@ use super::removals::{RemovalReason, RepositoryPlan};
 use crate::{
     GarbageCollector, Result, SCANNER,
     cleanup::garbage::{GarbageCandidate, UntaggedRules},
+    content::CopyLifetime,
     metadata::{
         Row, RowKey, RowRange,
         rows::{DeletedRow, LinkRow, ManifestRow, TagRow},
@@ -184,6 +185,11 @@ impl GarbageCollector {
         let due =
             self.due(candidate, row.pushed_unix_ms.max(row.touched_unix_ms), facts.rules.kept_for);
         let due = due.max(self.awaited_until(facts.name, candidate).await?);
+        let due = match self.content.copy_lifetime(facts.name, &candidate.digest, row).await? {
+            _ if !self.keeps_used_copies => due,
+            CopyLifetime::Until(until) => due.max(until),
+            CopyLifetime::WhileThereIsRoom => return Ok(None),
+        };
         Ok(Some(RemovalDecision { due: due.max(allowed).max(unneeded), reason }))
     }
 

@@ -102,6 +102,9 @@ impl GarbageCollector {
             );
             return Ok(collected);
         }
+        // A use that is only in memory may keep a cached image. On a full disk this fails, and the
+        // collection has to go on.
+        self.pulls.save(self.content.metadata.as_ref()).await.ok();
         let (mut after, mut failed) = (None, None);
         let has_kept_untagged = self.has_kept_untagged().await?;
         loop {

@@ -218,7 +218,7 @@ impl GarbageCollector {
                 break;
             }
         }
-        if self.remembers_deletions {
+        if self.remembers_deletions.load(std::sync::atomic::Ordering::Relaxed) {
             self.content.remember_deletions(name, &deleted).await?;
         }
         let tags: Vec<Tag> = tags.into_iter().collect();

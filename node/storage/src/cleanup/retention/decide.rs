@@ -14,6 +14,7 @@ use super::{
 use crate::{
     ContentStore, GarbageCollector, Result,
     cleanup::garbage::UntaggedRules,
+    content::CopyLifetime,
     engine::PullStatistics,
     metadata::{
         RowKey, RowRange,
@@ -34,7 +35,8 @@ struct UntaggedTimes {
     images: Vec<ImageTimes>,
     /// Those with a subject, each with its subject.
     referrers: Vec<(ImageTimes, Digest)>,
-    pinned: HashSet<Digest>,
+    /// Those that only rules for untagged images remove, each with the reason.
+    pinned: HashMap<Digest, &'static str>,
 }
 
 impl GarbageCollector {
@@ -62,9 +64,10 @@ impl GarbageCollector {
                 self.untagged_times(name, &tagged, &pulls).await?;
             let mut verdicts = rules.judge_untagged(name, &images, &known);
             for (image, verdict) in images.iter().zip(&mut verdicts) {
-                // Only rules for untagged images remove one that is pinned.
-                if pinned.contains(&image.digest) && !rules.limits_untagged(name) {
-                    *verdict = RetentionDecision::kept("imported by digest");
+                if let Some(reason) = pinned.get(&image.digest)
+                    && !rules.limits_untagged(name)
+                {
+                    *verdict = RetentionDecision::kept(*reason);
                 }
             }
             self.spare_young(name, untagged.kept_for, &known, &images, &mut verdicts).await?;
@@ -117,7 +120,8 @@ impl GarbageCollector {
                 after = Some(digest);
                 if !tagged.contains(&digest) {
                     let manifest: ManifestRow = row.read(&key)?;
-                    let pulled_unix_ms = pulls.get(&digest.into()).map(|pulls| pulls.last_unix_ms);
+                    let pulled_unix_ms =
+                        pulls.get(&digest.into()).and_then(PullStatistics::last_use);
                     let times = ImageTimes {
                         tag: None,
                         digest,
@@ -125,7 +129,8 @@ impl GarbageCollector {
                         pulled_unix_ms,
                         arrival: manifest.arrival,
                     };
-                    found.pinned.extend(manifest.is_pinned.then_some(digest));
+                    let reason = self.reason_to_pin(name, &digest, &manifest).await?;
+                    found.pinned.extend(reason.map(|reason| (digest, reason)));
                     untagged.push((
                         times,
                         manifest.subject.as_ref().map(Digest::try_from).transpose()?,
@@ -152,6 +157,21 @@ impl GarbageCollector {
                 return Ok(found);
             }
         }
+    }
+
+    /// Returns why `deleteUntagged` alone does not remove a manifest, if that is so.
+    async fn reason_to_pin(
+        &self,
+        name: &RepositoryName,
+        digest: &Digest,
+        row: &ManifestRow,
+    ) -> Result<Option<&'static str>> {
+        Ok(match self.content.copy_lifetime(name, digest, row).await? {
+            _ if row.is_pinned => Some("imported by digest"),
+            CopyLifetime::Until(until) if until <= self.content.wall.unix_ms() => None,
+            CopyLifetime::Until(_) => Some("cached, and used within seven days"),
+            CopyLifetime::WhileThereIsRoom => Some("cached, and within `cacheSize`"),
+        })
     }
 
     /// Decides about signatures and other referrers. They stay with their subject, and as long as a
@@ -280,7 +300,7 @@ pub(in crate::cleanup) fn tag_pulled_at(
     [pulls.get(&tag.clone().into()), pulls.get(&digest.into())]
         .into_iter()
         .flatten()
-        .map(|pulls| pulls.last_unix_ms)
+        .filter_map(PullStatistics::last_use)
         .max()
 }
 

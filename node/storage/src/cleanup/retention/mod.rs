@@ -128,7 +128,7 @@ pub struct ImageTimes {
     pub digest: Digest,
     /// When the tag was pushed, or the manifest if it has none.
     pub pushed_unix_ms: u64,
-    /// When the tag or its manifest was pulled last; nothing if no pull was counted.
+    /// When the tag or its manifest was pulled or used last; nothing if neither was counted.
     pub pulled_unix_ms: Option<u64>,
     /// Its arrival, if it was first pushed to another registry.
     pub arrival: Option<ImageArrival>,

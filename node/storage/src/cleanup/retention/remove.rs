@@ -70,6 +70,8 @@ impl GarbageCollector {
         {
             return Ok(false);
         }
+        // If this fails, as on a full disk, a cached image stays until it expires or is evicted.
+        self.content.release_copy(name, &decision.digest, self.content.wall.unix_ms()).await.ok();
         let removal = self.content.untagging(cx, name, tag, &row).await?;
         let is_removed = self.content.metadata.commit(removal).await? == CommitOutcome::Committed;
         if is_removed {
@@ -96,11 +98,12 @@ impl GarbageCollector {
         self.pulls.save(self.content.metadata.as_ref()).await?;
         let pulls = self.content.pulls(name).await?;
         decisions.retain(|decision| {
-            pulls.get(&decision.digest.into()).map(|pulls| pulls.last_unix_ms)
+            pulls.get(&decision.digest.into()).and_then(|pulls| pulls.last_use())
                 == decision.pulled_unix_ms
         });
         for decision in &decisions {
             self.unpin(name, &decision.digest).await?;
+            self.content.release_copy(name, &decision.digest, self.content.wall.unix_ms()).await?;
         }
         let candidates = decisions.iter().map(|decision| GarbageCandidate {
             since: decision.pushed_unix_ms,

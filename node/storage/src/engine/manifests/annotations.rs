@@ -68,7 +68,7 @@ impl Engine {
         repository: &RepositoryName,
         push: &ManifestPush,
     ) -> crate::Result<()> {
-        if self.content.events.is_none() {
+        if self.content.events.load().is_none() {
             return Ok(());
         }
         let reference = push

@@ -41,7 +41,7 @@ const INDEXED_LATER_MS: u64 = 24 * 60 * 60 * 1000;
 impl Manifests for Engine {
     async fn stat_manifest(
         &self,
-        _cx: &CallContext,
+        cx: &CallContext,
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<ManifestInfo> {
@@ -49,6 +49,9 @@ impl Manifests for Engine {
         if row.damaged {
             // So that the client pushes it again.
             return Err(self.manifest_unknown(repository, reference).await?);
+        }
+        if cx.is_use && row.subject.is_none() {
+            self.note_use(repository, &digest);
         }
         self.renew_requested(repository, reference, &row).await?;
         Ok(row.info(digest)?)
@@ -65,6 +68,8 @@ impl Manifests for Engine {
         let stored = StoredManifest { info: row.info(digest)?, bytes };
         if !cx.is_internal && row.subject.is_none() {
             self.count_pull(&cx.subject, repository, reference, &stored);
+        } else if cx.is_use && row.subject.is_none() {
+            self.note_use(repository, &digest);
         }
         self.renew_requested(repository, reference, &row).await?;
         Ok(stored)
@@ -138,6 +143,8 @@ impl Engine {
         collisions: ManifestCollisionPolicy,
     ) -> Result<()> {
         self.content.compare_layout(repository).await;
+        // If this fails, as on a full disk, a cached image stays until it expires or is evicted.
+        self.content.release_deleted_copy(repository, reference).await.ok();
         let mut attempts = ConflictRetries::default();
         loop {
             let tried = match reference {

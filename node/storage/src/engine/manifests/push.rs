@@ -250,7 +250,7 @@ impl Engine {
         push: &ManifestPush,
         found: &FoundRows,
     ) -> crate::Result<()> {
-        if self.content.events.is_none() {
+        if self.content.events.load().is_none() {
             return Ok(());
         }
         rows.pin(found);

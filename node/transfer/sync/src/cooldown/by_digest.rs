@@ -1,16 +1,14 @@
 //! Decides whether a new upstream image may be pulled by digest.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::time::timeout_at;
 use zot_contract::{RegistryError, StoredManifest};
-use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName};
+use zot_oci::{Descriptor, Digest, Manifest, RepositoryName, Tag};
 
 use super::{
-    HeldBackImages, decode,
+    HeldBackImages, ManifestParts, RepositoryCooldowns,
     rule::{CooldownRule, ENDLESS_MS},
 };
 use crate::{
@@ -38,8 +36,9 @@ impl UpstreamImages {
         let Some(rule) = source.cooldown(repository).filter(|rule| !rule.is_dry_run) else {
             return Ok(());
         };
-        let waiting = self.cooldowns.waiting(rule, repository).await;
-        let waiting = waiting.map_err(UpstreamFailure::unavailable)?;
+        let records = self.confirmed_records(source, rule, repository, patience).await;
+        let records = records.map_err(UpstreamFailure::unavailable)?;
+        let waiting = records.waiting(rule, self.cooldowns.records.now_unix_ms());
         if waiting.is_empty() || rule.excepts(source, repository, None, digest) {
             return Ok(());
         }
@@ -57,49 +56,86 @@ impl UpstreamImages {
             Some((_, until)) => Some(*until),
             None => self.cooldowns.until_of_index(source, &waiting, digest, patience).await?,
         };
-        until.map_or(Ok(()), |until| {
-            Err(UpstreamFailure::TooNew {
-                repository: repository.clone(),
-                reference: (*digest).into(),
-                until_unix_ms: (until != ENDLESS_MS).then_some(until),
-            })
-        })
+        until.map_or(Ok(()), |until| Err(too_new(repository, digest, until)))
+    }
+
+    /// Returns the records of a repository. A cooldown that has run out since the last check of its
+    /// tag is checked first: the image may have been withdrawn meanwhile.
+    pub(super) async fn confirmed_records(
+        &self,
+        source: &UpstreamRepository,
+        rule: &CooldownRule,
+        repository: &RepositoryName,
+        patience: UpstreamDeadlines,
+    ) -> Result<RepositoryCooldowns, RegistryError> {
+        let records = self.cooldowns.read_all(repository).await?;
+        let run_out = records.run_out(rule, self.cooldowns.records.now_unix_ms());
+        if run_out.is_empty() {
+            return Ok(records);
+        }
+        for tag in run_out {
+            let read = self.cooldowns.read(repository, &tag.clone().into()).await?;
+            let looked_up = self.look_up_held(source, rule, repository, &tag, read);
+            let Ok(looked_up) = timeout_at(patience.until, looked_up).await else { break };
+            looked_up?;
+        }
+        self.cooldowns.read_all(repository).await
     }
 }
 
-impl HeldBackImages {
-    /// Returns the images of a repository that clients do not get by their digests, with the time
-    /// until which they do not.
-    async fn waiting(
-        &self,
-        rule: &CooldownRule,
-        repository: &RepositoryName,
-    ) -> Result<Vec<(Digest, u64)>, RegistryError> {
-        let (mut accepted, mut states) = (HashSet::new(), Vec::new());
-        for (_, reference, record) in self.records.list(Some(repository)).await? {
-            let state = decode(&record)?;
-            match reference {
-                ManifestReference::Digest(digest) if state.accepted_unix_ms > 0 => {
-                    accepted.insert(digest);
-                }
-                ManifestReference::Digest(_) => {}
-                ManifestReference::Tag(_) => states.push(state),
+/// The refusal of a manifest or a blob that waits until a time.
+pub(super) fn too_new(repository: &RepositoryName, digest: &Digest, until: u64) -> UpstreamFailure {
+    UpstreamFailure::TooNew {
+        repository: repository.clone(),
+        reference: (*digest).into(),
+        until_unix_ms: (until != ENDLESS_MS).then_some(until),
+    }
+}
+
+impl RepositoryCooldowns {
+    /// Returns the tags whose image is old enough only by the time since their last check.
+    fn run_out(&self, rule: &CooldownRule, now: u64) -> Vec<Tag> {
+        let mut tags = Vec::new();
+        for (tag, state) in &self.tags {
+            if let Some(image) = state.current()
+                && rule.left_ms(image, image.known_ms) > 0
+                && rule.left_by_digest_ms(state, image, now) == 0
+            {
+                tags.push(tag.clone());
             }
         }
-        let now = self.records.now_unix_ms();
-        let mut left: HashMap<Digest, u64> = HashMap::new();
-        for state in &states {
-            for image in state.images.iter().filter(|image| !accepted.contains(&image.digest)) {
-                let of_tag = rule.left_by_digest_ms(state, image, now);
+        tags
+    }
+
+    /// Returns the images that clients do not get by their digests, with the time until which they
+    /// do not. Those that wait longest come first.
+    pub(super) fn waiting(&self, rule: &CooldownRule, now: u64) -> Vec<(Digest, u64)> {
+        let (withdrawn, mut left) = (self.withdrawn(), HashMap::<Digest, u64>::new());
+        for state in self.tags.values() {
+            for image in state.images.iter().filter(|image| !self.accepted.contains(&image.digest))
+            {
+                let of_tag = if image.is_withdrawn {
+                    ENDLESS_MS
+                } else if withdrawn.contains(&image.digest) {
+                    // Another tag has to point to it for the whole cooldown.
+                    rule.left_ms(image, image.stood_ms)
+                } else {
+                    rule.left_by_digest_ms(state, image, now)
+                };
                 left.entry(image.digest)
                     .and_modify(|least| *least = of_tag.min(*least))
                     .or_insert(of_tag);
             }
         }
         let waiting = left.into_iter().filter(|(_, left)| *left > 0);
-        Ok(waiting.map(|(digest, left)| (digest, now.saturating_add(left))).collect())
+        let mut waiting: Vec<_> =
+            waiting.map(|(digest, left)| (digest, now.saturating_add(left))).collect();
+        waiting.sort_by_key(|(_, until)| std::cmp::Reverse(*until));
+        waiting
     }
+}
 
+impl HeldBackImages {
     /// Returns until when the index waits that lists a manifest, if there is one. The newest are
     /// searched.
     async fn until_of_index(
@@ -109,12 +145,10 @@ impl HeldBackImages {
         digest: &Digest,
         patience: UpstreamDeadlines,
     ) -> Result<Option<u64>, UpstreamFailure> {
-        let mut newest = waiting.to_vec();
-        newest.sort_by_key(|(_, until)| std::cmp::Reverse(*until));
-        newest.truncate(SEARCHED_MAX);
+        let newest = waiting[..waiting.len().min(SEARCHED_MAX)].to_vec();
         let lists = newest.into_iter().map(|(index, until)| async move {
-            let children = self.children(source, &index, patience).await?;
-            Ok::<_, UpstreamFailure>(children.contains(digest).then_some(until))
+            let parts = self.parts(source, &index, patience).await?;
+            Ok::<_, UpstreamFailure>(parts.children.contains(digest).then_some(until))
         });
         let mut found = stream::iter(lists).buffer_unordered(FETCHED_AT_ONCE);
         while let Some(until) = found.try_next().await? {
@@ -125,29 +159,30 @@ impl HeldBackImages {
         Ok(None)
     }
 
-    /// Returns the manifests that a waiting image lists.
-    async fn children(
+    /// Returns the parts of an upstream manifest.
+    pub(super) async fn parts(
         &self,
         source: &UpstreamRepository,
-        index: &Digest,
+        manifest: &Digest,
         patience: UpstreamDeadlines,
-    ) -> Result<Arc<[Digest]>, UpstreamFailure> {
-        if let Some(known) = self.children.lock().get(index) {
+    ) -> Result<Arc<ManifestParts>, UpstreamFailure> {
+        if let Some(known) = self.parts.lock().get(manifest) {
             return Ok(Arc::clone(known));
         }
-        let children: Arc<[Digest]> = match source.manifest(&(*index).into(), patience).await {
-            Ok(StoredManifest { info, bytes }) => {
-                let parsed = Manifest::parse_served(&info.media_type, &bytes);
-                parsed.map_or_else(
-                    |_| Arc::default(),
-                    |parsed| parsed.children.iter().map(|child| child.digest).collect(),
-                )
-            }
+        let digests = |parts: &[Descriptor]| parts.iter().map(|part| part.digest).collect();
+        let parts = match source.manifest(&(*manifest).into(), patience).await {
+            Ok(StoredManifest { info, bytes }) => Manifest::parse_served(&info.media_type, &bytes)
+                .map(|it| ManifestParts {
+                    children: digests(&it.children),
+                    blobs: digests(&it.blobs),
+                })
+                .unwrap_or_default(),
             // The upstream has removed it.
-            Err(UpstreamFailure::Absent) => Arc::default(),
+            Err(UpstreamFailure::Absent) => ManifestParts::default(),
             Err(failure) => return Err(failure),
         };
-        self.children.lock().put(*index, Arc::clone(&children));
-        Ok(children)
+        let parts = Arc::new(parts);
+        self.parts.lock().put(*manifest, Arc::clone(&parts));
+        Ok(parts)
     }
 }

@@ -1,21 +1,28 @@
 //! Decides whether a local tag follows the upstream to a new image.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use zot_contract::{CallContext, RegistryError, StoredManifest};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::telemetry::chain;
 
 use super::{
-    HeldBackImages, HeldTag, TagNotice, log_held_back, record::milliseconds, rule::CooldownRule,
+    HeldBackImages, HeldTag, TagNotice, log_held_back,
+    record::{CooldownState, milliseconds, step_max},
+    rule::CooldownRule,
 };
 use crate::{
-    failure::UpstreamFailure, images::UpstreamImages, metrics, tags::LookedUp,
-    upstream::UpstreamRepository,
+    failure::UpstreamFailure,
+    images::UpstreamImages,
+    metrics,
+    tags::LookedUp,
+    upstream::{UpstreamDeadlines, UpstreamRepository},
 };
 
 /// A state is written again after this part of the longest step that counts.
 const WRITES_PER_STEP: u32 = 4;
+/// How long the manifest of a replaced image may take.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A tag with a cooldown, and the image to which it points there.
 #[derive(Clone, Copy)]
@@ -30,13 +37,16 @@ struct TagThere<'a> {
 /// Whether clients may have an image.
 enum CooldownDecision {
     Admitted,
-    /// Only from then on, or not before an administrator accepts it.
-    Waits(Option<u64>),
+    /// Not yet. If there is an `aged` one, they get that instead.
+    Waits {
+        held: HeldTag,
+        aged: Option<Digest>,
+    },
 }
 
 impl UpstreamImages {
-    /// Decides whether a tag here may follow `source` to an image. Returns the former image if
-    /// clients get that one, and fails if there is none.
+    /// Decides whether a tag here may follow `source` to an image. Returns the image that clients
+    /// get instead: the former one, or a replaced one that is old enough. Fails if there is none.
     pub(crate) async fn hold_back(
         self: &Arc<Self>,
         source: &UpstreamRepository,
@@ -51,15 +61,21 @@ impl UpstreamImages {
         let (cooldowns, there) =
             (&self.cooldowns, TagThere { source, rule, repository, tag, digest });
         if self.last_digest(&LookedUp::at(source, repository, tag)) == Some(*digest) {
-            cooldowns.moved_back(rule, repository, tag).await;
+            cooldowns.moved_back(there).await;
             return Ok(None);
         }
         let former = self.former(source, repository, tag).await?;
         if former.as_ref().is_some_and(|former| former.info.digest == *digest) {
-            cooldowns.moved_back(rule, repository, tag).await;
+            cooldowns.moved_back(there).await;
             return Ok(None);
         }
-        let is_served_anyway = former.is_none() && rule.serves_new_tag(false);
+        // Under a new tag, a withdrawn image waits like the successor of a former one.
+        let is_new_tag = former.is_none() && {
+            let records =
+                cooldowns.read_all(repository).await.map_err(UpstreamFailure::unavailable)?;
+            !records.withdrawn().contains(digest)
+        };
+        let is_served_anyway = is_new_tag && rule.serves_new_tag(false);
         let is_trusted = !is_served_anyway && self.find_trust(there, former.is_some()).await?;
         if rule.is_dry_run {
             let is_served = former.is_none() && rule.serves_new_tag(is_trusted);
@@ -68,28 +84,61 @@ impl UpstreamImages {
             }
             return Ok(None);
         }
-        let judged = cooldowns.judge(there, former.is_some(), is_trusted).await;
+        let served = former.as_ref().map(|former| former.info.digest);
         let key = (repository.clone(), tag.clone());
-        match (judged, former) {
-            (Ok(CooldownDecision::Admitted), _) => {
+        let (held, aged) = match cooldowns.judge(there, served, is_new_tag, is_trusted).await {
+            Ok(CooldownDecision::Admitted) => {
                 cooldowns.notices.lock().pop(&key);
-                Ok(None)
+                return Ok(None);
             }
-            (Ok(CooldownDecision::Waits(until_unix_ms)), Some(former)) => {
-                let notice = TagNotice::Former { digest: former.info.digest, until_unix_ms };
-                cooldowns.notices.lock().put(key, notice);
-                Ok(Some(former))
-            }
-            (Ok(CooldownDecision::Waits(until_unix_ms)), None) => Err(UpstreamFailure::TooNew {
-                repository: repository.clone(),
-                reference: tag.clone().into(),
-                until_unix_ms,
-            }),
-            (Err(error), Some(former)) => {
+            Ok(CooldownDecision::Waits { held, aged }) => (held, aged),
+            Err(error) if former.is_some() => {
                 tracing::warn!(%repository, %tag, error = %chain(&error), "could not read the cooldown state of {repository}:{tag}: clients get the former image");
-                Ok(Some(former))
+                return Ok(former);
             }
-            (Err(error), None) => Err(UpstreamFailure::unavailable(error)),
+            Err(error) => return Err(UpstreamFailure::unavailable(error)),
+        };
+        let HeldTag { until_unix_ms, is_frozen, .. } = held;
+        let Some(instead) = self.aged_image(there, aged).await.or(former) else {
+            let (repository, reference) = (repository.clone(), tag.clone().into());
+            return Err(UpstreamFailure::TooNew { repository, reference, until_unix_ms });
+        };
+        let notice = TagNotice::Former { digest: instead.info.digest, until_unix_ms, is_frozen };
+        cooldowns.notices.lock().put(key, notice);
+        Ok(Some(instead))
+    }
+
+    /// Fetches a replaced image that is old enough. One that the upstream has removed is skipped
+    /// from then on.
+    async fn aged_image(
+        &self,
+        there: TagThere<'_>,
+        aged: Option<Digest>,
+    ) -> Option<StoredManifest> {
+        let (TagThere { source, rule, repository, tag, .. }, aged) = (there, aged?);
+        let patience = UpstreamDeadlines::new(PATIENCE, false);
+        let fetched = match self.known(repository, &aged).await {
+            Some(manifest) => Ok(manifest),
+            None => source.manifest(&aged.into(), patience).await,
+        };
+        match fetched {
+            Ok(manifest) if source.upstream.only_signed => {
+                let reference = tag.clone().into();
+                let is_signed =
+                    self.covered.permit(source, repository, &reference, &manifest, patience);
+                matches!(is_signed.await, Ok(true)).then_some(manifest)
+            }
+            Ok(manifest) => Some(manifest),
+            Err(UpstreamFailure::Absent) => {
+                let skip = |state: &mut CooldownState, _| {
+                    let removed = state.images.iter_mut().filter(|image| image.digest == aged);
+                    removed.for_each(|image| image.is_outdated = true);
+                };
+                self.cooldowns.change(rule, repository, tag, skip).await;
+                None
+            }
+            // The log has the failures of upstreams already.
+            Err(_) => None,
         }
     }
 
@@ -138,63 +187,103 @@ impl HeldBackImages {
     async fn judge(
         &self,
         TagThere { source, rule, repository, tag, digest }: TagThere<'_>,
-        has_former: bool,
+        former: Option<Digest>,
+        is_new_tag: bool,
         is_trusted: bool,
     ) -> Result<CooldownDecision, RegistryError> {
-        let reference = ManifestReference::Tag(tag.clone());
+        let (reference, has_former) = (ManifestReference::Tag(tag.clone()), former.is_some());
         let mut read = self.read(repository, &reference).await?;
+        let state = &mut read.state;
         // A tag that was removed here while its new image waited is no new one.
-        if !has_former
+        if is_new_tag
             && rule.serves_new_tag(is_trusted)
-            && read.state.images.iter().all(|image| image.digest != *digest)
+            && state.images.iter().all(|image| image.digest != *digest)
         {
             return Ok(CooldownDecision::Admitted);
         }
-        let (now, before) = (self.records.now_unix_ms(), read.state.looked_unix_ms);
-        let is_new = read.state.see(digest, now, rule.step_max());
-        let has_other_trust = read.state.trust(is_trusted);
-        let until = rule.until_unix_ms(&read.state, now, has_former);
-        let is_over = until.is_some_and(|until| until <= now);
-        let is_old = now.abs_diff(before) >= milliseconds(rule.step_max() / WRITES_PER_STEP);
-        let is_admitted = is_over || self.is_accepted(repository, digest).await?;
-        let news = (is_new && !is_admitted).then(|| HeldTag {
+        let (now, before) = (self.records.now_unix_ms(), state.looked_unix_ms);
+        let mut has_changed = former.is_some_and(|former| state.note_served(&former));
+        let is_new = state.see(digest, now, rule.cooldown);
+        has_changed |= state.trust(is_trusted);
+        let until = rule.until_unix_ms(state, now, has_former);
+        let is_admitted =
+            until.is_some_and(|until| until <= now) || self.is_accepted(repository, digest).await?;
+        let aged = rule.newest_aged(state, has_former).filter(|aged| former != Some(*aged));
+        if is_admitted {
+            state.end_hold();
+        } else if let Some(aged) = &aged {
+            has_changed |= state.note_served(aged);
+        }
+        let held = HeldTag {
             repository: repository.clone(),
             tag: tag.clone(),
             digest: *digest,
             until_unix_ms: until,
-        });
-        if is_new || is_over || is_old || has_other_trust {
-            read.state.wanted_unix_ms = now;
-            self.write(repository, &reference, &read, rule, news.as_ref()).await?;
+            is_frozen: rule.is_frozen(state),
+        };
+        let news = (is_new && !is_admitted).then_some(&held);
+        let is_old =
+            now.abs_diff(before) >= milliseconds(step_max(rule.cooldown) / WRITES_PER_STEP);
+        if is_new || is_admitted || is_old || has_changed {
+            state.wanted_unix_ms = now;
+            self.write(repository, &reference, &read, rule, news).await?;
         }
         if is_admitted {
             tracing::info!(%repository, %tag, %digest, is_trusted, "{repository}:{tag} follows the upstream to {digest}");
             return Ok(CooldownDecision::Admitted);
         }
         if let Some(news) = news {
-            log_held_back(source, &news, has_former);
+            log_held_back(source, news, has_former);
         }
-        Ok(CooldownDecision::Waits(until))
+        Ok(CooldownDecision::Waits { held, aged })
     }
 
     /// Notes that a tag points to the image there that it has here.
-    async fn moved_back(&self, rule: &CooldownRule, repository: &RepositoryName, tag: &Tag) {
+    async fn moved_back(&self, TagThere { rule, repository, tag, digest, .. }: TagThere<'_>) {
         let notice = self.notices.lock().pop(&(repository.clone(), tag.clone()));
-        if !matches!(notice, Some(TagNotice::Former { .. })) {
-            return;
+        if matches!(notice, Some(TagNotice::Former { .. })) {
+            let leave =
+                |state: &mut CooldownState, now| state.leave(Some(digest), now, rule.cooldown);
+            self.change(rule, repository, tag, leave).await;
         }
+    }
+
+    /// Notes that `source` does not have a tag, whose image may have waited.
+    pub(crate) async fn tag_deleted(
+        &self,
+        source: &UpstreamRepository,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) {
+        let rule = source.cooldown(repository);
+        let Some(rule) = rule.filter(|rule| !rule.excepts_tag(source, repository, tag)) else {
+            return;
+        };
+        self.notices.lock().pop(&(repository.clone(), tag.clone()));
+        let leave = |state: &mut CooldownState, now| state.leave(None, now, rule.cooldown);
+        self.change(rule, repository, tag, leave).await;
+    }
+
+    /// Changes the record of a tag at the current time, if an image waits.
+    async fn change(
+        &self,
+        rule: &CooldownRule,
+        repository: &RepositoryName,
+        tag: &Tag,
+        change: impl FnOnce(&mut CooldownState, u64) + Send,
+    ) {
         let reference = ManifestReference::Tag(tag.clone());
-        let left = async {
+        let changed = async {
             let mut read = self.read(repository, &reference).await?;
-            if read.version.is_none() {
+            if !read.state.is_there {
                 return Ok(true);
             }
-            read.state.leave(self.records.now_unix_ms(), rule.step_max());
+            change(&mut read.state, self.records.now_unix_ms());
             self.write(repository, &reference, &read, rule, None).await
         };
-        if let Err(error) = left.await {
-            // The next check notices it.
-            tracing::debug!(%repository, %tag, error = %chain(&error), "could not record that the tag moved back");
+        if let Err(error) = changed.await {
+            // The next check notices the same.
+            tracing::debug!(%repository, %tag, error = %chain(&error), "could not update the cooldown state of a tag");
         }
     }
 
@@ -202,7 +291,7 @@ impl HeldBackImages {
     fn log_dry_run(&self, TagThere { source, repository, tag, digest, .. }: TagThere<'_>) {
         let notice = TagNotice::DryRun { digest: *digest };
         if self.notices.lock().put((repository.clone(), tag.clone()), notice) != Some(notice) {
-            metrics::held_back(&source.upstream.name, true);
+            metrics::held_back(source.upstream.label(), true);
             tracing::info!(%repository, %tag, %digest, "without `cooldownDryRun`, {digest} would wait before {repository}:{tag} follows the upstream to it");
         }
     }

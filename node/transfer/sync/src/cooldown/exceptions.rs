@@ -5,6 +5,9 @@ use zot_oci::{Digest, RepositoryName, Tag};
 use super::rule::CooldownRule;
 use crate::upstream::UpstreamRepository;
 
+/// Stands for an unknown digest. No exception is this text.
+const ANY_DIGEST: &str = "@";
+
 impl CooldownRule {
     /// Whether an image comes at once.
     ///
@@ -17,13 +20,33 @@ impl CooldownRule {
         tag: Option<&Tag>,
         digest: &Digest,
     ) -> bool {
-        let (text, digest) = (tag.map(Tag::as_str), digest.to_string());
+        self.excepts_by_name(source, here, tag, &digest.to_string())
+    }
+
+    /// Whether all images of a tag come at once.
+    pub(super) fn excepts_tag(
+        &self,
+        source: &UpstreamRepository,
+        here: &RepositoryName,
+        tag: &Tag,
+    ) -> bool {
+        self.excepts_by_name(source, here, Some(tag), ANY_DIGEST)
+    }
+
+    fn excepts_by_name(
+        &self,
+        source: &UpstreamRepository,
+        here: &RepositoryName,
+        tag: Option<&Tag>,
+        digest: &str,
+    ) -> bool {
+        let text = tag.map(Tag::as_str);
         // Docker Hub's official images have two names.
         let short = source.upstream.names.there(here.as_str());
         let names = [Some(source.name().as_str()), short.as_deref()];
         tag.is_some_and(|tag| tag.digest_in_name().is_some())
             || self.exceptions.iter().any(|exception| {
-                names.into_iter().flatten().any(|name| exception.covers(name, text, &digest))
+                names.into_iter().flatten().any(|name| exception.covers(name, text, digest))
             })
     }
 }

@@ -2,14 +2,17 @@
 //! the former image of the tag.
 //!
 //! Pulls and scheduled sync call [`admit`](crate::images::UpstreamImages::admit) for each upstream image. `by_tag.rs`
-//! decides about tags, `by_digest.rs` about digests. `rule.rs` says which images wait, `record.rs`
+//! decides about tags, `by_digest.rs` about digests, `by_blob.rs` about layers, and `listed_tags.rs`
+//! about tag lists. `rule.rs` says which images wait, `record.rs`
 //! counts the time, `signatures.rs` finds the images that may come sooner, and `watch.rs` looks up
 //! tags that no client wants meanwhile.
 
 mod admission;
+mod by_blob;
 mod by_digest;
 mod by_tag;
 mod exceptions;
+mod listed_tags;
 mod record;
 mod rule;
 mod signatures;
@@ -17,8 +20,9 @@ mod verifier;
 mod watch;
 
 use std::{
+    collections::{HashMap, HashSet},
     num::NonZeroUsize,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -36,8 +40,8 @@ use crate::{metrics, upstream::UpstreamRepository};
 
 /// How many tags are remembered whose clients are warned that they get a former image.
 const NOTICES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
-/// How many indexes of waiting images are remembered.
-const INDEXES_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
+/// How many manifests of waiting images are remembered.
+const MANIFESTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// How long the tag of the former image stays after the last check, besides the cooldown. Retention
 /// and a full cache leave it alone.
 const NEEDED_FOR: Duration = Duration::from_secs(7 * 24 * 60 * 60);
@@ -95,18 +99,42 @@ pub trait CooldownRecords: Send + Sync {
 /// The images that wait.
 pub struct HeldBackImages {
     records: Arc<dyn CooldownRecords>,
-    signatures: Option<NewImageVerifier>,
+    signatures: OnceLock<NewImageVerifier>,
     /// The tags whose former image clients get, with the time until which they do.
     notices: Mutex<LruCache<(RepositoryName, Tag), TagNotice>>,
-    /// The manifests that waiting indexes list.
-    children: Mutex<LruCache<Digest, Arc<[Digest]>>>,
+    /// The parts of the manifests of waiting images.
+    parts: Mutex<LruCache<Digest, Arc<ManifestParts>>>,
+}
+
+/// The manifests that a manifest lists, and its blobs.
+#[derive(Debug, Default)]
+struct ManifestParts {
+    children: Vec<Digest>,
+    blobs: Vec<Digest>,
+}
+
+/// All records of a repository.
+#[derive(Debug, Default)]
+struct RepositoryCooldowns {
+    /// The images that an administrator has accepted.
+    accepted: HashSet<Digest>,
+    tags: HashMap<Tag, CooldownState>,
+}
+
+impl RepositoryCooldowns {
+    /// The images that were withdrawn under a tag, and not accepted since.
+    fn withdrawn(&self) -> HashSet<Digest> {
+        let images = self.tags.values().flat_map(|state| &state.images);
+        let withdrawn = images.filter(|image| image.is_withdrawn).map(|image| image.digest);
+        withdrawn.filter(|digest| !self.accepted.contains(digest)).collect()
+    }
 }
 
 /// The remark that clients of a tag get, or that the log has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TagNotice {
     /// They get this former image until then.
-    Former { digest: Digest, until_unix_ms: Option<u64> },
+    Former { digest: Digest, until_unix_ms: Option<u64>, is_frozen: bool },
     /// They would not get this image without `cooldownDryRun`.
     DryRun { digest: Digest },
 }
@@ -122,10 +150,20 @@ impl HeldBackImages {
     pub fn new(records: Arc<dyn CooldownRecords>, verifier: Option<SignatureVerifier>) -> Self {
         Self {
             records,
-            signatures: verifier.map(NewImageVerifier::new),
-            notices: Mutex::new(LruCache::new(NOTICES_MAX)),
-            children: Mutex::new(LruCache::new(INDEXES_MAX)),
+            signatures: verifier.map(NewImageVerifier::new).map(OnceLock::from).unwrap_or_default(),
+            notices: Mutex::new(LruCache::sparse(NOTICES_MAX)),
+            parts: Mutex::new(LruCache::sparse(MANIFESTS_MAX)),
         }
+    }
+
+    /// Whether signatures of new images can be verified.
+    pub fn has_verifier(&self) -> bool {
+        self.signatures.get().is_some()
+    }
+
+    /// Verifies signatures of new images from now on, unless there is a verifier already.
+    pub fn verify_with(&self, verifier: SignatureVerifier) {
+        self.signatures.get_or_init(|| NewImageVerifier::new(verifier));
     }
 
     /// Returns the remark for clients who get `digest` under a tag, if it is the former image.
@@ -140,7 +178,12 @@ impl HeldBackImages {
             return None;
         }
         match notices.get(&(repository.clone(), tag.clone()))? {
-            TagNotice::Former { digest: former, until_unix_ms } if former == digest => {
+            TagNotice::Former { digest: former, is_frozen: true, .. } if former == digest => {
+                Some(format!(
+                    "{repository}:{tag} moves upstream more often than its cooldown lasts, so it is frozen at this old image"
+                ))
+            }
+            TagNotice::Former { digest: former, until_unix_ms, .. } if former == digest => {
                 Some(format!(
                     "{repository}:{tag} has a new upstream image, which is in cooldown until {}: this is the former one",
                     end_of_wait(*until_unix_ms)
@@ -159,6 +202,23 @@ impl HeldBackImages {
             return Ok(ReadState { state: CooldownState::default(), version: None });
         };
         Ok(ReadState { state: decode(&stored.record)?, version: Some(version) })
+    }
+
+    async fn read_all(
+        &self,
+        repository: &RepositoryName,
+    ) -> Result<RepositoryCooldowns, RegistryError> {
+        let mut all = RepositoryCooldowns::default();
+        for (_, reference, record) in self.records.list(Some(repository)).await? {
+            let state = decode(&record)?;
+            match reference {
+                ManifestReference::Digest(digest) => {
+                    all.accepted.extend((state.accepted_unix_ms > 0).then_some(digest));
+                }
+                ManifestReference::Tag(tag) => drop(all.tags.insert(tag, state)),
+            }
+        }
+        Ok(all)
     }
 
     /// Replaces a state. If another process has changed it meanwhile, that one stays: the next
@@ -193,12 +253,15 @@ impl HeldBackImages {
 }
 
 fn log_held_back(source: &UpstreamRepository, held: &HeldTag, has_former: bool) {
-    let HeldTag { repository, tag, digest, until_unix_ms } = held;
-    metrics::held_back(&source.upstream.name, false);
+    let HeldTag { repository, tag, digest, until_unix_ms, is_frozen } = held;
+    metrics::held_back(source.upstream.label(), false);
     let upstream = &source.upstream.name;
     let until = end_of_wait(*until_unix_ms);
     let meanwhile = if has_former { "the former image" } else { "an error" };
     tracing::info!(%repository, %tag, %digest, upstream, "{repository}:{tag} has a new image at {upstream}, {digest}, which is in cooldown until {until}: clients get {meanwhile}");
+    if *is_frozen {
+        tracing::warn!(%repository, %tag, upstream, "{repository}:{tag} is frozen, because it moves at {upstream} more often than its cooldown lasts: shorten `cooldown`, add the tag to `cooldownExcept`, or set `cooldownServeReplaced`");
+    }
 }
 
 /// Returns the words after "waits until".

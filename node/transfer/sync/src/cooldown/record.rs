@@ -6,7 +6,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use zot_oci::Digest;
 
 /// The most images of a tag that are remembered. One that was forgotten begins to wait anew.
-const IMAGES_MAX: usize = 8;
+const IMAGES_MAX: usize = 32;
+/// The most images that are remembered as having been served.
+const SERVED_MAX: usize = 4;
+/// At most this part of a cooldown counts from one check of a tag to the next.
+const STEPS_MIN: u32 = 8;
+/// The shortest limit of such a step.
+const STEP_MIN: Duration = Duration::from_secs(600);
+/// A tag is frozen only after so many new images in a row. Two are a release and its fix.
+const FROZEN_AFTER_IMAGES: u32 = 3;
 
 /// The new images of a tag, and how long each has waited; or whether an administrator has accepted
 /// an image.
@@ -26,6 +34,13 @@ pub(crate) struct CooldownState {
     pub(crate) wanted_unix_ms: u64,
     /// When an administrator accepted the image; zero if none did.
     pub(crate) accepted_unix_ms: u64,
+    /// When an image was last withdrawn; zero if none was.
+    pub(crate) withdrawn_unix_ms: u64,
+    /// How long the tag has waited, and for how many images, since one was last old enough.
+    held_ms: u64,
+    held_images: u32,
+    /// The last images that clients got under the tag, as far as others waited meanwhile.
+    served: Vec<String>,
 }
 
 /// A new image of a tag.
@@ -41,6 +56,12 @@ pub(crate) struct WaitingImage {
     /// Whether it had the signatures of `cooldownTrusted` when a client or a copy wanted it last.
     #[serde(default)]
     pub(crate) is_trusted: bool,
+    /// Whether the tag moved back or was deleted during its cooldown. Time no longer admits it.
+    #[serde(default)]
+    pub(crate) is_withdrawn: bool,
+    /// Whether the tag here must not move to it any more, however old it is.
+    #[serde(default)]
+    pub(crate) is_outdated: bool,
 }
 
 impl CooldownState {
@@ -49,28 +70,104 @@ impl CooldownState {
         self.images.last().filter(|_| self.is_there)
     }
 
-    /// Notes that the tag points to an image there `now`. At most `step_max` counts since the last
-    /// check. Returns whether the tag has come to the image since then.
-    pub(crate) fn see(&mut self, digest: &Digest, now_unix_ms: u64, step_max: Duration) -> bool {
-        let is_same = self.current().is_some_and(|image| image.digest == *digest);
-        let step = self.pass(now_unix_ms, step_max);
-        if is_same {
+    /// Notes that the tag points to an image there `now`. Returns whether the tag has come to the
+    /// image since the last check.
+    pub(crate) fn see(&mut self, digest: &Digest, now_unix_ms: u64, cooldown: Duration) -> bool {
+        if self.current().is_some_and(|image| image.digest == *digest) {
+            let step = self.pass(now_unix_ms, cooldown);
             self.images.last_mut().into_iter().for_each(|image| image.stood_ms += step);
             return false;
         }
-        let known = self.images.iter().position(|image| image.digest == *digest);
-        let image = known.map(|known| self.images.remove(known));
-        self.images.push(image.unwrap_or(WaitingImage {
+        let known = self.place_of(digest);
+        if let Some(known) = known {
+            self.withdraw(known + 1, now_unix_ms, cooldown);
+        }
+        self.pass(now_unix_ms, cooldown);
+        if self.current().is_none_or(|image| image.stood_ms >= milliseconds(cooldown)) {
+            self.end_hold();
+        }
+        self.held_images = self.held_images.saturating_add(1);
+        let before = known.map(|known| self.images.remove(known));
+        let before = before.as_ref();
+        self.images.push(WaitingImage {
             digest: *digest,
-            stood_ms: 0,
-            known_ms: 0,
-            is_trusted: false,
-        }));
+            stood_ms: before.map_or(0, |it| it.stood_ms),
+            known_ms: before
+                .map_or(0, |it| if it.is_withdrawn { it.stood_ms } else { it.known_ms }),
+            is_trusted: before.is_some_and(|it| it.is_trusted),
+            is_withdrawn: false,
+            is_outdated: false,
+        });
         if self.images.len() > IMAGES_MAX {
-            self.images.remove(0);
+            self.images.remove(self.least_needed(cooldown));
         }
         self.is_there = true;
         true
+    }
+
+    /// Returns the place of the image to forget: of two that are old enough the older, or else the
+    /// one that is closest in time to its neighbours, so that some image always gets old enough.
+    fn least_needed(&self, cooldown: Duration) -> usize {
+        let images = &self.images;
+        let is_aged = |it: &WaitingImage| !it.is_withdrawn && it.known_ms >= milliseconds(cooldown);
+        let place = if images.iter().filter(|it| it.is_withdrawn).count() > IMAGES_MAX / 2 {
+            images.iter().position(|it| it.is_withdrawn)
+        } else if images.iter().filter(|it| is_aged(it)).count() > 1 {
+            images.iter().position(is_aged)
+        } else {
+            let inner = (1..images.len() - 1).filter(|place| !images[*place].is_withdrawn);
+            inner
+                .min_by_key(|place| images[place - 1].known_ms.abs_diff(images[place + 1].known_ms))
+        };
+        place.unwrap_or_default()
+    }
+
+    fn place_of(&self, digest: &Digest) -> Option<usize> {
+        self.images.iter().position(|image| image.digest == *digest)
+    }
+
+    /// Notes that the publisher has taken back the images from a place on. The time since the last
+    /// check does not count: it may have happened right after that.
+    fn withdraw(&mut self, first: usize, now_unix_ms: u64, cooldown: Duration) {
+        for image in self.images.iter_mut().skip(first).filter(|image| !image.is_outdated) {
+            image.is_outdated = true;
+            if image.known_ms < milliseconds(cooldown) {
+                (image.is_withdrawn, self.withdrawn_unix_ms) = (true, now_unix_ms);
+            }
+        }
+    }
+
+    /// Whether an image is withdrawn.
+    pub(crate) fn has_withdrawn(&self) -> bool {
+        self.images.iter().any(|image| image.is_withdrawn)
+    }
+
+    /// Notes that clients get an image under the tag, so that the tag does not move to an older one.
+    /// If it is none of these, all are older. Returns whether that is news.
+    pub(crate) fn note_served(&mut self, digest: &Digest) -> bool {
+        let text = digest.to_string();
+        if self.served.contains(&text) {
+            return false;
+        }
+        let unknown = if self.served.is_empty() { 0 } else { self.images.len() };
+        let older = self.place_of(digest).unwrap_or(unknown);
+        self.images.iter_mut().take(older).for_each(|image| image.is_outdated = true);
+        self.served.push(text);
+        self.served.drain(..self.served.len().saturating_sub(SERVED_MAX));
+        true
+    }
+
+    /// Notes that the tag no longer waits.
+    pub(crate) fn end_hold(&mut self) {
+        (self.held_ms, self.held_images) = (0, 0);
+    }
+
+    /// Whether the tag has moved to new images for a whole cooldown, and none of them stayed.
+    pub(crate) fn is_frozen(&self, cooldown: Duration) -> bool {
+        let cooldown_ms = milliseconds(cooldown);
+        self.current().is_some_and(|image| image.stood_ms < cooldown_ms)
+            && self.held_images >= FROZEN_AFTER_IMAGES
+            && self.held_ms >= cooldown_ms
     }
 
     /// Notes whether the last image is trusted. Returns whether that is news.
@@ -79,9 +176,11 @@ impl CooldownState {
         last.is_some_and(|image| mem::replace(&mut image.is_trusted, is_trusted) != is_trusted)
     }
 
-    /// Notes that the tag points to none of these images `now`.
-    pub(crate) fn leave(&mut self, now_unix_ms: u64, step_max: Duration) {
-        self.pass(now_unix_ms, step_max);
+    /// Notes that no image waits `now`: the tag has moved `back_to` the image here, or was deleted.
+    pub(crate) fn leave(&mut self, back_to: Option<&Digest>, now_unix_ms: u64, cooldown: Duration) {
+        let first = back_to.and_then(|digest| self.place_of(digest)).map_or(0, |place| place + 1);
+        self.withdraw(first, now_unix_ms, cooldown);
+        self.pass(now_unix_ms, cooldown);
         self.is_there = false;
     }
 
@@ -90,21 +189,27 @@ impl CooldownState {
         &self,
         image: &WaitingImage,
         now_unix_ms: u64,
-        step_max: Duration,
+        cooldown: Duration,
     ) -> u64 {
-        image.known_ms + self.step(now_unix_ms, step_max)
+        image.known_ms + self.step(now_unix_ms, cooldown)
     }
 
-    fn pass(&mut self, now_unix_ms: u64, step_max: Duration) -> u64 {
-        let step = self.step(now_unix_ms, step_max);
+    fn pass(&mut self, now_unix_ms: u64, cooldown: Duration) -> u64 {
+        let step = self.step(now_unix_ms, cooldown);
         self.images.iter_mut().for_each(|image| image.known_ms += step);
+        self.held_ms += step;
         self.looked_unix_ms = now_unix_ms;
         step
     }
 
-    fn step(&self, now_unix_ms: u64, step_max: Duration) -> u64 {
-        now_unix_ms.saturating_sub(self.looked_unix_ms).min(milliseconds(step_max))
+    fn step(&self, now_unix_ms: u64, cooldown: Duration) -> u64 {
+        now_unix_ms.saturating_sub(self.looked_unix_ms).min(milliseconds(step_max(cooldown)))
     }
+}
+
+/// The most time that counts from one check of a tag to the next.
+pub(super) fn step_max(cooldown: Duration) -> Duration {
+    (cooldown / STEPS_MIN).max(STEP_MIN)
 }
 
 pub(super) fn milliseconds(duration: Duration) -> u64 {
@@ -126,7 +231,8 @@ mod tests {
     use super::*;
 
     const HOUR: u64 = 3_600_000;
-    const STEP: Duration = Duration::from_secs(9 * 3600);
+    /// A step counts for at most nine hours.
+    const COOLDOWN: Duration = Duration::from_secs(72 * 3600);
 
     fn stood(state: &CooldownState) -> Vec<u64> {
         state.images.iter().map(|image| image.stood_ms / HOUR).collect()
@@ -137,7 +243,7 @@ mod tests {
         let [bad, good] = [b"bad".as_slice(), b"good"].map(Digest::sha256);
         let (mut state, start) = (CooldownState::default(), 500_000 * HOUR);
         let mut see = |digest: &Digest, hour: u64| {
-            let is_new = state.see(digest, start + hour * HOUR, STEP);
+            let is_new = state.see(digest, start + hour * HOUR, COOLDOWN);
             (is_new, stood(&state))
         };
         assert_eq!(see(&bad, 0), (true, vec![0]));
@@ -148,7 +254,7 @@ mod tests {
         assert_eq!(see(&bad, 18), (true, vec![6, 3]));
         assert_eq!(see(&bad, 20), (false, vec![6, 5]));
         assert_eq!(state.images[1].known_ms, 20 * HOUR);
-        state.leave(start + 21 * HOUR, STEP);
+        state.leave(None, start + 21 * HOUR, COOLDOWN);
         assert_eq!((state.current(), stood(&state)), (None, vec![6, 5]));
     }
 
@@ -156,12 +262,12 @@ mod tests {
     fn a_clock_that_jumps_ends_no_wait() {
         let image = Digest::sha256(b"new");
         let (mut state, start) = (CooldownState::default(), 500_000 * HOUR);
-        state.see(&image, start, STEP);
-        state.see(&image, start + 10_000 * HOUR, STEP);
+        state.see(&image, start, COOLDOWN);
+        state.see(&image, start + 10_000 * HOUR, COOLDOWN);
         assert_eq!(stood(&state), [9], "a year counts as one step");
-        state.see(&image, start + HOUR, STEP);
+        state.see(&image, start + HOUR, COOLDOWN);
         assert_eq!(stood(&state), [9], "back to the right time");
-        state.see(&image, start + 2 * HOUR, STEP);
+        state.see(&image, start + 2 * HOUR, COOLDOWN);
         assert_eq!(stood(&state), [10], "and on from there");
     }
 
@@ -169,7 +275,7 @@ mod tests {
     fn a_publisher_cannot_fill_the_memory_of_a_tag() {
         let mut state = CooldownState::default();
         for number in 0..100_u32 {
-            state.see(&Digest::sha256(&number.to_be_bytes()), u64::from(number), STEP);
+            state.see(&Digest::sha256(&number.to_be_bytes()), u64::from(number), COOLDOWN);
         }
         assert_eq!(state.images.len(), IMAGES_MAX);
         assert_eq!(state.current().unwrap().digest, Digest::sha256(&99_u32.to_be_bytes()));

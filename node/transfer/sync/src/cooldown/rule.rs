@@ -6,16 +6,14 @@ use zot_config::{
     InvalidRepositoryPattern,
     extensions::{CooldownException, CooldownNewTags, SyncContent},
 };
+use zot_oci::Digest;
 use zot_trust::WantedSigner;
 
 use super::record::{CooldownState, WaitingImage, milliseconds};
 
-/// At most this part of a cooldown counts from one check of a tag to the next.
-const STEPS_MIN: u32 = 8;
 /// How often a tag is looked up during a cooldown if nobody wants it.
 const LOOKUPS: u32 = 24;
-/// The shortest limit of a step, and the shortest pause between two such checks.
-const STEP_MIN: Duration = Duration::from_secs(600);
+/// The shortest pause between two such checks.
 const PAUSE_MIN: Duration = Duration::from_secs(300);
 
 /// The time that is left for an image that comes only if it is accepted or trusted.
@@ -32,6 +30,8 @@ pub(crate) struct CooldownRule {
     pub(crate) new_tags: CooldownNewTags,
     pub(super) exceptions: Vec<CooldownException>,
     pub(crate) is_dry_run: bool,
+    /// Whether a tag moves to the newest image that is old enough, though others have replaced it.
+    serves_replaced: bool,
     pub(super) trusted: Option<TrustedImageRule>,
 }
 
@@ -70,6 +70,7 @@ impl CooldownRule {
             new_tags: content.cooldown_new_tags,
             exceptions: exceptions.collect::<Result<_, _>>()?,
             is_dry_run: content.cooldown_dry_run,
+            serves_replaced: content.cooldown_serve_replaced,
             trusted: content.cooldown_trusted.as_ref().map(|trusted| TrustedImageRule {
                 signer: (&trusted.rules()).into(),
                 cooldown: trusted.cooldown.unwrap_or(cooldown),
@@ -97,8 +98,20 @@ impl CooldownRule {
         }
     }
 
-    pub(crate) fn step_max(&self) -> Duration {
-        (self.cooldown / STEPS_MIN).max(STEP_MIN)
+    /// Whether a tag moves so often that it never gets a new image.
+    pub(super) fn is_frozen(&self, state: &CooldownState) -> bool {
+        !self.serves_replaced && state.is_frozen(self.cooldown)
+    }
+
+    /// Returns the newest image that is old enough although the tag has moved on, if the rule serves
+    /// such images.
+    pub(super) fn newest_aged(&self, state: &CooldownState, has_former: bool) -> Option<Digest> {
+        let is_served =
+            self.serves_replaced && (has_former || self.new_tags != CooldownNewTags::Refuse);
+        let (_, replaced) = state.images.split_last().filter(|_| is_served)?;
+        let is_aged =
+            |image: &&WaitingImage| !image.is_outdated && self.left_ms(image, image.known_ms) == 0;
+        replaced.iter().rev().find(is_aged).map(|image| image.digest)
     }
 
     /// Whether it is time to look a tag up that nobody wanted.
@@ -121,7 +134,7 @@ impl CooldownRule {
         (waits_by_time && left != ENDLESS_MS).then(|| now_unix_ms.saturating_add(left))
     }
 
-    fn left_ms(&self, image: &WaitingImage, waited_ms: u64) -> u64 {
+    pub(super) fn left_ms(&self, image: &WaitingImage, waited_ms: u64) -> u64 {
         match self.wait_ms(image.is_trusted) {
             ENDLESS_MS => ENDLESS_MS,
             wait_ms => wait_ms.saturating_sub(waited_ms),
@@ -136,7 +149,7 @@ impl CooldownRule {
         image: &WaitingImage,
         now_unix_ms: u64,
     ) -> u64 {
-        let known_ms = state.known_ms(image, now_unix_ms, self.step_max());
+        let known_ms = state.known_ms(image, now_unix_ms, self.cooldown);
         self.left_ms(image, known_ms.max(image.stood_ms))
     }
 }

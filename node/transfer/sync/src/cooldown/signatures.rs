@@ -30,7 +30,7 @@ impl UpstreamImages {
         digest: &Digest,
         wanted: &WantedSigner,
     ) -> Result<bool, RegistryError> {
-        let Some(NewImageVerifier { verifier, verdicts }) = &self.cooldowns.signatures else {
+        let Some(NewImageVerifier { verifier, verdicts }) = self.cooldowns.signatures.get() else {
             return Ok(false);
         };
         let cx = CallContext::internal();

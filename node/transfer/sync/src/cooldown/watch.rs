@@ -1,22 +1,27 @@
 //! Polls tags in cooldown, even while no client pulls them; lists them; and releases images that an
 //! administrator accepts.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future::join_all, stream};
 use zot_contract::{CallContext, RegistryError};
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::telemetry::AUDITED;
 
 use super::{ReadState, date, decode, log_held_back, record::milliseconds, rule::CooldownRule};
 use crate::{
+    Owns, PullThrough,
     failure::UpstreamFailure,
     images::UpstreamImages,
+    metrics,
     upstream::{UpstreamDeadlines, UpstreamRepository},
 };
 
 /// How long a tag is remembered that nobody wants.
 const WANTED_FOR: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// How long a withdrawn image stays refused.
+const WITHDRAWN_FOR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How long an accepted image is remembered.
 const ACCEPTED_FOR: Duration = Duration::from_secs(180 * 24 * 60 * 60);
 /// Tags looked up at a time.
@@ -40,6 +45,8 @@ pub struct HeldTag {
     /// When clients get it, in milliseconds since the Unix epoch; nothing if an administrator has
     /// to accept it.
     pub until_unix_ms: Option<u64>,
+    /// Whether the tag moves more often than its cooldown, so that no new image gets old enough.
+    pub is_frozen: bool,
 }
 
 /// An image that an administrator has let in.
@@ -49,6 +56,35 @@ pub struct AcceptedImage {
     pub digest: Digest,
     /// The tags that point to it there and waited.
     pub tags: Vec<Tag>,
+}
+
+impl PullThrough {
+    /// Whether new images of some repositories wait.
+    pub fn has_cooldown(&self) -> bool {
+        self.upstreams.load().has_cooldown()
+    }
+
+    /// Looks up the tags of all upstreams whose new images wait, so that their time counts also while
+    /// no client wants them.
+    ///
+    /// # Errors
+    /// The record of a tag could not be read or written. The other tags were looked up.
+    #[boxed]
+    pub async fn watch_held_tags(&self, owns: Owns<'_>) -> Result<(), RegistryError> {
+        // After a start, only the records know the hosts that have matched a wildcard.
+        for (repository, ..) in self.images.cooldowns.records.list(None).await? {
+            self.copies_of(&repository);
+        }
+        let mut copies = self.copies();
+        copies.retain(|copying| copying.has_cooldown());
+        let watched = join_all(copies.iter().map(|copying| copying.watch_held_tags(owns))).await;
+        let mut waiting = BTreeMap::<&str, usize>::new();
+        for (copying, tags) in copies.iter().zip(watched) {
+            *waiting.entry(copying.registry().label()).or_default() += tags?;
+        }
+        metrics::waiting(&waiting);
+        Ok(())
+    }
 }
 
 impl UpstreamImages {
@@ -85,23 +121,38 @@ impl UpstreamImages {
         reference: &ManifestReference,
     ) -> Result<bool, RegistryError> {
         let cooldowns = &self.cooldowns;
-        let mut read = cooldowns.read(repository, reference).await?;
+        let read = cooldowns.read(repository, reference).await?;
         let (rule, now) = (source.cooldown(repository), cooldowns.records.now_unix_ms());
         let state = &read.state;
+        let is_wanted = is_within(state.wanted_unix_ms, WANTED_FOR, now);
+        let refuses =
+            state.has_withdrawn() && is_within(state.withdrawn_unix_ms, WITHDRAWN_FOR, now);
         let is_needed = |rule: &&CooldownRule| match reference {
             ManifestReference::Digest(_) => is_within(state.accepted_unix_ms, ACCEPTED_FOR, now),
-            ManifestReference::Tag(_) => {
-                !rule.is_dry_run && is_within(state.wanted_unix_ms, WANTED_FOR, now)
-            }
+            ManifestReference::Tag(_) => !rule.is_dry_run && (is_wanted || refuses),
         };
         let Some(rule) = rule.filter(is_needed) else {
             cooldowns.records.write(repository, reference, None, read.version, None).await?;
             return Ok(false);
         };
         let ManifestReference::Tag(tag) = reference else { return Ok(false) };
-        if !state.is_there || !rule.is_lookup_due(state, now) {
-            return Ok(state.is_there);
+        if !state.is_there || !is_wanted || !rule.is_lookup_due(state, now) {
+            return Ok(state.is_there && is_wanted);
         }
+        self.look_up_held(source, rule, repository, tag, read).await
+    }
+
+    /// Looks up a tag whose image waits, and updates its record. Returns whether one still waits.
+    pub(super) async fn look_up_held(
+        &self,
+        source: &UpstreamRepository,
+        rule: &CooldownRule,
+        repository: &RepositoryName,
+        tag: &Tag,
+        mut read: ReadState,
+    ) -> Result<bool, RegistryError> {
+        let (cooldowns, reference) = (&self.cooldowns, &ManifestReference::Tag(tag.clone()));
+        let now = cooldowns.records.now_unix_ms();
         // The time does not count while the upstream fails, which the log has already.
         let Ok(there) = self.digest_there(source, repository, reference).await else {
             return Ok(true);
@@ -116,21 +167,23 @@ impl UpstreamImages {
             Err(error) => return Err(error),
         };
         let Some(new) = there.filter(|there| here != Some(*there)) else {
-            let has_arrived = here.is_some() && here == state.current().map(|image| image.digest);
-            if has_arrived {
+            let has_arrived =
+                here.is_some() && here == read.state.current().map(|image| image.digest);
+            if has_arrived && !read.state.has_withdrawn() {
                 cooldowns.records.write(repository, reference, None, read.version, None).await?;
             } else {
-                read.state.leave(now, rule.step_max());
+                read.state.leave(here.as_ref(), now, rule.cooldown);
                 cooldowns.write(repository, reference, &read, rule, None).await?;
             }
             return Ok(false);
         };
-        let is_new = read.state.see(&new, now, rule.step_max());
+        let is_new = read.state.see(&new, now, rule.cooldown);
         let news = is_new.then(|| HeldTag {
             repository: repository.clone(),
             tag: tag.clone(),
             digest: new,
             until_unix_ms: rule.until_unix_ms(&read.state, now, here.is_some()),
+            is_frozen: rule.is_frozen(&read.state),
         });
         if cooldowns.write(repository, reference, &read, rule, news.as_ref()).await?
             && let Some(news) = news
@@ -141,7 +194,7 @@ impl UpstreamImages {
     }
 
     /// Returns the image to which a tag points there.
-    async fn digest_there(
+    pub(super) async fn digest_there(
         &self,
         source: &UpstreamRepository,
         repository: &RepositoryName,
@@ -195,6 +248,7 @@ impl UpstreamImages {
                 tag: tag.clone(),
                 repository,
                 until_unix_ms,
+                is_frozen: rule.is_frozen(&state),
             });
         }
         Ok(held)

@@ -1,4 +1,4 @@
-//! The tags of one upstream whose new images are in `cooldown`.
+//! The tags of one upstream whose new images are in `cooldown`, and those that it has deleted.
 
 use zot_contract::RegistryError;
 use zot_macros::boxed;
@@ -7,7 +7,6 @@ use zot_oci::{ManifestReference, RepositoryName};
 use super::{Owns, RegistryCopier};
 use crate::{
     cooldown::{AcceptedImage, HeldTag},
-    metrics,
     upstream::UpstreamRepository,
 };
 
@@ -26,7 +25,6 @@ impl RegistryCopier {
     pub async fn watch_held_tags(&self, owns: Owns<'_>) -> Result<usize, RegistryError> {
         let source_of = |name: &RepositoryName| self.owned_source(owns, name);
         let (waiting, failure) = self.images.watch_held_tags(&source_of).await?;
-        metrics::waiting(&self.upstream.name, waiting as f64);
         failure.map_or(Ok(waiting), Err)
     }
 
@@ -34,6 +32,14 @@ impl RegistryCopier {
     #[boxed]
     pub async fn held_tags(&self, owns: Owns<'_>) -> Result<Vec<HeldTag>, RegistryError> {
         self.images.held_tags(&|name: &RepositoryName| self.owned_source(owns, name)).await
+    }
+
+    /// Lists up to `most` cached tags that clients got although the registry no longer has them.
+    #[boxed]
+    pub async fn deleted_upstream(&self, owns: Owns<'_>, most: usize) -> Vec<String> {
+        let is_wanted = |name: &RepositoryName| owns(name) && self.serves(name);
+        let tags = self.images.deleted_upstream(&is_wanted, most).await;
+        tags.iter().map(|(repository, tag)| format!("{repository}:{tag}")).collect()
     }
 
     /// Lets an image in that waits, under all its tags. Returns nothing if the registry does not

@@ -28,6 +28,7 @@ use std::{
 use futures::{StreamExt as _, future::ready, stream};
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::sync::CancellationToken;
 use zot_config::extensions::SyncRegistry;
 use zot_contract::RegistryError;
 use zot_macros::boxed;
@@ -60,6 +61,10 @@ const COPY_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Copies the repositories of one registry.
 pub struct RegistryCopier {
+    /// Its entry in the configuration.
+    pub(crate) config: SyncRegistry,
+    /// Cancelled when the configuration no longer has that entry.
+    retired: CancellationToken,
     upstream: Arc<UpstreamRegistry>,
     images: Arc<UpstreamImages>,
     /// The conditions on tags, by entry of `content`.
@@ -158,6 +163,8 @@ impl RegistryCopier {
             .concurrent_requests
             .map_or(IMAGES_AT_ONCE, |most| (most / 2).clamp(1, IMAGES_AT_ONCE));
         Ok(Self {
+            config: config.clone(),
+            retired: CancellationToken::new(),
             filters: config.content.iter().map(TagFilter::new).collect::<Result<_, _>>()?,
             platforms: config
                 .content
@@ -191,8 +198,17 @@ impl RegistryCopier {
     }
 
     /// The registry.
-    pub(crate) fn registry(&self) -> &UpstreamRegistry {
+    pub(crate) fn registry(&self) -> &Arc<UpstreamRegistry> {
         &self.upstream
+    }
+
+    /// Ends the scheduled copies, because the configuration has changed. What they have stored stays.
+    pub(crate) fn retire(&self) {
+        self.retired.cancel();
+        let failing = self.failing.swap(0, Ordering::Relaxed);
+        if failing > 0 {
+            metrics::fails_to_copy(&self.upstream.name, -(failing as f64));
+        }
     }
 
     /// The pause between two copies, if there is a schedule.
@@ -232,12 +248,16 @@ impl RegistryCopier {
         *self.waiting.lock() = due.into();
         for number in 0..REPOSITORIES_AT_ONCE {
             let (copying, owns) = (Arc::clone(self), Arc::clone(&owns));
-            self.background.begin(number, async move {
+            let copies = async move {
                 while let Some(planned) = copying.next_waiting() {
                     if let Some(turn) = CopyTurn::take(&copying.plan, &planned.here) {
                         copying.copy_planned(turn, &planned, &*owns, interval, &|_| {}).await;
                     }
                 }
+            };
+            let retired = self.retired.clone();
+            self.background.begin(number, async move {
+                retired.run_until_cancelled(copies).await;
             });
         }
     }

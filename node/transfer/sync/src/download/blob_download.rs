@@ -5,6 +5,7 @@ use std::{io, path::PathBuf, sync::Arc};
 use bytes::Bytes;
 use futures::{StreamExt as _, channel::mpsc};
 use tokio::{sync::mpsc as queue, task::spawn_blocking};
+use tokio_util::sync::CancellationToken;
 use zot_contract::{CallContext, GrowingFile, Registry, RegistryError, UploadChunk};
 use zot_oci::{Digest, DigestHasher, RepositoryName};
 
@@ -21,6 +22,8 @@ pub(super) struct BlobDownload {
     pub(super) sources: Sources,
     /// Whether the registry here lists the blob but cannot read it.
     pub(super) is_lost: bool,
+    /// Until this is cancelled, the bandwidth limit of scheduled sync applies.
+    pub(super) limited: CancellationToken,
     /// The directory for the temporary file.
     pub(super) directory: PathBuf,
     pub(super) room: Arc<StorageAvailability>,
@@ -36,7 +39,7 @@ impl BlobDownload {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<(), UpstreamFailure> {
-        let Self { sources, is_lost, directory, room, file } = self;
+        let Self { sources, is_lost, limited, directory, room, file } = self;
         // The download before this one may have ended a moment ago.
         if !is_lost
             && registry.stat_blob(&CallContext::internal(), repository, digest).await.is_ok()
@@ -52,9 +55,15 @@ impl BlobDownload {
             hasher: DigestHasher::new(digest.algorithm()),
         };
         let receiving = async {
-            let taking =
-                UpstreamDownload { to_file, to_store, file: &file, taken: 0, is_for_client: false }
-                    .take_from_any(&sources, digest);
+            let taking = UpstreamDownload {
+                to_file,
+                to_store,
+                file: &file,
+                taken: 0,
+                is_for_client: false,
+                limited: Some(&limited),
+            }
+            .take_from_any(&sources, digest);
             let (taken, found) = tokio::join!(taking, temporary.fill(of_file));
             let received = found.map_err(UpstreamFailure::unavailable).and_then(|found| {
                 let sender = taken?;

@@ -77,10 +77,17 @@ fn fetch(
     let taking = async move {
         // Nothing is stored, and the size is known.
         let (to_store, file) = (mpsc::channel(0).0, GrowingFile::default());
-        UpstreamDownload { to_file, to_store, file: &file, taken, is_for_client: true }
-            .take_from_any(&sources, &digest)
-            .await
-            .map(drop)
+        UpstreamDownload {
+            to_file,
+            to_store,
+            file: &file,
+            taken,
+            is_for_client: true,
+            limited: None,
+        }
+        .take_from_any(&sources, &digest)
+        .await
+        .map(drop)
     };
     let failure = stream::once(taking).filter_map(|taken| ready(taken.err().map(Err)));
     stream::select(stream::poll_fn(move |cx| pieces.poll_recv(cx)).map(Ok), failure).boxed()

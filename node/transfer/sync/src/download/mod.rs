@@ -15,6 +15,8 @@ use std::{
     sync::Arc,
 };
 
+use arc_swap::ArcSwap;
+use tokio_util::sync::CancellationToken;
 use zot_contract::{GrowingFile, GrowingFileReader, Registry};
 use zot_oci::{Digest, DigestHasher, RepositoryName};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
@@ -33,9 +35,9 @@ type Key = (RepositoryName, Digest);
 pub(crate) struct RunningDownloads {
     registry: Arc<dyn Registry>,
     /// The directory for temporary files.
-    directory: PathBuf,
+    directory: Arc<ArcSwap<PathBuf>>,
     pub(crate) room: Arc<StorageAvailability>,
-    running: DeduplicatedTasks<Key, Result<(), UpstreamFailure>, DownloadedFile>,
+    running: DeduplicatedTasks<Key, Result<(), UpstreamFailure>, SharedDownload>,
 }
 
 /// A blob that is being fetched.
@@ -43,7 +45,15 @@ pub(crate) struct RunningDownload {
     digest: Digest,
     sources: Sources,
     /// Its result says whether the registry here has the blob.
-    task: SharedTask<Result<(), UpstreamFailure>, DownloadedFile>,
+    task: SharedTask<Result<(), UpstreamFailure>, SharedDownload>,
+}
+
+/// The state of a download that all its readers share.
+#[derive(Clone)]
+struct SharedDownload {
+    file: DownloadedFile,
+    /// Cancelled when a client wants the blob, which ends the bandwidth limit of scheduled sync.
+    limited: CancellationToken,
 }
 
 /// The temporary file, as clients read it.
@@ -77,7 +87,13 @@ impl RunningDownloads {
         tasks: BackgroundTasks,
     ) -> Self {
         let running = DeduplicatedTasks::new("fetch-blob", tasks);
+        let directory = Arc::new(ArcSwap::from_pointee(directory));
         Self { registry, directory, room: Arc::default(), running }
+    }
+
+    /// Puts the temporary files of later downloads into another directory.
+    pub(crate) fn move_to(&self, directory: &Path) {
+        self.directory.store(Arc::new(directory.to_owned()));
     }
 
     /// Fetches a blob from the first of `sources` that has it, unless it is here or that is in
@@ -110,17 +126,22 @@ impl RunningDownloads {
     ) -> RunningDownload {
         let task = self.running.join((repository.clone(), *digest), || {
             let file = GrowingFile::default();
-            let (reader, registry) = (file.reader(), Arc::clone(&self.registry));
+            let shared = SharedDownload { file: file.reader(), limited: CancellationToken::new() };
+            let registry = Arc::clone(&self.registry);
             let download = BlobDownload {
                 sources: Arc::clone(sources),
                 is_lost,
-                directory: self.directory.clone(),
+                limited: shared.limited.clone(),
+                directory: PathBuf::clone(&self.directory.load()),
                 room: Arc::clone(&self.room),
                 file: Arc::new(file),
             };
             let (repository, digest) = (repository.clone(), *digest);
-            (reader, async move { download.run(&*registry, &repository, &digest).await })
+            (shared, async move { download.run(&*registry, &repository, &digest).await })
         });
+        if !sources.iter().all(|source| source.is_for_copies()) {
+            task.followed.limited.cancel();
+        }
         RunningDownload { digest: *digest, sources: Arc::clone(sources), task }
     }
 }

@@ -24,7 +24,7 @@ struct DownloadReader {
 impl RunningDownload {
     /// Waits for the size of the blob. Returns nothing if the blob is stored here by now.
     pub(crate) async fn size(&self) -> Result<Option<u64>, UpstreamFailure> {
-        match self.task.followed.clone().size().await {
+        match self.task.followed.file.clone().size().await {
             // Only the file failed, not the upstream registry.
             Ok(size) | Err(GrowingFileError::Stopped(DownloadStop::Full { size, .. })) => {
                 Ok(Some(size))
@@ -43,7 +43,7 @@ impl RunningDownload {
         let Some(size) = self.size().await? else { return Ok(None) };
         let (at, end) = range
             .map_or((0, size), |range| (range.first(), range.last().saturating_add(1).min(size)));
-        let (sources, file) = (Arc::clone(&self.sources), self.task.followed.clone());
+        let (sources, file) = (Arc::clone(&self.sources), self.task.followed.file.clone());
         let reader = DownloadReader { digest: self.digest, sources, file, at, end, direct: None };
         let pieces = stream::try_unfold(reader, DownloadReader::next);
         Ok(Some(BlobBody { size, stream: pieces.boxed() }))

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _, channel::mpsc};
 use tokio::{sync::mpsc as queue, time::sleep};
+use tokio_util::sync::CancellationToken;
 use zot_contract::GrowingFile;
 use zot_oci::Digest;
 
@@ -35,6 +36,8 @@ pub(super) struct UpstreamDownload<'a> {
     pub(super) taken: u64,
     /// Whether a single client takes the bytes, as slowly as it likes.
     pub(super) is_for_client: bool,
+    /// Until this is cancelled, the bandwidth limit of scheduled sync applies.
+    pub(super) limited: Option<&'a CancellationToken>,
 }
 
 impl UpstreamDownload<'_> {
@@ -115,8 +118,14 @@ impl UpstreamDownload<'_> {
         while let Some(piece) = download.bytes.next().await {
             let piece = piece.inspect_err(|failure| broke_off(self.taken, failure))?;
             self.to_file.send(piece.clone()).await.map_err(UpstreamFailure::unavailable)?;
-            self.taken += piece.len() as u64;
+            let length = piece.len();
+            self.taken += length as u64;
             self.to_store.send(piece).await.ok();
+            if let (Some(limited), Some(bandwidth)) = (self.limited, &source.upstream.bandwidth)
+                && !limited.is_cancelled()
+            {
+                limited.run_until_cancelled(bandwidth.pace(length)).await;
+            }
         }
         match download.size {
             Some(size) if size != self.taken => {

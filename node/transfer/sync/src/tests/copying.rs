@@ -35,8 +35,8 @@ pub(super) fn schedule(
 }
 
 impl Here {
-    pub(super) fn copying(&self) -> &Arc<RegistryCopier> {
-        &self.through.copies()[0]
+    pub(super) fn copying(&self) -> Arc<RegistryCopier> {
+        self.through.copies().remove(0)
     }
 
     /// Copies everything now. Returns the sum and the failures.

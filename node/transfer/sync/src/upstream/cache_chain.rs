@@ -68,6 +68,8 @@ fn random() -> u32 {
 pub(crate) struct CacheChain {
     caches: Arc<str>,
     is_for_copies: bool,
+    /// Whether the client at the start of the chain runs the image.
+    is_use: bool,
 }
 
 impl CacheChain {
@@ -88,23 +90,39 @@ impl CacheChain {
         Some(Self {
             caches: format!("{START}{}{AND}{}", processes.join(AND), *OURS).into(),
             is_for_copies: false,
+            is_use: false,
         })
     }
 
     /// Returns the trail of requests for copies, which no client waits for.
     pub(crate) fn of_copies() -> Self {
-        Self { caches: format!("{START}{}", *OURS).into(), is_for_copies: true }
+        Self { caches: format!("{START}{}", *OURS).into(), is_for_copies: true, is_use: false }
     }
 
     /// Returns the trail of requests to another site, which responds to them without asking further
     /// sites.
     pub(crate) fn of_sites() -> Self {
-        Self { caches: format!("{OF_SITE}{}", *OURS).into(), is_for_copies: false }
+        Self { caches: format!("{OF_SITE}{}", *OURS).into(), is_for_copies: false, is_use: false }
     }
 
     /// Whether no client waits for the response.
-    pub(super) fn is_for_copies(&self) -> bool {
+    pub(crate) fn is_for_copies(&self) -> bool {
         self.is_for_copies
+    }
+
+    /// Sets whether the client runs the image.
+    pub(crate) fn with_use(self, is_use: bool) -> Self {
+        Self { is_use, ..self }
+    }
+
+    /// Whether the client runs the image.
+    pub(super) fn is_use(&self) -> bool {
+        self.is_use
+    }
+
+    /// Whether the request goes to another site, which is no upstream.
+    pub(super) fn is_of_sites(&self) -> bool {
+        self.caches.starts_with(OF_SITE)
     }
 
     /// Returns until when the rest of a response may take that has begun to come. That of a copy

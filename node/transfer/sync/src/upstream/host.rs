@@ -1,6 +1,6 @@
 //! One host of an upstream. After a failure it gets no requests for a while.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use http::{
     HeaderMap, HeaderName, StatusCode,
@@ -25,7 +25,7 @@ use super::{
     rate_limiter::HostRateLimiter,
     request::{UpstreamRequest, UpstreamRequestKind},
 };
-use crate::{failure::UpstreamFailure, metrics};
+use crate::{failure::UpstreamFailure, metrics, traffic::UpstreamTraffic};
 
 /// The most redirects that a request follows.
 const REDIRECTIONS_MAX: usize = 5;
@@ -47,6 +47,9 @@ pub(super) struct UpstreamHost {
     heads: HeadSupport,
     budget: HostRequestBudget,
     pace: Option<HostRateLimiter>,
+    traffic: Arc<UpstreamTraffic>,
+    /// Its name in metrics.
+    label: String,
 }
 
 impl UpstreamHost {
@@ -69,6 +72,8 @@ impl UpstreamHost {
             heads: HeadSupport::default(),
             budget: HostRequestBudget::default(),
             pace: config.requests_per_second.and_then(HostRateLimiter::new),
+            traffic: UpstreamTraffic::of(config),
+            label: config.wildcard().map_or_else(|| host_and_port(url), str::to_owned),
             url: url.clone(),
             mark: HostMark::new(),
             mirrored,
@@ -131,7 +136,8 @@ impl UpstreamHost {
         let answer = timeout_at(question.patience.until, self.follow(question))
             .await
             .unwrap_or_else(|_| late());
-        metrics::answered(&self.name(), answer.as_ref().ok().map(Response::status));
+        self.traffic.count_upstream_request();
+        metrics::answered(&self.label, answer.as_ref().ok().map(Response::status));
         if let Ok(answer) = &answer {
             self.learn(question, answer);
         }
@@ -201,7 +207,7 @@ impl UpstreamHost {
         let counted = status.is_success()
             && matches!(question.kind, UpstreamRequestKind::Digest | UpstreamRequestKind::Manifest);
         if let Some(allowance) = self.budget.learn(answer.headers(), counted) {
-            metrics::allows(&self.name(), allowance);
+            metrics::allows(&self.label, allowance);
         }
         match question.kind {
             // A proxy whose server is away fails HEAD like any other request.

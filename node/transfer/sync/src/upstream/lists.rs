@@ -1,6 +1,8 @@
 //! Lists from an upstream: its repositories, and the tags of one of them (distribution-spec,
 //! "Listing Tags").
 
+use std::time::Duration;
+
 use http::{HeaderMap, header::LINK};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -16,6 +18,8 @@ use crate::failure::UpstreamFailure;
 
 /// How many entries are asked for at a time. Registries may send fewer, or all.
 const ENTRIES: usize = 1000;
+/// How long a result page may take that a client waits for. The next client gets a late list.
+const PAGE_PATIENCE: Duration = Duration::from_secs(30);
 /// The most result pages that are read of one list.
 pub(super) const PAGES_MAX: usize = 1000;
 /// The longest page, in bytes.
@@ -52,7 +56,11 @@ impl UpstreamRegistry {
         let (mut all, mut query) = (Vec::<String>::new(), format!("n={ENTRIES}"));
         let mut left = LIST_BYTES_MAX;
         for _ in 0..PAGES_MAX {
-            let patience = UpstreamDeadlines::scheduled();
+            let patience = if trail.is_for_copies() || trail.is_of_sites() {
+                UpstreamDeadlines::scheduled()
+            } else {
+                UpstreamDeadlines::new(PAGE_PATIENCE, false)
+            };
             let question = UpstreamRequest {
                 kind,
                 repository,

@@ -1,6 +1,7 @@
 //! An upstream registry and its hosts.
 
 mod backoff;
+mod bandwidth;
 mod budget;
 mod cache_chain;
 mod client;
@@ -31,6 +32,14 @@ use zot_config::{
 };
 use zot_oci::RepositoryName;
 
+use self::{
+    bandwidth::BandwidthLimit,
+    client::host_and_port,
+    host::UpstreamHost,
+    login::{UpstreamCredentialHelper, UpstreamCredentials, warn_of_unused_login},
+    referrers::CompletedReferrers,
+    request::{UpstreamRequest, UpstreamRequestKind},
+};
 pub use self::{
     budget::RequestAllowance,
     cache_chain::is_request_of_site,
@@ -43,14 +52,9 @@ pub(crate) use self::{
     cache_chain::CacheChain,
     repository::{BlobSender, Sources, UpstreamRepository},
 };
-use self::{
-    client::host_and_port,
-    host::UpstreamHost,
-    login::{UpstreamCredentialHelper, UpstreamCredentials, warn_of_unused_login},
-    referrers::CompletedReferrers,
-    request::{UpstreamRequest, UpstreamRequestKind},
+use crate::{
+    cooldown::CooldownRules, failure::UpstreamFailure, tags::TagCacheTtl, traffic::UpstreamTraffic,
 };
-use crate::{cooldown::CooldownRules, failure::UpstreamFailure, tags::TagCacheTtl};
 
 /// How often an interrupted download of a blob is resumed, unless `maxRetries` sets it.
 const RESUMPTIONS_MAX: u32 = 5;
@@ -89,6 +93,13 @@ pub(crate) struct UpstreamRegistry {
     is_docker: bool,
     /// How long a tag is not looked up again.
     pub(crate) believed: TagCacheTtl,
+    /// How long its tag lists are cached; nothing if clients get only the tags here.
+    pub(crate) tag_list_ttl: Option<Duration>,
+    /// The bandwidth of downloads for which no client waits.
+    pub(crate) bandwidth: Option<BandwidthLimit>,
+    pub(crate) traffic: Arc<UpstreamTraffic>,
+    /// The pattern of hosts that it matches, if the configuration does not name it in full.
+    wildcard: Option<String>,
     /// How often an interrupted download of a blob is resumed.
     pub(crate) resumptions_max: u32,
     /// The longest wait for the start of a blob.
@@ -122,6 +133,9 @@ pub enum InvalidUpstreamRegistry {
     /// A regular expression in `content` is malformed.
     #[error("read the regular expressions of its `content`")]
     Expression(#[from] regex::Error),
+    /// A wildcard in `hosts` matches the domains of any owner.
+    #[error("a wildcard in `hosts` is followed only by the public suffix `{0}`: add a domain")]
+    PublicSuffix(String),
     /// The client cannot be made from its certificates or other settings.
     #[error("create a client for it")]
     Client(#[from] ClientError),
@@ -201,6 +215,10 @@ impl UpstreamRegistry {
                 present: config.manifest_check_interval.duration(),
                 absent: config.missing_check_interval,
             },
+            tag_list_ttl: config.list_upstream_tags.then_some(config.tag_list_check_interval),
+            bandwidth: config.sync_bytes_per_second.map(|size| BandwidthLimit::new(size.bytes())),
+            traffic: UpstreamTraffic::of(config),
+            wildcard: config.wildcard().map(str::to_owned),
             resumptions_max: config.max_retries.unwrap_or(RESUMPTIONS_MAX),
             patience: config.response_header_timeout,
             downloads: Semaphore::new(downloads.min(Semaphore::MAX_PERMITS)),
@@ -208,6 +226,11 @@ impl UpstreamRegistry {
             copies: Semaphore::new(COPIES_MAX),
             completed_referrers: CompletedReferrers::default(),
         })
+    }
+
+    /// Its name in metrics. Clients choose the hosts that match a wildcard, so these share one.
+    pub(crate) fn label(&self) -> &str {
+        self.wildcard.as_deref().unwrap_or(&self.name)
     }
 
     /// Whether a client that wants the content of `origin` gets it from this registry. Without an

@@ -24,7 +24,7 @@ use super::{
     host::{DIGEST, UpstreamHost},
     request::{UpstreamRequest, UpstreamRequestKind},
 };
-use crate::{cooldown::CooldownRule, failure::UpstreamFailure};
+use crate::{cooldown::CooldownRule, failure::UpstreamFailure, traffic::UpstreamTraffic};
 
 /// The largest manifest that registries must accept, in bytes (distribution-spec, "Pushing
 /// Manifests").
@@ -83,6 +83,16 @@ impl UpstreamRepository {
     /// The upstream's name for it.
     pub(crate) fn name(&self) -> &RepositoryName {
         &self.name
+    }
+
+    /// Whether no client waits for what is fetched from it.
+    pub(crate) fn is_for_copies(&self) -> bool {
+        self.trail.is_for_copies()
+    }
+
+    /// The counters for the bytes that come from it; none for another site.
+    fn traffic(&self) -> Option<Arc<UpstreamTraffic>> {
+        (!self.trail.is_of_sites()).then(|| Arc::clone(&self.upstream.traffic))
     }
 
     /// How long new images wait before the repository here has them, if they do.
@@ -146,6 +156,9 @@ impl UpstreamRepository {
         let read = read.unwrap_or_else(|_| {
             Err(UpstreamFailure::unavailable("a manifest did not arrive in time"))
         });
+        if let (Ok(manifest), Some(traffic)) = (&read, self.traffic()) {
+            traffic.count_upstream_bytes(manifest.info.size);
+        }
         read.map_err(|failure| host.failed(&question, failure.into()))
     }
 
@@ -167,8 +180,12 @@ impl UpstreamRepository {
             UpstreamFailure::unavailable("it sends a different range of the blob than requested")
         })?;
         let (bytes_min, window) = PACE;
+        let traffic = self.traffic();
         let bytes = answer
             .bytes_stream()
+            .inspect_ok(move |piece| {
+                traffic.iter().for_each(|traffic| traffic.count_upstream_bytes(piece.len() as u64));
+            })
             .map_err(|error| UpstreamFailure::unavailable(error.without_url()));
         let bytes = MinimumPace::new(skip(skipped, bytes.boxed()), bytes_min, window);
         Ok(UpstreamBlobStream {

@@ -18,6 +18,8 @@ pub(super) const MANIFESTS: &str = "application/vnd.oci.image.index.v1+json, app
 /// Registries log this header. Caches use it to notice that they request from each other in a
 /// circle.
 const REQUEST_ID: &str = "x-request-id";
+/// Tells an upstream that runs this software that a `HEAD` is use of the image.
+const USE: &str = "zot-use";
 
 /// The kinds of requests. Registries limit some and serve others: Docker Hub counts GETs of
 /// manifests only.
@@ -69,6 +71,9 @@ impl UpstreamRequest<'_> {
         request = request.header(REQUEST_ID, self.trail.towards(host));
         if matches!(self.kind, UpstreamRequestKind::Digest | UpstreamRequestKind::Manifest) {
             request = request.header(ACCEPT, MANIFESTS);
+        }
+        if self.kind == UpstreamRequestKind::Digest && self.trail.is_use() {
+            request = request.header(USE, "true");
         }
         if self.from > 0 {
             request = request.header(RANGE, format!("bytes={}-", self.from));

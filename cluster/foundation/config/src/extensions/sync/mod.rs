@@ -1,6 +1,7 @@
 //! `extensions.sync`: the pull-through cache and mirroring.
 
 mod cooldown;
+mod hosts;
 mod names;
 mod namespaces;
 mod oauth2;
@@ -9,8 +10,9 @@ mod registry;
 use std::path::PathBuf;
 
 pub use cooldown::{CooldownException, CooldownNewTags, CooldownTrusted};
+pub use hosts::{DOCKER_HUB, HostPattern};
 pub use names::{InvalidPrefix, RepositoryNames};
-pub use namespaces::{DOCKER_HUB, UpstreamNamespaces};
+pub use namespaces::UpstreamNamespaces;
 pub use oauth2::OAuth2CredentialHelper;
 pub use registry::{CredentialHelper, SyncContent, SyncRegistry, SyncTags};
 
@@ -57,9 +59,9 @@ impl SyncConfig {
                 RepositoryNames::new(&registry.content).ok()?,
             ))
         };
-        let used = self.registries.iter().enumerate().filter(|(_, registry)| registry.is_used());
+        let used = self.upstreams().filter(|(_, registry)| registry.is_used());
         let used: Vec<_> =
-            used.filter_map(|(index, registry)| Some((index, names(registry)?))).collect();
+            used.filter_map(|(index, registry)| Some((index, names(&registry)?))).collect();
         for (number, (index, (host, names))) in used.iter().enumerate() {
             let shared = |(place, (other, others)): &(usize, (String, RepositoryNames))| {
                 let is_same = other == host;

@@ -1,14 +1,15 @@
 //! The upstreams that clients name in `?ns=` when they pull from a mirror (distribution-spec,
 //! "Registry Proxying").
 
-use super::{InvalidPrefix, RepositoryNames, SyncConfig, SyncRegistry};
-
-/// The names of Docker Hub. The first is the one in names of images.
-pub const DOCKER_HUB: [&str; 3] = ["docker.io", "index.docker.io", "registry-1.docker.io"];
+use super::{DOCKER_HUB, HostPattern, InvalidPrefix, RepositoryNames, SyncConfig, SyncRegistry};
 
 /// The upstreams by host, with the local names of their repositories.
 #[derive(Debug, Clone, Default)]
-pub struct UpstreamNamespaces(Vec<(String, RepositoryNames)>);
+pub struct UpstreamNamespaces {
+    named: Vec<(String, RepositoryNames)>,
+    /// The patterns of `hosts` that have wildcards, with the names that their entries cover.
+    wildcards: Vec<(HostPattern, RepositoryNames)>,
+}
 
 impl SyncRegistry {
     /// The host under which clients know the registry, with its port if the URL has one.
@@ -25,28 +26,31 @@ impl SyncRegistry {
 impl UpstreamNamespaces {
     /// Reads the registries of a configuration.
     pub fn new(sync: &SyncConfig) -> Result<Self, InvalidPrefix> {
-        let registries = sync
-            .registries
-            .iter()
-            .filter(|_| sync.enable)
-            .filter_map(|registry| Some((registry.namespace()?, registry)));
-        registries
-            .map(|(host, registry)| {
-                Ok((host.to_ascii_lowercase(), RepositoryNames::new(&registry.content)?))
-            })
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let mut namespaces = Self::default();
+        if !sync.enable {
+            return Ok(namespaces);
+        }
+        for (_, registry) in sync.upstreams() {
+            if let Some(host) = registry.namespace() {
+                let names = RepositoryNames::new(&registry.content)?;
+                namespaces.named.push((host.to_ascii_lowercase(), names));
+            }
+        }
+        for (_, pattern, registry) in sync.wildcards() {
+            namespaces.wildcards.push((pattern, RepositoryNames::new(&registry.content)?));
+        }
+        Ok(namespaces)
     }
 
     /// Returns the host of a registry that the configuration has, if a client gives it one of its
     /// names.
-    pub fn known(&self, registry: &str) -> Option<&str> {
-        let is_docker_hub = DOCKER_HUB.iter().any(|name| name.eq_ignore_ascii_case(registry));
-        let registry = if is_docker_hub { DOCKER_HUB[0] } else { registry };
-        self.0
-            .iter()
-            .map(|(host, _)| host.as_str())
-            .find(|host| host.eq_ignore_ascii_case(registry))
+    pub fn known(&self, registry: &str) -> Option<String> {
+        let host = registry.to_ascii_lowercase();
+        let host =
+            if DOCKER_HUB.contains(&host.as_str()) { DOCKER_HUB[0].to_owned() } else { host };
+        let is_known = self.named.iter().any(|(named, _)| *named == host)
+            || self.wildcards.iter().any(|(pattern, _)| pattern.matches(&host));
+        is_known.then_some(host)
     }
 
     /// Returns the name here of the repository that a registry calls `there`.
@@ -56,11 +60,17 @@ impl UpstreamNamespaces {
     pub fn here(&self, registry: &str, there: &str) -> Option<String> {
         let registry = self.known(registry)?;
         let of_registry =
-            || self.0.iter().filter(|(host, _)| host == registry).map(|(_, names)| names);
+            || self.named.iter().filter(|(host, _)| *host == registry).map(|(_, names)| names);
         if of_registry().any(|names| names.there(there).is_some()) {
             return None;
         }
-        of_registry().find_map(|names| names.here(there)).map(|(here, _)| here)
+        if let Some((here, _)) = of_registry().find_map(|names| names.here(there)) {
+            return Some(here);
+        }
+        let (_, names) = self.wildcards.iter().find(|(pattern, _)| pattern.matches(&registry))?;
+        let destination = HostPattern::destination_of(&registry);
+        let is_local = there.split_once('/').is_some_and(|(first, _)| first == destination);
+        (!is_local && names.here(there).is_some()).then(|| format!("{destination}/{there}"))
     }
 }
 
@@ -88,6 +98,7 @@ mod tests {
             registry("https://index.docker.io/library", &[("**", "/docker.io")]),
             registry("http://alice:pw@quay.example:5000", &[("team/**", "/quay")]),
             registry("ghcr.io", &[]),
+            SyncRegistry { hosts: vec!["*.gcr.io".to_owned()], ..SyncRegistry::default() },
         ];
         let namespaces =
             UpstreamNamespaces::new(&SyncConfig { registries, ..SyncConfig::default() }).unwrap();
@@ -98,8 +109,9 @@ mod tests {
             ("Quay.example:5000", Some("quay.example:5000")),
             ("quay.example", None),
             ("gcr.io", None),
+            ("EU.gcr.io", Some("eu.gcr.io")),
         ] {
-            assert_eq!(namespaces.known(name), expected, "{name}");
+            assert_eq!(namespaces.known(name).as_deref(), expected, "{name}");
         }
         assert_eq!(
             here("docker.io", "library/alpine").as_deref(),
@@ -107,7 +119,9 @@ mod tests {
         );
         assert_eq!(here("registry-1.docker.io", "a/b").as_deref(), Some("docker.io/a/b"));
         assert_eq!(here("quay.example:5000", "team/app").as_deref(), Some("quay/team/app"));
+        assert_eq!(here("eu.gcr.io", "a/b").as_deref(), Some("eu.gcr.io/a/b"));
         for (registry, there) in [
+            ("eu.gcr.io", "eu.gcr.io/a/b"),
             ("docker.io", "docker.io/library/alpine"),
             ("quay.example:5000", "other/app"),
             ("ghcr.io", "a/b"),

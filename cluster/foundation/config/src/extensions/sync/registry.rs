@@ -11,14 +11,21 @@ use crate::repository_pattern::PatternUse;
 use crate::setting::duration::CheckInterval;
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
+use crate::setting::size::ByteSize;
 use crate::setting::word::words;
 use crate::url;
+
+/// The lowest `syncBytesPerSec`. Below it, upstreams close the connections of concurrent downloads.
+const SYNC_BYTES_PER_SECOND_MIN: u64 = 100_000;
 
 section! {
     /// An upstream registry, and the images to sync from it.
     pub struct SyncRegistry {
         /// The upstream, then its mirrors; the URLs may contain credentials.
         "urls" => urls: Vec<Secret> = Vec::new();
+        /// Hosts of upstreams that share these settings, instead of `urls`: `quay.io`, `*.gcr.io`.
+        /// Local names begin with the host.
+        "hosts" => hosts: Vec<String> = Vec::new();
         /// Whether a missing image is fetched when a client requests it (pull-through cache).
         "onDemand" => on_demand: bool = false;
         /// Interval between scheduled syncs of `content`; there are none if absent or zero.
@@ -40,6 +47,10 @@ section! {
         "manifestCheckInterval" => manifest_check_interval: CheckInterval = CheckInterval::after(Duration::ZERO);
         /// How long a tag that the upstream does not have is cached as missing.
         "missingCheckInterval" => missing_check_interval: Duration = Duration::from_secs(5);
+        /// Whether tag lists include the upstream's tags, with `onDemand`.
+        "listUpstreamTags" => list_upstream_tags: bool = true;
+        /// How long the upstream's tag list is cached.
+        "tagListCheckInterval" => tag_list_check_interval: Duration = Duration::from_secs(30);
         /// How often an interrupted blob download is resumed.
         "maxRetries" => max_retries: Option<u32> = None;
         /// Delay after the first failure, capped at one second. Each further failure doubles it.
@@ -68,6 +79,9 @@ section! {
         "reqConcurrent" => concurrent_requests: Option<u32> = None;
         /// Maximum requests per second to one host; unlimited if absent.
         "reqPerSec" => requests_per_second: Option<f64> = None;
+        /// Maximum bandwidth of scheduled sync and `zot sync now`, as a size per second; unlimited
+        /// if absent. Client pulls are not limited.
+        "syncBytesPerSec" => sync_bytes_per_second: Option<ByteSize> = None;
         /// Whether HTTP/2 is disabled.
         "disableHTTP2" => disable_http2: bool = false;
         /// Maximum number of idle connections per host.
@@ -97,6 +111,9 @@ section! {
         "cooldown" => cooldown: Option<Duration> = None;
         /// How to respond for a tag that was never cached, and so has no previous image.
         "cooldownNewTags" => cooldown_new_tags: CooldownNewTags = CooldownNewTags::Serve;
+        /// Whether a tag moves to the newest image that is old enough, although a newer one has
+        /// replaced it upstream. For tags that move more often than their cooldown.
+        "cooldownServeReplaced" => cooldown_serve_replaced: bool = false;
         /// Images without a cooldown: `REPOSITORY`, `REPOSITORY:TAG`, with wildcards, or a digest.
         "cooldownExcept" => cooldown_except: Vec<String> = Vec::new();
         /// Signatures that shorten the cooldown of new images, or that new images must have.
@@ -138,12 +155,14 @@ impl SyncRegistry {
     }
 
     /// Whether new images of some repositories wait.
-    pub(super) fn has_cooldown(&self) -> bool {
+    pub fn has_cooldown(&self) -> bool {
         self.content.iter().any(SyncContent::has_cooldown)
     }
 
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
-        if self.urls.is_empty() {
+        if !self.hosts.is_empty() {
+            self.check_hosts(path, report);
+        } else if self.urls.is_empty() {
             report.problem(&path.key("urls"), "must name at least one URL");
         }
         if !self.manifest_check_interval.duration().is_zero() && !self.on_demand {
@@ -212,6 +231,10 @@ impl SyncRegistry {
         for (key, _) in rates.iter().filter(|(_, bad)| *bad) {
             report.problem(&path.key(key), "must be greater than zero");
         }
+        if self.sync_bytes_per_second.is_some_and(|size| size.bytes() < SYNC_BYTES_PER_SECOND_MIN) {
+            let message = "must be at least `100KB`: write a size with its unit, such as `10MB`";
+            report.problem(&path.key("syncBytesPerSec"), message);
+        }
     }
 }
 
@@ -263,6 +286,7 @@ impl SyncContent {
         for (key, is_set) in [
             ("cooldownNewTags", self.cooldown_new_tags != CooldownNewTags::Serve),
             ("cooldownExcept", !self.cooldown_except.is_empty()),
+            ("cooldownServeReplaced", self.cooldown_serve_replaced),
             ("cooldownDryRun", self.cooldown_dry_run),
             ("cooldownTrusted", self.cooldown_trusted.is_some()),
         ] {

@@ -236,6 +236,7 @@ impl ImageCopies<'_> {
                 return Ok(TagComparison::Pushed);
             }
         }
+        let kept = here.as_ref().map(|here| here.info.digest);
         if let Some(here) = here.filter(|here| here.info.digest == digest)
             && let Some(manifests) = self.complete_manifests(here).await?
         {
@@ -246,6 +247,10 @@ impl ImageCopies<'_> {
         }
         match self.images.hold_back(self.source, self.repository, tag, &digest).await {
             Ok(None) => {}
+            // `cooldownServeReplaced` has found an image that is old enough.
+            Ok(Some(aged)) if kept != Some(aged.info.digest) => {
+                return Ok(TagComparison::New(aged));
+            }
             Ok(Some(former)) => {
                 let manifests = self.complete_manifests(former).await?;
                 return Ok(TagComparison::Waiting(manifests.unwrap_or_default()));

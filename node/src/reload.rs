@@ -1,0 +1,206 @@
+//! Applies a changed configuration to a running node: upstreams, quotas, webhooks and retention
+//! policies. Each part changes as a whole or not at all, and its jobs start again.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{sync::watch, time::sleep};
+use zot_config::{Config, storage::StoreConfig};
+use zot_contract::BoxError;
+use zot_runtime::{schedule::Scheduler, tasks::BackgroundTasks, telemetry::chain};
+
+use crate::{StorageNode, cooldown, copying, events, quotas, stores::OpenedStore, upstreams};
+
+/// How long the jobs of a part may take to stop. They are aborted then.
+const JOBS_STOP_WITHIN: Duration = Duration::from_secs(5);
+
+/// How long after a failure the settings are tried again: a file may come later than the
+/// configuration that names it.
+const AGAIN_AFTER: Duration = Duration::from_secs(10);
+
+/// The settings that change together.
+#[derive(Debug, Clone, Copy)]
+enum ReloadedPart {
+    Upstreams,
+    Quotas,
+    Webhooks,
+    Retention,
+}
+
+/// A part, the configuration that it works with, and its jobs.
+struct RunningPart {
+    part: ReloadedPart,
+    config: Arc<Config>,
+    jobs: BackgroundTasks,
+    /// Whether the log says that the newest configuration cannot be applied.
+    has_failed: bool,
+}
+
+/// Starts the jobs of the parts, and applies each later configuration until the `tasks` stop.
+pub(crate) fn start(
+    node: &Arc<StorageNode>,
+    config: &Config,
+    mut configurations: watch::Receiver<Arc<Config>>,
+    scheduler: &Scheduler,
+    tasks: &BackgroundTasks,
+) {
+    use ReloadedPart::{Quotas, Retention, Upstreams, Webhooks};
+    let config = Arc::new(config.clone());
+    let mut parts = [Upstreams, Quotas, Webhooks, Retention].map(|part| {
+        let jobs = part.start_jobs(node, scheduler, false);
+        RunningPart { part, config: Arc::clone(&config), jobs, has_failed: false }
+    });
+    let (node, scheduler, all) = (Arc::clone(node), scheduler.clone(), tasks.clone());
+    tasks.spawn("reload-node", async move {
+        let stop = all.stop();
+        loop {
+            let has_failed = parts.iter().any(|part| part.has_failed);
+            tokio::select! {
+                () = stop.cancelled() => break,
+                Ok(()) = configurations.changed() => {}
+                () = sleep(AGAIN_AFTER), if has_failed => {}
+            }
+            let config = Arc::clone(&configurations.borrow_and_update());
+            for part in &mut parts {
+                stop.run_until_cancelled(part.follow(&node, &config, &scheduler, &all)).await;
+            }
+        }
+        parts.iter().for_each(|part| part.jobs.stop().cancel());
+        for part in &parts {
+            part.jobs.shutdown(JOBS_STOP_WITHIN).await;
+        }
+    });
+}
+
+impl RunningPart {
+    /// Applies a configuration, if it changes this part.
+    async fn follow(
+        &mut self,
+        node: &Arc<StorageNode>,
+        config: &Arc<Config>,
+        scheduler: &Scheduler,
+        tasks: &BackgroundTasks,
+    ) {
+        let (part, name) = (self.part, self.part.name());
+        if !part.differs(&self.config, config) {
+            self.has_failed = false;
+            return;
+        }
+        if let Err(error) = part.apply(node, config, tasks).await {
+            if !std::mem::replace(&mut self.has_failed, true) {
+                tracing::error!(error = %chain(&*error), "could not apply the new {name}, retrying; the old ones stay in use");
+            }
+            return;
+        }
+        self.jobs.shutdown(JOBS_STOP_WITHIN).await;
+        self.jobs = part.start_jobs(node, scheduler, true);
+        (self.config, self.has_failed) = (Arc::clone(config), false);
+        tracing::info!("applied the new {name}");
+    }
+}
+
+impl ReloadedPart {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Upstreams => "upstreams",
+            Self::Quotas => "quotas",
+            Self::Webhooks => "event sinks",
+            Self::Retention => "retention policies",
+        }
+    }
+
+    fn differs(self, old: &Config, new: &Config) -> bool {
+        // A reload keeps the stores themselves.
+        let mut stores = old.storage.stores().zip(new.storage.stores());
+        let cache_size =
+            |config: &Config| config.extensions.sync.as_ref().filter(|it| it.enable)?.cache_size;
+        match self {
+            Self::Upstreams => old.extensions.sync != new.extensions.sync,
+            Self::Quotas => {
+                cache_size(old) != cache_size(new)
+                    || stores.any(|((_, old), (_, new))| {
+                        old.quotas != new.quotas || old.max_repo_bytes != new.max_repo_bytes
+                    })
+            }
+            Self::Webhooks => old.extensions.events != new.extensions.events,
+            Self::Retention => stores.any(|((_, old), (_, new))| old.retention != new.retention),
+        }
+    }
+
+    async fn apply(
+        self,
+        node: &StorageNode,
+        config: &Config,
+        tasks: &BackgroundTasks,
+    ) -> Result<(), BoxError> {
+        match self {
+            Self::Upstreams => {
+                upstreams::configure(node.pull_through(), config, tasks)?;
+                let is_on = config.extensions.sync.as_ref().is_some_and(|sync| sync.enable);
+                node.stores().iter().for_each(|store| store.collector.remember_deletions(is_on));
+            }
+            Self::Quotas => {
+                let mut limits = Vec::new();
+                for (store, section) in sections(node, config) {
+                    let size = quotas::size_of_copies(config, section)?;
+                    limits.push((store, quotas::quotas(section)?, size));
+                }
+                for (store, quotas, size) in limits {
+                    store.engine.content.replace_limits(quotas, size).await;
+                }
+            }
+            Self::Webhooks => {
+                node.replace_receivers(events::open(config)?);
+                for store in node.stores() {
+                    store.engine.content.replace_event_sinks(events::sinks(config));
+                }
+            }
+            Self::Retention => {
+                for (store, section) in sections(node, config) {
+                    store
+                        .garbage
+                        .iter()
+                        .try_for_each(|garbage| garbage.replace_policies(section))?;
+                }
+                node.forecasts().forget();
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the jobs that depend on the settings of this part, as tasks of their own.
+    fn start_jobs(
+        self,
+        node: &Arc<StorageNode>,
+        scheduler: &Scheduler,
+        is_reload: bool,
+    ) -> BackgroundTasks {
+        let tasks = BackgroundTasks::new();
+        let scheduler = scheduler.among(tasks.clone());
+        match self {
+            Self::Upstreams => {
+                copying::start(node, &scheduler);
+                cooldown::start(node, &scheduler);
+            }
+            Self::Quotas => {
+                quotas::start(node, &scheduler, &tasks, is_reload);
+                copying::start_trimming(node, &scheduler);
+            }
+            Self::Webhooks => events::start(node, &scheduler, &tasks),
+            // Each run takes the policies of its time.
+            Self::Retention => {}
+        }
+        tasks
+    }
+}
+
+/// Returns each store with its section of the configuration.
+fn sections<'a>(
+    node: &'a StorageNode,
+    config: &'a Config,
+) -> Vec<(&'a OpenedStore, &'a StoreConfig)> {
+    let with_section = |store: &'a OpenedStore| {
+        let (_, section) = config.storage.stores().find(|(_, section)| store.is_of(section))?;
+        Some((store, section))
+    };
+    node.stores().iter().filter_map(with_section).collect()
+}

@@ -1,0 +1,190 @@
+//! Looks up manifests at upstream registries, once for all clients that want them.
+
+use std::{sync::Arc, time::Duration};
+
+use zot_contract::{CallContext, StoredManifest};
+use zot_oci::{ManifestReference, RepositoryName, Tag};
+
+use super::{Question, UpstreamImages, registries};
+use crate::{
+    failure::UpstreamFailure,
+    tags::LookedUp,
+    upstream::{Sources, UpstreamDeadlines, UpstreamRepository},
+};
+
+/// How long a client waits for an upstream registry if there is no stored image to serve.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl UpstreamImages {
+    /// Asks the upstream registries for a manifest, once for all clients that want it. `is_needed`
+    /// allows retries: there is nothing else to serve.
+    pub(super) async fn answer(
+        self: &Arc<Self>,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        sources: &Sources,
+        is_needed: bool,
+    ) -> Result<StoredManifest, UpstreamFailure> {
+        let (images, sources) = (Arc::clone(self), Arc::clone(sources));
+        let question = (repository.clone(), reference.clone(), registries(&sources));
+        let key = question.clone();
+        let asked = async move {
+            let answer =
+                images.query_upstreams(&question.0, &question.1, &sources, is_needed).await;
+            images.note(question, &answer);
+            answer
+        };
+        let answer = self.questions.result(key, asked).await;
+        answer.unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
+    }
+
+    /// Returns the manifest of the first registry that has it. Each gets the full time: one that is
+    /// silent does not use up that of the next.
+    async fn query_upstreams(
+        self: &Arc<Self>,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        sources: &Sources,
+        is_needed: bool,
+    ) -> Result<StoredManifest, UpstreamFailure> {
+        let has_seen = match reference {
+            ManifestReference::Tag(tag) => self.has_seen(repository, tag, sources).await,
+            ManifestReference::Digest(_) => false,
+        };
+        let mut failure = UpstreamFailure::Absent;
+        for source in sources.iter() {
+            match self
+                .query_upstream(
+                    source,
+                    repository,
+                    reference,
+                    has_seen,
+                    UpstreamDeadlines::new(PATIENCE, is_needed),
+                )
+                .await
+            {
+                Err(UpstreamFailure::Absent) => {
+                    if let ManifestReference::Tag(tag) = reference {
+                        self.cooldowns.tag_deleted(source, repository, tag).await;
+                    }
+                }
+                // Another upstream may have a different image of this name.
+                Err(too_new @ UpstreamFailure::TooNew { .. }) => return Err(too_new),
+                Err(unavailable) => failure = unavailable,
+                Ok(manifest) => {
+                    self.note_sender(repository, reference, source, &manifest);
+                    return Ok(manifest);
+                }
+            }
+        }
+        Err(failure)
+    }
+
+    /// Remembers which registry has this manifest under a tag.
+    fn note_sender(
+        &self,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        source: &UpstreamRepository,
+        manifest: &StoredManifest,
+    ) {
+        if let ManifestReference::Tag(tag) = reference {
+            self.tags.note(&LookedUp::at(source, repository, tag), Some(manifest.info.digest));
+        }
+    }
+
+    /// Returns the manifest that a registry has, unless it only copied a tag that was deleted here.
+    async fn query_upstream(
+        self: &Arc<Self>,
+        source: &UpstreamRepository,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        has_seen: bool,
+        patience: UpstreamDeadlines,
+    ) -> Result<StoredManifest, UpstreamFailure> {
+        let manifest = self.fetch(source, repository, reference, has_seen, patience).await?;
+        let digest = &manifest.info.digest;
+        // An index may list an image that was deleted by its digest.
+        if let ManifestReference::Tag(_) = reference
+            && self.is_copy_of_deleted(source, repository, reference, digest, patience).await?
+        {
+            return Err(UpstreamFailure::Absent);
+        }
+        Ok(manifest)
+    }
+
+    /// Asks for the digest first if the registry here `has_seen` the tag, because the manifest may
+    /// be known then. That costs less, and Docker Hub does not count it as a pull.
+    async fn fetch(
+        self: &Arc<Self>,
+        source: &UpstreamRepository,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        has_seen: bool,
+        patience: UpstreamDeadlines,
+    ) -> Result<StoredManifest, UpstreamFailure> {
+        let mut admitted = None;
+        if has_seen && let Some(digest) = source.digest(reference, patience).await? {
+            if let Some(former) =
+                self.admit(source, repository, reference, &digest, patience).await?
+            {
+                return Ok(former);
+            }
+            if let Some(manifest) = self.known(repository, &digest).await {
+                return Ok(manifest);
+            }
+            admitted = Some(digest);
+        }
+        let manifest = source.manifest(reference, patience).await?;
+        let digest = &manifest.info.digest;
+        if admitted != Some(*digest)
+            && let Some(former) =
+                self.admit(source, repository, reference, digest, patience).await?
+        {
+            return Ok(former);
+        }
+        if source.upstream.only_signed
+            && !self.covered.permit(source, repository, reference, &manifest, patience).await?
+        {
+            tracing::debug!(%repository, %reference, "not served, because it is not signed and `onlySigned` is set");
+            return Err(UpstreamFailure::Absent);
+        }
+        Ok(manifest)
+    }
+
+    /// Whether a tag is stored here, or was passed on.
+    async fn has_seen(&self, repository: &RepositoryName, tag: &Tag, sources: &Sources) -> bool {
+        let looked_up = LookedUp {
+            repository: repository.clone(),
+            tag: tag.clone(),
+            registries: registries(sources),
+        };
+        self.last_digest(&looked_up).is_some()
+            || self
+                .registry
+                .stat_manifest(
+                    &CallContext::internal(),
+                    repository,
+                    &ManifestReference::Tag(tag.clone()),
+                )
+                .await
+                .is_ok()
+    }
+
+    fn note(
+        &self,
+        (repository, reference, registries): Question,
+        answer: &Result<StoredManifest, UpstreamFailure>,
+    ) {
+        if let Ok(manifest) = answer {
+            self.passing.add(&repository, manifest);
+        }
+        let ManifestReference::Tag(tag) = reference else { return };
+        let looked_up = LookedUp { repository, tag, registries };
+        match answer {
+            Ok(manifest) => self.tags.note(&looked_up, Some(manifest.info.digest)),
+            Err(UpstreamFailure::Absent) => self.tags.note(&looked_up, None),
+            Err(UpstreamFailure::Unavailable { .. } | UpstreamFailure::TooNew { .. }) => {}
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Stores the upstream images that clients get, with all their blobs.
+
+use std::sync::Arc;
+
+use zot_contract::{CallContext, ManifestOrigin, ManifestPush, RegistryError, StoredManifest};
+use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_runtime::telemetry::chain;
+
+use super::UpstreamImages;
+use crate::upstream::Sources;
+
+impl UpstreamImages {
+    /// Stores an image that a client gets, in the background. If the client `is_using` it, that
+    /// is its first use here.
+    pub(crate) fn keep(
+        self: &Arc<Self>,
+        repository: &RepositoryName,
+        manifest: &StoredManifest,
+        sources: &Sources,
+        is_using: bool,
+    ) {
+        if !self.flights.room.is_there() {
+            return;
+        }
+        let (images, name, sources, manifest) =
+            (Arc::clone(self), repository.clone(), Arc::clone(sources), manifest.clone());
+        self.copies.begin((repository.clone(), manifest.info.digest.into()), async move {
+            let digest = manifest.info.digest;
+            match images.copy(&name, manifest, &sources).await {
+                Ok(()) => {
+                    // Without a use, an image that has no tag would be garbage.
+                    let cx = CallContext { is_use: is_using, ..CallContext::internal() };
+                    images.registry.stat_manifest(&cx, &name, &digest.into()).await.ok();
+                    tracing::info!(repository = %name, %digest, "copied {digest} of {name} from an upstream");
+                }
+                // The log has the reason already, once for all images.
+                Err(_) if !images.flights.room.is_there() => {}
+                Err(error) => {
+                    tracing::warn!(repository = %name, %digest, error = %chain(&error), "could not store {digest} of {name}; the next pull tries again");
+                }
+            }
+        });
+    }
+
+    /// Fetches the missing blobs, then stores the manifest with the tags that point to it.
+    async fn copy(
+        &self,
+        repository: &RepositoryName,
+        manifest: StoredManifest,
+        sources: &Sources,
+    ) -> Result<(), RegistryError> {
+        let StoredManifest { info, bytes } = manifest;
+        let parsed = Manifest::parse_served(&info.media_type, &bytes)
+            .map_err(|reason| RegistryError::ManifestInvalid { reason })?;
+        self.ensure_blobs(repository, &parsed, sources).await?;
+        let tags = self.tags.of(repository, &info.digest).into_iter().map(Into::into).collect();
+        let push = ManifestPush {
+            digest: info.digest,
+            tags,
+            media_type: info.media_type,
+            bytes,
+            origin: ManifestOrigin::Registry,
+            original: None,
+        };
+        let stored = self.registry.put_manifest(&CallContext::internal(), repository, push).await;
+        stored.inspect_err(|error| self.flights.room.note_refusal(error))?;
+        self.passing.remove(repository, &info.digest);
+        Ok(())
+    }
+
+    /// Fetches the blobs of an image that are not here, when it is its turn.
+    async fn ensure_blobs(
+        &self,
+        repository: &RepositoryName,
+        manifest: &Manifest,
+        sources: &Sources,
+    ) -> Result<(), RegistryError> {
+        // Each registry has its own turns: one that hangs does not hold up the images of others.
+        let Some(first) = sources.first() else { return Ok(()) };
+        let _turn = first.upstream.copies.acquire().await.map_err(RegistryError::internal)?;
+        for blob in &manifest.blobs {
+            self.ensure_blob(repository, &blob.digest, sources).await?;
+        }
+        Ok(())
+    }
+
+    /// Fetches a blob, unless it is here.
+    pub(crate) async fn ensure_blob(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        sources: &Sources,
+    ) -> Result<(), RegistryError> {
+        let flight = self.flights.begin(repository, digest, sources);
+        flight.land().await.map_err(|failure| {
+            failure.into_error(|| RegistryError::BlobUnknown {
+                repository: repository.clone(),
+                digest: *digest,
+            })
+        })
+    }
+}

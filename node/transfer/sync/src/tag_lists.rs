@@ -1,0 +1,230 @@
+//! Merges the tags here with those of upstream registries, so that version ranges and update
+//! checkers see versions that no client has pulled yet.
+
+use std::{
+    collections::BTreeSet,
+    num::NonZeroUsize,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use lru::LruCache;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use zot_contract::{ListPage, PAGE_ENTRIES_MAX, PageRequest, RegistryError, Result};
+use zot_oci::{RepositoryName, Tag};
+use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
+
+use crate::{
+    failure::UpstreamFailure,
+    images::UpstreamImages,
+    upstream::{Sources, UpstreamRepository},
+};
+
+/// How many lists are remembered, and how many tags in all of them. The last list always is.
+const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
+const TAGS_MAX: usize = 500_000;
+/// How long a client waits for a list. The request goes on, and the next client gets its result.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The same if there are tags here, and the upstream could not be reached the last time.
+const PATIENCE_IN_OUTAGE: Duration = Duration::from_secs(2);
+
+/// A repository here, its upstream, and its name there.
+type ListKey = (RepositoryName, String, RepositoryName);
+/// The tags of an upstream repository, sorted, each once.
+type SortedTags = Arc<[Tag]>;
+type Listed = std::result::Result<SortedTags, UpstreamFailure>;
+
+/// The last tag lists of upstream repositories.
+#[derive(Clone)]
+pub(crate) struct UpstreamTagLists {
+    cached: Arc<Mutex<CachedTagLists>>,
+    listings: DeduplicatedTasks<ListKey, Listed>,
+    /// Starts the cooldowns of listed tags.
+    discoveries: DeduplicatedTasks<ListKey, ()>,
+}
+
+struct CachedTagLists {
+    lists: LruCache<ListKey, (SortedTags, Instant)>,
+    tags: usize,
+}
+
+impl CachedTagLists {
+    /// Remembers a list, and returns the one before it.
+    fn replace(&mut self, key: ListKey, tags: SortedTags) -> Option<SortedTags> {
+        let before = self.lists.peek(&key).map(|(tags, _)| Arc::clone(tags));
+        self.tags += tags.len();
+        let dropped = self.lists.push(key, (tags, Instant::now()));
+        self.tags -= dropped.map_or(0, |(_, (tags, _))| tags.len());
+        while self.tags > TAGS_MAX && self.lists.len() > 1 {
+            self.tags -= self.lists.pop_lru().map_or(0, |(_, (tags, _))| tags.len());
+        }
+        before
+    }
+}
+
+impl UpstreamTagLists {
+    pub(crate) fn new(tasks: &BackgroundTasks) -> Self {
+        let cached = CachedTagLists { lists: LruCache::sparse(LISTS_MAX), tags: 0 };
+        Self {
+            cached: Arc::new(Mutex::new(cached)),
+            listings: DeduplicatedTasks::new("list-upstream-tags", tasks.clone()),
+            discoveries: DeduplicatedTasks::new("start-cooldowns", tasks.clone()),
+        }
+    }
+
+    /// Forgets all lists.
+    pub(crate) fn clear(&self) {
+        let mut cached = self.cached.lock();
+        cached.lists.clear();
+        cached.tags = 0;
+    }
+
+    /// Merges `here`, the requested page of the stored tags, with the tags of `sources` that clients
+    /// can pull. An upstream that fails is left out, unless nothing else knows the repository.
+    pub(crate) async fn merge(
+        &self,
+        images: &Arc<UpstreamImages>,
+        repository: &RepositoryName,
+        sources: &Sources,
+        here: Result<ListPage<Tag>>,
+        page: &PageRequest,
+    ) -> Result<ListPage<Tag>> {
+        let (here, mut unknown) = match here {
+            Ok(here) => (here, None),
+            Err(error @ RegistryError::NameUnknown { .. }) => {
+                (ListPage { entries: Vec::new(), more: false }, Some(error))
+            }
+            Err(error) => return Err(error),
+        };
+        let has_copies = unknown.is_none();
+        let lists =
+            sources.iter().map(|source| self.list(images, repository, source, page, has_copies));
+        let lists = join_all(lists).await;
+        let (mut there, mut failed) = (Vec::new(), UpstreamFailure::Absent);
+        for (source, listed) in sources.iter().zip(lists) {
+            match listed {
+                Ok(tags) => {
+                    let admission = images.tag_admission(source, repository).await?;
+                    there.extend(page_of(&tags, page, |tag| admission.admits(tag)));
+                    unknown = None;
+                }
+                Err(UpstreamFailure::Absent) => {}
+                Err(failure) => failed = failure,
+            }
+        }
+        match unknown {
+            Some(error) => Err(failed.into_error(|| error)),
+            None => Ok(merged(here, there, page)),
+        }
+    }
+
+    /// Returns the tags of an upstream repository.
+    async fn list(
+        &self,
+        images: &Arc<UpstreamImages>,
+        repository: &RepositoryName,
+        source: &UpstreamRepository,
+        page: &PageRequest,
+        has_copies: bool,
+    ) -> Listed {
+        let upstream = &source.upstream;
+        let Some(ttl) = upstream.tag_list_ttl else { return Err(UpstreamFailure::Absent) };
+        let key = (repository.clone(), upstream.name.clone(), source.name().clone());
+        let last = self.cached.lock().lists.get(&key).cloned();
+        if let Some((tags, _)) = last.as_ref().filter(|(_, at)| at.elapsed() < ttl) {
+            return Ok(Arc::clone(tags));
+        }
+        let is_away = has_copies && upstream.is_doubtful();
+        let fetching = self.clone().fetch(Arc::clone(images), key.clone(), source.clone());
+        let patience = if is_away { PATIENCE_IN_OUTAGE } else { PATIENCE };
+        let (failure, is_slow) = match timeout(patience, self.listings.result(key, fetching)).await
+        {
+            Ok(Some(Err(failure @ UpstreamFailure::Unavailable { .. }))) => (failure, false),
+            Ok(Some(listed)) => return listed,
+            Ok(None) => (UpstreamFailure::unavailable("this process is shutting down"), false),
+            Err(_) => {
+                (UpstreamFailure::unavailable("its tag list did not arrive in time"), !is_away)
+            }
+        };
+        // During an outage, clients have to choose among the cached images. But a long list is no
+        // outage, and a client that has the first page must not get a shorter rest.
+        let is_wanted = is_slow || page.after.is_some();
+        last.filter(|_| is_wanted).map(|(tags, _)| tags).ok_or(failure)
+    }
+
+    /// Fetches a list and remembers it.
+    async fn fetch(
+        self,
+        images: Arc<UpstreamImages>,
+        key: ListKey,
+        source: UpstreamRepository,
+    ) -> Listed {
+        let mut tags = source.tags().await?;
+        tags.sort_unstable();
+        tags.dedup();
+        let tags = SortedTags::from(tags);
+        let before = self.cached.lock().replace(key.clone(), Arc::clone(&tags));
+        let (repository, listed) = (key.0.clone(), Arc::clone(&tags));
+        if source.cooldown(&repository).is_some() {
+            self.discoveries.begin(key, async move {
+                images.start_cooldowns(&source, &repository, &listed, before.as_deref()).await;
+            });
+        }
+        Ok(tags)
+    }
+}
+
+/// Returns the wanted tags for a result page, and the first one after it.
+fn page_of(sorted: &[Tag], page: &PageRequest, is_wanted: impl Fn(&Tag) -> bool) -> Vec<Tag> {
+    let first = sorted
+        .partition_point(|tag| page.after.as_deref().is_some_and(|after| tag.as_str() <= after));
+    let wanted = sorted[first..].iter().filter(|tag| is_wanted(tag));
+    wanted.take(page.entries_max.min(PAGE_ENTRIES_MAX) + 1).cloned().collect()
+}
+
+/// Merges a result page of the tags here with what [`page_of`] returned for each upstream.
+fn merged(here: ListPage<Tag>, there: Vec<Tag>, page: &PageRequest) -> ListPage<Tag> {
+    // If `here` has further pages, upstream tags after its last one belong to those.
+    let last = here.entries.last().filter(|_| here.more).cloned();
+    let there = there.into_iter().filter(|tag| last.as_ref().is_none_or(|last| tag <= last));
+    let all: BTreeSet<Tag> = there.chain(here.entries).collect();
+    let entries_max = page.entries_max.min(PAGE_ENTRIES_MAX);
+    let more = here.more || all.len() > entries_max;
+    ListPage { entries: all.into_iter().take(entries_max).collect(), more }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn sorted(numbers: &[u8]) -> Vec<Tag> {
+        let tags: BTreeSet<Tag> =
+            numbers.iter().map(|it| it.to_string().parse().unwrap()).collect();
+        tags.into_iter().collect()
+    }
+
+    proptest! {
+        #[test]
+        fn page_by_page_every_tag_comes_once(here: Vec<u8>, one: Vec<u8>, other: Vec<u8>, entries_max in 1..9usize) {
+            let lists = [&here, &one, &other].map(|numbers| sorted(numbers));
+            let (mut seen, mut page) = (Vec::new(), PageRequest::first(entries_max));
+            loop {
+                let [mut entries, of_one, of_other] = lists.each_ref().map(|tags| page_of(tags, &page, |_| true));
+                let more = entries.len() > entries_max;
+                entries.truncate(entries_max);
+                let merged = merged(ListPage { entries, more }, [of_one, of_other].concat(), &page);
+                prop_assert!(merged.entries.len() <= entries_max);
+                seen.extend(merged.entries);
+                if !merged.more {
+                    break;
+                }
+                page = PageRequest::after(seen.last().unwrap().as_str(), entries_max);
+            }
+            prop_assert_eq!(seen, sorted(&[here, one, other].concat()));
+        }
+    }
+}
