@@ -121,14 +121,16 @@ async fn tired_registry() -> SocketAddr {
     address
 }
 
-/// A process of its own, whose other registry does not work.
-async fn alone(listen: &str) -> Sandbox {
+/// A process of its own with two upstreams, of which only the one at `url` works.
+async fn alone(listen: &str, url: &str) -> Sandbox {
+    let content = json!([{"prefix": "**", "destination": "there"}]);
+    let working = json!({"urls": [url], "onDemand": true, "content": content});
     let registry = json!({"urls": [format!("http://{}", tired_registry().await)], "onDemand": true, "pollInterval": "1s", "content": [{"prefix": "**"}]});
     let gc = [("gc", json!(true)), ("gcDelay", json!("3s")), ("gcInterval", json!("1s"))];
     let builder = gc.into_iter().fold(Sandbox::builder(), |builder, (key, value)| {
         builder.set(&format!("/storage/{key}"), value)
     });
-    let builder = builder.set("/extensions/sync", json!({"registries": [registry]}));
+    let builder = builder.set("/extensions/sync", json!({"registries": [working, registry]}));
     builder.set("/extensions/metrics/prometheus/listen", listen).start().await
 }
 
@@ -180,7 +182,7 @@ async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
         metrics.get("/metrics").await.expect(200).text().contains(&shown)
     })
     .await;
-    let alone = alone(&listen(3)).await;
+    let alone = alone(&listen(3), &cluster.gateways()[0].url()).await;
     let targets: Vec<SocketAddr> =
         ports.iter().map(|port| SocketAddr::from(([127, 0, 0, 1], *port))).collect();
     let prometheus = Prometheus::start(&targets, &deployed("rules.yml")).await;
@@ -196,6 +198,7 @@ async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
                 let digest = client.push_image("app", "v1", &Image::small(1)).await;
                 client.get_manifest("app", &digest).await.expect(200);
             }
+            clients[1].get_manifest("there/app", "v1").await;
             has_data(&prometheus, &query).await
         })
         .await;
