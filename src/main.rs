@@ -3,6 +3,7 @@
 mod cluster;
 mod command;
 mod control;
+mod distribution_command;
 mod mirror_config;
 mod pair;
 mod progress;
@@ -38,6 +39,8 @@ fn main() -> ExitCode {
     match name.as_deref().and_then(Path::file_name).and_then(OsStr::to_str) {
         Some("zot-gateway") => zot_gateway::run_program(),
         Some("zot-node") => zot_node::run_program(),
+        // Debian installs Distribution under the second name.
+        Some("registry" | "docker-registry") => distribution_command::run(),
         _ => run_program(),
     }
 }

@@ -12,7 +12,9 @@ use zot_runtime::telemetry::chain;
 use zot_trust::{SigstoreRoots, TrustedRootError};
 
 use crate::{
-    http::{AllowedOrigins, GatewayOptions, PageSettings, is_endpoint, management},
+    http::{
+        AllowedOrigins, ConfiguredHeaders, GatewayOptions, PageSettings, is_endpoint, management,
+    },
     server::ServerOptions,
 };
 
@@ -46,6 +48,10 @@ impl GatewayOptions {
         Ok(Self {
             docker_schema_2: http.accepts_docker_schema_2(),
             allow_origin,
+            headers: ConfiguredHeaders::new(http),
+            is_read_only: http.read_only,
+            allows_delete: http.allow_delete,
+            imitates_distribution: http.imitates_distribution(),
             manifest_bytes_max: http.limits.manifest_bytes_max,
             page_entries_max: http.limits.page_entries_max,
             body_progress: limit(http.read_timeout),

@@ -278,8 +278,8 @@ impl AccessReloader {
             match self.open(&config).await {
                 Ok((access, tasks)) => {
                     gateway.replace_access(access);
-                    // The web UI shows the authentication methods. All other options are those of
-                    // the start, which were usable.
+                    // The web UI shows the authentication methods. The options that need a restart
+                    // are those of the start, which were usable.
                     if let Ok(options) = GatewayOptions::configured(&config) {
                         gateway.replace_options(options);
                     }

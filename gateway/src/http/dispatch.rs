@@ -5,6 +5,7 @@ use axum::{http::Method, response::Response};
 use super::{
     auth::{api_keys, callback, login, logout, sessions, token},
     context::HandlerContext,
+    disabled_changes,
     error::HttpRefusal,
     health::{self, Health},
     home, metrics,
@@ -55,6 +56,7 @@ async fn answer(
     if let Some(response) = of_process(route, call.method(), health) {
         return Ok(response);
     }
+    disabled_changes::refuse(call.options, route, call.method())?;
     let response = match (route, call.method()) {
         (Route::Home, &Method::GET) => home::show(call),
         (Route::Page(page), &Method::GET | &Method::HEAD) => pages::show(call, page).await?,
@@ -146,6 +148,9 @@ async fn handle_other_routes(
             search::answer(call, *extension, body).await?
         }
 
+        (route, &Method::OPTIONS) if call.options.imitates_distribution => {
+            cors::plain_preflight(route)
+        }
         (route, &Method::OPTIONS) => {
             cors::preflight(route).ok_or_else(|| HttpRefusal::method(route))?
         }

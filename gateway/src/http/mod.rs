@@ -3,6 +3,7 @@
 mod access;
 mod auth;
 mod context;
+mod disabled_changes;
 mod dispatch;
 mod error;
 #[cfg(any(test, fuzzing))]
@@ -78,7 +79,7 @@ pub use self::{
     context::{GatewayOptions, GatewayServices, PageSettings, SearchExtension},
     health::{Health, HealthStage, Lacks},
     request_logger::{LoggedBody, RequestLogs},
-    response::cors::AllowedOrigins,
+    response::{configured::ConfiguredHeaders, cors::AllowedOrigins},
 };
 
 /// Whether a path is one that the gateway serves, whatever the configuration says.
@@ -214,6 +215,7 @@ impl Gateway {
         }
         response.headers_mut().insert(header::REQUEST_ID, header::value(request.to_string()));
         protect(response.headers_mut(), &head, &peer);
+        options.headers.apply(response.headers_mut(), &head);
         report.answered(response.status());
         response.map(|body| LoggedBody::new(body, report))
     }
@@ -311,6 +313,10 @@ impl Gateway {
 
     fn route(&self, head: &Parts) -> Result<Route, RouteError> {
         let path = head.uri.path();
+        // Distribution's deployments probe `/` for liveness too, so it must not wait for the start.
+        if path == "/" && self.options.load().imitates_distribution && !home::is_wanted(head) {
+            return Ok(Route::Live);
+        }
         if let Some(page) = self.page(head) {
             return Ok(Route::Page(page));
         }

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use url::Url;
-use zot_config::extensions::{EventSink, SinkKind};
+use zot_config::extensions::{EventSink, SinkFormat, SinkKind};
 
 /// Returns where a sink is, for logs. Its path and login are left out, because they may be secrets.
 pub fn place(settings: &EventSink) -> String {
@@ -13,8 +13,8 @@ pub fn place(settings: &EventSink) -> String {
     settings.urls().iter().map(place).collect::<Vec<_>>().join(",")
 }
 
-/// Identifies a sink by its type, address and channel. It stays the same if the login changes, in
-/// every process and release.
+/// Identifies a sink by its type, address, channel and format. It stays the same if the login
+/// changes, in every process and release.
 pub fn identifier(settings: &EventSink) -> u64 {
     let kind = settings.kind.map(SinkKind::name).unwrap_or_default();
     let mut name = format!("{kind}\n{}", settings.channel.as_deref().unwrap_or_default());
@@ -22,6 +22,9 @@ pub fn identifier(settings: &EventSink) -> u64 {
         // They fail only for URLs without a host, which have no login.
         let _ = (url.set_username(""), url.set_password(None));
         name.extend(["\n", url.as_str()]);
+    }
+    if settings.format != SinkFormat::CloudEvents {
+        name.extend(["\n", settings.format.as_str()]);
     }
     digest(&SHA256, name.as_bytes())
         .as_ref()

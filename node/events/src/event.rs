@@ -49,7 +49,7 @@ impl CloudEvent {
     }
 
     /// The time, as RFC 3339 writes it.
-    pub(crate) fn time(&self) -> String {
+    pub fn time(&self) -> String {
         humantime::format_rfc3339_millis(
             UNIX_EPOCH + Duration::from_millis(self.unix_ms.min(TIME_MAX_MS)),
         )

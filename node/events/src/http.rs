@@ -1,5 +1,6 @@
 //! Webhooks: sends each event as a POST: its attributes are headers, its data is the body
-//! (CloudEvents, "HTTP Protocol Binding", binary mode).
+//! (CloudEvents, "HTTP Protocol Binding", binary mode). In Distribution's format, it has no
+//! attributes.
 
 use std::{
     str::FromStr,
@@ -13,7 +14,7 @@ use reqwest::{
     header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER},
 };
 use url::Url;
-use zot_config::extensions::{EventCredentials, EventSink};
+use zot_config::extensions::{EventCredentials, EventSink, SinkFormat};
 use zot_http_client::{ProxyUse, client_builder};
 
 use crate::{
@@ -24,6 +25,10 @@ use crate::{
 
 /// The most bytes of a response that are read, so that the connection can be used again.
 const ANSWER_BYTES_MAX: usize = 16 * 1024;
+
+/// The media type of Distribution's notifications, as release 2 sends it. Release 3 has the same
+/// body under `v2`, which older receivers refuse.
+const NOTIFICATION_TYPE: &str = "application/vnd.docker.distribution.events.v1+json";
 
 /// The statuses that refuse the event itself.
 const REFUSALS: [StatusCode; 4] = [
@@ -50,6 +55,7 @@ pub(crate) struct HttpSink {
     credentials: Option<EventCredentials>,
     /// The headers of every request.
     headers: HeaderMap,
+    format: SinkFormat,
 }
 
 impl HttpSink {
@@ -83,7 +89,8 @@ impl HttpSink {
             value.set_sensitive(true);
             headers.insert(name, value);
         }
-        Ok(Self { client, address, credentials: settings.credentials.clone(), headers })
+        let credentials = settings.credentials.clone();
+        Ok(Self { client, address, credentials, headers, format: settings.format })
     }
 
     fn authorized(&self, request: RequestBuilder) -> RequestBuilder {
@@ -104,17 +111,12 @@ impl HttpSink {
 impl CloudEventSink for HttpSink {
     async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
         let body = serde_json::to_vec(&event.data).map_err(SendError::failed)?;
-        let mut headers = HeaderMap::new();
-        let attributes = [
-            ("ce-specversion", SPEC_VERSION),
-            ("ce-source", event.source()),
-            ("ce-type", &event.kind),
-            ("ce-id", &event.id),
-        ];
-        for (name, value) in attributes.into_iter().chain([("ce-time", event.time().as_str())]) {
-            headers.insert(name, attribute(value).map_err(SendError::failed)?);
-        }
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(DATA_TYPE));
+        let mut headers = match self.format {
+            SinkFormat::CloudEvents => attributes(event).map_err(SendError::failed)?,
+            SinkFormat::Distribution => {
+                HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(NOTIFICATION_TYPE))])
+            }
+        };
         headers.extend(self.headers.clone());
         let request =
             self.authorized(self.client.post(self.address.clone())).headers(headers).body(body);
@@ -158,6 +160,22 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         .ok()
         .or_else(|| httpdate::parse_http_date(text).map(until).ok());
     pause.map(|pause| pause.min(PAUSE_MAX))
+}
+
+/// The attributes of an event as headers.
+fn attributes(event: &CloudEvent) -> Result<HeaderMap, reqwest::header::InvalidHeaderValue> {
+    let (mut headers, time) = (HeaderMap::new(), event.time());
+    for (name, value) in [
+        ("ce-specversion", SPEC_VERSION),
+        ("ce-source", event.source()),
+        ("ce-type", &event.kind),
+        ("ce-id", &event.id),
+        ("ce-time", &time),
+    ] {
+        headers.insert(name, attribute(value)?);
+    }
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(DATA_TYPE));
+    Ok(headers)
 }
 
 /// An attribute of an event as a header.

@@ -258,7 +258,11 @@ impl EventDelivery {
             Some(digest) => self.content.event_manifest(&event.repository, digest).await?,
             None => None,
         };
-        let message = message::message(event, manifest.as_deref(), &self.receiver.naming)?;
+        let message = match &self.receiver.notifications {
+            Some(format) => format.message(event, manifest.as_deref()),
+            None => Some(message::message(event, manifest.as_deref(), &self.receiver.naming)?),
+        };
+        let Some(message) = message else { return Ok(()) };
         let EventReceiver { kind, place, .. } = self.receiver.as_ref();
         let result = match self.receiver.send(&message).await {
             Ok(()) => {

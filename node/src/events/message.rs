@@ -99,7 +99,7 @@ struct EventRequest<'a> {
 }
 
 impl<'a> From<&'a ClientRequest> for EventRequest<'a> {
-    fn from(ClientRequest { address, method, user_agent }: &'a ClientRequest) -> Self {
+    fn from(ClientRequest { address, method, user_agent, .. }: &'a ClientRequest) -> Self {
         Self { addr: address, method, useragent: user_agent }
     }
 }

@@ -4,6 +4,7 @@
 mod delivery;
 mod message;
 mod metrics;
+mod notification;
 mod receiver;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -76,9 +77,9 @@ pub(crate) fn open(config: &Config) -> Result<Vec<Arc<EventReceiver>>, OpenStore
         let place = zot_events::place(settings);
         let naming =
             config.extensions.events.as_ref().map(message::EventNaming::of).unwrap_or_default();
-        receivers
-            .entry(id)
-            .or_insert_with(|| Arc::new(EventReceiver::new(id, kind, place, naming, sink)));
+        let mut receiver = EventReceiver::new(id, kind, place, naming, sink);
+        receiver.notifications = notification::NotificationFormat::of(config, settings);
+        receivers.entry(id).or_insert_with(|| Arc::new(receiver));
     }
     Ok(receivers.into_values().collect())
 }

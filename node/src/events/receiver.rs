@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 
-use super::message::EventNaming;
+use super::{message::EventNaming, notification::NotificationFormat};
 
 /// A sink, which all stores share.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(crate) struct EventReceiver {
     /// Its address for logs, without secrets.
     pub(super) place: String,
     pub(super) naming: EventNaming,
+    /// Its settings for Distribution's format, if it gets that instead of CloudEvents.
+    pub(super) notifications: Option<NotificationFormat>,
     sink: Arc<dyn CloudEventSink>,
     /// Whether the log says that it fails.
     pub(super) is_failing: AtomicBool,
@@ -44,7 +46,17 @@ impl EventReceiver {
         sink: Arc<dyn CloudEventSink>,
     ) -> Self {
         let (is_failing, is_gone) = (AtomicBool::default(), AtomicBool::default());
-        Self { id, kind, place, naming, sink, is_failing, paused_until: Mutex::default(), is_gone }
+        Self {
+            id,
+            kind,
+            place,
+            naming,
+            notifications: None,
+            sink,
+            is_failing,
+            paused_until: Mutex::default(),
+            is_gone,
+        }
     }
 
     /// Sends an event. If the response is about all events, it counts for all stores.

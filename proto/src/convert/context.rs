@@ -21,10 +21,14 @@ impl From<&CallContext> for v1::Context {
             id: id.as_bytes().to_vec().into(),
             again,
         });
-        let client =
-            cx.client.as_deref().cloned().map(|ClientRequest { address, method, user_agent }| {
-                v1::ClientRequest { address, method, user_agent }
-            });
+        let client = cx.client.as_deref().cloned().map(
+            |ClientRequest { address, method, user_agent, host }| v1::ClientRequest {
+                address,
+                method,
+                user_agent,
+                host,
+            },
+        );
         let (trace, origin) =
             (cx.trace.as_ref().map(ToString::to_string), cx.origin.as_deref().map(str::to_owned));
         Self {
@@ -52,8 +56,8 @@ impl TryFrom<v1::Context> for CallContext {
             wire.routed.map(|v1::Routed { view, failover }| CallRouting { view, failover });
         let claim = wire.claim.map(|claim| SealedClaim::new(&claim[..]));
         let operation = wire.operation.map(OperationAttempt::try_from).transpose()?;
-        let client = wire.client.map(|v1::ClientRequest { address, method, user_agent }| {
-            ClientRequest { address, method, user_agent }
+        let client = wire.client.map(|v1::ClientRequest { address, method, user_agent, host }| {
+            ClientRequest { address, method, user_agent, host }
         });
         let cx = Self::new(subject, RequestId::new(&wire.request))
             .traced(trace)
@@ -107,6 +111,7 @@ mod tests {
             address: "192.0.2.1:5".to_owned(),
             method: "PUT".to_owned(),
             user_agent: "oras/1".to_owned(),
+            host: "registry.example:5000".to_owned(),
         };
         let cx = cx.asked_by(Some(client)).wanted_from(Some("registry.example"));
         let back = CallContext::try_from(v1::Context::from(&cx)).unwrap();

@@ -83,6 +83,7 @@ fn context() -> v1::Context {
             address: "192.0.2.1:5".to_owned(),
             method: "PUT".to_owned(),
             user_agent: "oras".to_owned(),
+            host: "registry.example:5000".to_owned(),
         }),
         origin: Some("registry.example".to_owned()),
     }

@@ -39,6 +39,9 @@ pub struct ClientRequest {
     /// The client's user agent; empty if it sent none.
     #[prost(string, tag = "3")]
     pub user_agent: ::prost::alloc::string::String,
+    /// The host, with its port, to which the client sent the request; empty if unknown.
+    #[prost(string, tag = "4")]
+    pub host: ::prost::alloc::string::String,
 }
 /// A change that other members may have been asked for, or may yet be. It is made once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -77,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-redis",
             "zot-runtime",
             "zot-timing",
+            "zot-trust",
         ],
     ),
     (

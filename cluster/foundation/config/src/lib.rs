@@ -16,6 +16,7 @@ mod url;
 mod without_effect;
 
 pub mod cluster;
+pub mod distribution;
 pub mod extensions;
 pub mod http;
 pub mod log;
@@ -46,6 +47,7 @@ pub use setting::size::{ByteSize, SpaceShare};
 pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json};
 
 use cluster::ClusterConfig;
+use distribution::DistributionVariables;
 use extensions::ExtensionsConfig;
 use http::HttpConfig;
 use log::LogConfig;
@@ -125,12 +127,13 @@ pub struct LoadedConfig {
 
 impl Config {
     /// Reads and checks a file. Its extension names the format; without a known extension, every
-    /// format is tried.
+    /// format is tried. A file of Distribution is [translated](distribution), with the `REGISTRY_*`
+    /// variables of this process.
     ///
     /// # Errors
     /// The file cannot be read or parsed, or has invalid settings. The error lists all problems.
     pub fn load(path: &Path) -> Result<LoadedConfig, ConfigError> {
-        Self::parse(path, &source::read(path)?)
+        Self::parse_with(path, &source::read(path)?, &DistributionVariables::of_process())
     }
 
     /// Parses and checks the text of a file. `path` names the file in errors, and its extension
@@ -139,9 +142,25 @@ impl Config {
     /// # Errors
     /// As [`Self::load`].
     pub fn parse(path: &Path, text: &str) -> Result<LoadedConfig, ConfigError> {
+        Self::parse_with(path, text, &DistributionVariables::default())
+    }
+
+    /// Does the same, with environment variables of Distribution.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn parse_with(
+        path: &Path,
+        text: &str,
+        variables: &DistributionVariables,
+    ) -> Result<LoadedConfig, ConfigError> {
         let tree = source::parse(path, text)?;
+        if let Some(translated) = distribution::translate(path, &tree, variables)? {
+            return Ok(translated.loaded);
+        }
         let report = ConfigReport::default();
         let config = Self::check_tree(&tree, &report);
+        variables.warn_of_no_effect(&report);
         let (problems, warnings) = report.into_parts();
         if !problems.is_empty() {
             return Err(ConfigError::Invalid { path: path.to_owned(), problems });

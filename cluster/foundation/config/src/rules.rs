@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn members_show_each_other_the_certificate_for_clients_unless_they_have_another() {
         let authority = || ClusterTls { cacert: Some("/ca".into()), ..ClusterTls::default() };
-        let clients = HttpTls { cert: "/c".into(), key: "/k".into(), cacert: None };
+        let clients = HttpTls { cert: "/c".into(), key: "/k".into(), ..HttpTls::default() };
         let mut members = authority();
         share_certificate(&mut members, &clients);
         assert_eq!(

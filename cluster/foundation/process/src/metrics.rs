@@ -33,6 +33,9 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// The pause after a connection could not be accepted, for example because too many files are open.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The health endpoint of Distribution's debug port. Its body lists the failed checks.
+const DEBUG_HEALTH: &str = "/debug/health";
+
 /// zot has these labels too.
 static INFO: Gauges<4> = Gauges::new(
     "zot_info",
@@ -101,7 +104,9 @@ async fn answer(connection: TcpStream, path: &str) {
 }
 
 fn respond<B>(request: &Request<B>, path: &str) -> Response<Full<Bytes>> {
+    let is_health = path != DEBUG_HEALTH && request.uri().path() == DEBUG_HEALTH;
     let (status, text) = match request.method() {
+        &Method::GET | &Method::HEAD if is_health => (StatusCode::OK, "{}".to_owned()),
         _ if request.uri().path() != path => {
             (StatusCode::NOT_FOUND, format!("the metrics are at {path}\n"))
         }
@@ -110,8 +115,9 @@ fn respond<B>(request: &Request<B>, path: &str) -> Response<Full<Bytes>> {
     };
     let mut response = Response::new(Full::from(text));
     *response.status_mut() = status;
+    let media_type = if is_health { "application/json" } else { zot_metrics::MEDIA_TYPE };
     response
         .headers_mut()
-        .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(zot_metrics::MEDIA_TYPE));
+        .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(media_type));
     response
 }

@@ -127,10 +127,19 @@ impl ConfigWatcher {
 
 /// The old configuration with the new settings that need no restart.
 fn taken_up(old: &Config, new: &Config) -> Config {
-    let HttpConfig { auth, access_control, realm, .. } = new.http.clone();
+    let HttpConfig { auth, access_control, realm, read_only, allow_delete, headers, .. } =
+        new.http.clone();
     let log = LogConfig { level: new.log.level, ..old.log.clone() };
     Config {
-        http: HttpConfig { auth, access_control, realm, ..old.http.clone() },
+        http: HttpConfig {
+            auth,
+            access_control,
+            realm,
+            read_only,
+            allow_delete,
+            headers,
+            ..old.http.clone()
+        },
         log,
         storage: storage_taken_up(&old.storage, &new.storage),
         extensions: ExtensionsConfig {

@@ -1,11 +1,13 @@
 //! The certificate files of a configuration.
 
 use zot_config::{
-    Config, ConfigProblem, KeyPath, ServerProgram, cluster::ClusterConfig, http::HttpConfig,
+    Config, ConfigProblem, KeyPath, ServerProgram,
+    cluster::ClusterConfig,
+    http::{HttpConfig, TlsVersion},
 };
 use zot_runtime::{
     telemetry::chain,
-    tls::{TlsFiles, TlsSource},
+    tls::{TlsClients, TlsFiles, TlsOffer, TlsSource},
 };
 
 /// The files of the certificate for clients, if one is configured.
@@ -14,8 +16,8 @@ pub fn http_tls_files(http: &HttpConfig) -> Option<TlsFiles> {
         cert: tls.cert.clone(),
         key: tls.key.clone(),
         client_ca: tls.cacert.clone(),
-        // Clients without a certificate may log in another way.
-        client_optional: true,
+        clients: if tls.requires_certificates() { TlsClients::Certified } else { TlsClients::Any },
+        offer: TlsOffer { tls12: tls.min_version == TlsVersion::V12, http2: tls.http2 },
     })
 }
 
@@ -26,7 +28,8 @@ pub fn plane_tls_files(cluster: &ClusterConfig) -> Option<TlsFiles> {
         cert: tls.cert.clone()?,
         key: tls.key.clone()?,
         client_ca: tls.cacert.clone(),
-        client_optional: false,
+        clients: TlsClients::Members,
+        offer: TlsOffer::default(),
     })
 }
 

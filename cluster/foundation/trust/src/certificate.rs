@@ -66,6 +66,18 @@ pub(crate) fn vouched(chain: &[Vec<u8>], trusted: &HashSet<Vec<u8>>) -> Option<C
     })
 }
 
+/// Whether the first certificate of `chain` chains to one of `trusted` at a time, in seconds since
+/// the Unix epoch, whatever it is for. The others may be intermediate CAs. All are in DER.
+pub fn chains_to_trusted(chain: &[Vec<u8>], trusted: &HashSet<Vec<u8>>, time: i64) -> bool {
+    let parsed: Option<Vec<X509Certificate<'_>>> = chain
+        .iter()
+        .take(CHAIN_MAX)
+        .map(|der| X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate))
+        .collect();
+    let parsed = parsed.unwrap_or_default();
+    parsed.split_first().is_some_and(|(first, others)| is_vouched_at(time, first, others, trusted))
+}
+
 /// Whether `signer` chained to one of `trusted` at a time, in seconds since the Unix epoch:
 /// directly, or through some of `others`, which are in no order.
 pub(crate) fn is_vouched_at(

@@ -32,6 +32,7 @@ use std::sync::Arc;
 use zot_oci::{Descriptor, ReferrerKind};
 
 pub use buildkit::is_attestation;
+pub use certificate::chains_to_trusted;
 pub use configured::TrustedRootError;
 pub use keyless::{InvalidTrustedRoot, KeylessError, KeylessIdentity, SigstoreRoots};
 pub use keyring::{as_text, check};

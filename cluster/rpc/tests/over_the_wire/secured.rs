@@ -53,7 +53,8 @@ impl Identity {
             cert: path(&folder, "cert"),
             key: path(&folder, "key"),
             client_ca: Some(path(&folder, "ca")),
-            client_optional: false,
+            clients: zot_runtime::tls::TlsClients::Members,
+            offer: Default::default(),
         };
         Self { tls: Arc::new(TlsSource::load(files).unwrap()), folder }
     }
@@ -129,7 +130,8 @@ async fn a_dialer_without_an_authority_connects_to_nobody() {
         cert: path(&node.folder, "cert"),
         key: path(&node.folder, "key"),
         client_ca: None,
-        client_optional: false,
+        clients: zot_runtime::tls::TlsClients::Members,
+        offer: Default::default(),
     };
     let server = node.serve().await;
     let tls = Arc::new(TlsSource::load(files).unwrap());

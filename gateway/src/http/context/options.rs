@@ -9,7 +9,7 @@ use zot_config::{
 use zot_contract::PAGE_ENTRIES_MAX;
 
 use super::page_settings::PageSettings;
-use crate::http::response::cors::AllowedOrigins;
+use crate::http::response::{configured::ConfiguredHeaders, cors::AllowedOrigins};
 
 /// The limits and options of a gateway.
 #[derive(Debug, Clone)]
@@ -18,6 +18,14 @@ pub struct GatewayOptions {
     pub docker_schema_2: bool,
     /// The origins that may read lists and manifests (CORS).
     pub allow_origin: AllowedOrigins,
+    /// The headers of every response.
+    pub headers: ConfiguredHeaders,
+    /// Whether pushes and deletions are refused (`http.readOnly`).
+    pub is_read_only: bool,
+    /// Whether clients can delete (`http.allowDelete`).
+    pub allows_delete: bool,
+    /// Whether probes and browsers get the responses of Distribution (`http.compat`).
+    pub imitates_distribution: bool,
     /// The largest manifest, in bytes.
     pub manifest_bytes_max: u64,
     /// The maximum number of entries of one result page of tags or repositories.
@@ -45,6 +53,10 @@ impl Default for GatewayOptions {
         Self {
             docker_schema_2: true,
             allow_origin: AllowedOrigins::Any,
+            headers: ConfiguredHeaders::default(),
+            is_read_only: false,
+            allows_delete: true,
+            imitates_distribution: false,
             manifest_bytes_max: 4 * 1024 * 1024,
             page_entries_max: PAGE_ENTRIES_MAX,
             body_progress: Duration::from_secs(60),

@@ -4,6 +4,8 @@ use axum::http::{header::USER_AGENT, request::Parts};
 use zot_auth::ClientPeer;
 use zot_contract::ClientRequest;
 
+use crate::http::uri::host::named_host;
+
 /// The maximum number of bytes of the client's user agent. Longer ones are cut.
 const USER_AGENT_BYTES_MAX: usize = 256;
 
@@ -17,5 +19,6 @@ pub(crate) fn described(peer: &ClientPeer, head: &Parts) -> ClientRequest {
     let user_agent =
         head.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let user_agent = user_agent.get(..USER_AGENT_BYTES_MAX).unwrap_or(user_agent).to_owned();
-    ClientRequest { address, method: head.method.to_string(), user_agent }
+    let host = named_host(head).unwrap_or_default().to_owned();
+    ClientRequest { address, method: head.method.to_string(), user_agent, host }
 }

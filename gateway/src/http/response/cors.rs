@@ -64,6 +64,14 @@ pub(crate) fn preflight(route: &Route) -> Option<Response> {
     Some(response)
 }
 
+/// The response to a preflight request for any endpoint, which leaves CORS to `http.headers`.
+pub(crate) fn plain_preflight(route: &Route) -> Response {
+    let mut response = preflight(route).unwrap_or_else(|| empty(StatusCode::OK));
+    *response.status_mut() = StatusCode::OK;
+    response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(route.allow()));
+    response
+}
+
 /// The origins that may read lists and manifests (`http.allowOrigin`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AllowedOrigins {

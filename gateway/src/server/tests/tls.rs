@@ -35,7 +35,8 @@ async fn start(options: &ServerOptions) -> (SocketAddr, RootCertStore, Cancellat
         cert: file("cert.pem", made.cert.pem()),
         key: file("key.pem", made.signing_key.serialize_pem()),
         client_ca: None,
-        client_optional: false,
+        clients: zot_runtime::tls::TlsClients::Members,
+        offer: Default::default(),
     };
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();

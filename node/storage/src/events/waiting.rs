@@ -132,10 +132,11 @@ fn read(
         EventType::ImageWaits => EventKind::ImageWaits(image()?, until_unix_ms),
         EventType::ImageRefused => EventKind::ImageRefused(image()?, manifest),
     };
-    let client = client.map(|ClientField { address, method, user_agent }| ClientRequest {
+    let client = client.map(|ClientField { address, method, user_agent, host }| ClientRequest {
         address,
         method,
         user_agent,
+        host,
     });
     Ok(Some(Event { id, unix_ms, repository: repository.clone(), number, kind, actor, client }))
 }

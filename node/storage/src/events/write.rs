@@ -193,6 +193,6 @@ impl NewEvents<'_> {
 }
 
 fn client(cx: &CallContext) -> Option<ClientField> {
-    let ClientRequest { address, method, user_agent } = cx.client.as_deref()?.clone();
-    Some(ClientField { address, method, user_agent })
+    let ClientRequest { address, method, user_agent, host } = cx.client.as_deref()?.clone();
+    Some(ClientField { address, method, user_agent, host })
 }

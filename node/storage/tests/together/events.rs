@@ -115,6 +115,7 @@ async fn events_name_the_client_and_nothing_is_written_without_a_sink() {
         address: "192.0.2.1:7".to_owned(),
         method: "DELETE".to_owned(),
         user_agent: "oras".to_owned(),
+        host: "registry.example:5000".to_owned(),
     };
     let cx = context("alice").asked_by(Some(asked.clone()));
     engine

@@ -109,6 +109,8 @@ pub struct ClientRequest {
     pub method: String,
     /// The client's user agent; empty if it sent none.
     pub user_agent: String,
+    /// The host, with its port, to which the client sent the request; empty if unknown.
+    pub host: String,
 }
 
 /// A signed claim that only members of the cluster can create and read. To everything else it is

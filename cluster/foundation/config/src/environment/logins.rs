@@ -27,7 +27,10 @@ fn of_way(way: LoginWay<'_>, path: &KeyPath) -> Vec<NamedFile> {
             vec![(path.key("htpasswd.path"), Some(htpasswd.path.clone()))]
         }
         LoginWay::Bearer(bearer) => {
-            let mut files = vec![(path.key("bearer.cert"), bearer.cert.clone())];
+            let mut files = vec![
+                (path.key("bearer.cert"), bearer.cert.clone()),
+                (path.key("bearer.caBundle"), bearer.ca_bundle.clone()),
+            ];
             for (index, oidc) in bearer.oidc.iter().enumerate() {
                 let path = path.key("bearer.oidc").index(index).key("certificateAuthorityFile");
                 files.push((path, oidc.certificate_authority_file.clone()));

@@ -12,6 +12,7 @@ use crate::report::ConfigReport;
 use crate::setting::schema::one_of;
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
+use crate::setting::word::words;
 use crate::setting::{ConfigValue, Setting};
 
 section! {
@@ -47,6 +48,25 @@ section! {
         "credentials" => credentials: Option<EventCredentials> = None;
         /// TLS settings of the connection.
         "tlsconfig" => tls: Option<EventTls> = None;
+        /// Payload format of the events.
+        "format" => format: SinkFormat = SinkFormat::CloudEvents;
+        /// Actions that are not sent, such as `delete`; only for the format `distribution`.
+        "ignoreActions" => ignore_actions: Vec<String> = Vec::new();
+        /// Media types whose pushes are not sent; only for the format `distribution`.
+        "ignoreMediaTypes" => ignore_media_types: Vec<String> = Vec::new();
+        /// Whether a push lists the content that its manifest refers to; only for the format
+        /// `distribution`.
+        "includeReferences" => include_references: bool = false;
+    }
+}
+
+words! {
+    /// The payload format of a sink's events.
+    pub enum SinkFormat {
+        /// CloudEvents, as zot sends them.
+        "cloudevents" => CloudEvents,
+        /// The notifications of Distribution.
+        "distribution" => Distribution,
     }
 }
 
@@ -200,6 +220,19 @@ impl EventSink {
                 &path.key("channel"),
                 "must be set: it is the subject on which events are published",
             );
+        }
+        let is_distribution = self.format == SinkFormat::Distribution;
+        if is_distribution && self.kind == Some(SinkKind::Nats) {
+            report.problem(&path.key("format"), "`distribution` is only for the type `http`");
+        }
+        for (key, is_set) in [
+            ("ignoreActions", !self.ignore_actions.is_empty()),
+            ("ignoreMediaTypes", !self.ignore_media_types.is_empty()),
+            ("includeReferences", self.include_references),
+        ] {
+            if is_set && !is_distribution {
+                report.problem(&path.key(key), "needs `format` set to `distribution`");
+            }
         }
         if self.tls.as_ref().is_some_and(|tls| tls.cert_file.is_some() != tls.key_file.is_some()) {
             report.problem(&path.key("tlsconfig"), "set `certfile` and `keyfile` together");

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-pub use events::{EventCredentials, EventSink, EventTls, EventsConfig, SinkKind};
+pub use events::{EventCredentials, EventSink, EventTls, EventsConfig, SinkFormat, SinkKind};
 pub use metrics::{MetricsConfig, PrometheusConfig};
 pub use replication::{
     PullAtOnce, ReplicationAction, ReplicationConfig, ReplicationDirection, ReplicationSite,

@@ -2,6 +2,7 @@
 
 pub mod access_control;
 pub mod auth;
+mod headers;
 pub mod keyless_signer;
 pub(crate) mod limits;
 pub(crate) mod network;
@@ -10,6 +11,7 @@ pub(crate) mod ratelimit;
 mod strangers;
 pub(crate) mod tls;
 
+use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::time::Duration;
 
@@ -18,7 +20,7 @@ pub use auth::AuthConfig;
 pub use limits::HttpLimits;
 pub use network::IpNetwork;
 pub use ratelimit::{MethodRate, RateLimit};
-pub use tls::HttpTls;
+pub use tls::{ClientCertificateUse, HttpTls, TlsVersion};
 
 use self::auth::LoginWay;
 use crate::key_path::KeyPath;
@@ -27,7 +29,10 @@ use crate::setting::duration::PeerTimeout;
 use crate::setting::section::section;
 
 /// Accepts and serves docker's schema 2 media types.
-const DOCKER_SCHEMA_2: &str = "docker2s2";
+pub(crate) const DOCKER_SCHEMA_2: &str = "docker2s2";
+
+/// Responds to probes and browsers as Distribution does.
+pub(crate) const DISTRIBUTION: &str = "distribution";
 
 section! {
     /// `http`: address, timeouts, limits, authentication and access control.
@@ -43,6 +48,12 @@ section! {
         "realm" => realm: String = String::new();
         /// Allowed CORS origins, separated by commas; empty for any.
         "allowOrigin" => allow_origin: String = String::new();
+        /// Headers added to every response, each with one or more values.
+        "headers" => headers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        /// Whether all pushes and deletions by clients are refused.
+        "readOnly" => read_only: bool = false;
+        /// Whether clients can delete tags, manifests and blobs.
+        "allowDelete" => allow_delete: bool = true;
         /// Idle timeout for reading a request body; it does not limit the whole request.
         "readTimeout" => read_timeout: PeerTimeout = PROGRESS;
         /// Idle timeout for writing a response; it does not limit the whole response.
@@ -55,8 +66,8 @@ section! {
         "trustedProxies" => trusted_proxies: Vec<IpNetwork> = Vec::new();
         /// Rate limits, in requests per second per client.
         "ratelimit" => ratelimit: Option<RateLimit> = None;
-        /// Media types that are accepted in addition to OCI's. Docker's are by default, because
-        /// `docker push` sends them; zot's default refuses them.
+        /// Compatibility modes. `docker2s2` accepts Docker's media types, which `docker push`
+        /// sends; `distribution` responds to probes and browsers as Distribution does.
         "compat" => compat: Vec<String> = vec![DOCKER_SCHEMA_2.to_owned()];
         /// Authentication methods.
         "auth" => auth: AuthConfig = AuthConfig::default();
@@ -101,6 +112,12 @@ impl HttpConfig {
     #[must_use]
     pub fn accepts_docker_schema_2(&self) -> bool {
         self.compat.iter().any(|mode| mode == DOCKER_SCHEMA_2)
+    }
+
+    /// Whether probes and browsers get the responses of Distribution.
+    #[must_use]
+    pub fn imitates_distribution(&self) -> bool {
+        self.compat.iter().any(|mode| mode == DISTRIBUTION)
     }
 
     /// `address:port` for a listener.
@@ -150,14 +167,14 @@ impl HttpConfig {
                 format!("expected a host name or an IP address, found {:?}", self.address),
             );
         }
-        for (index, mode) in
-            self.compat.iter().enumerate().filter(|(_, mode)| *mode != DOCKER_SCHEMA_2)
-        {
+        let is_known = |mode: &str| [DOCKER_SCHEMA_2, DISTRIBUTION].contains(&mode);
+        for (index, mode) in self.compat.iter().enumerate().filter(|(_, mode)| !is_known(mode)) {
             let known = format!(
-                "unknown mode {mode:?} has no effect, the only known one is `{DOCKER_SCHEMA_2}`"
+                "unknown mode {mode:?} has no effect, the known ones are `{DOCKER_SCHEMA_2}` and `{DISTRIBUTION}`"
             );
             report.warning(&path.key("compat").index(index), known);
         }
+        headers::check(&self.headers, &path.key("headers"), report);
         if let Some(tls) = &self.tls {
             tls.check(&path.key("tls"), report);
         }

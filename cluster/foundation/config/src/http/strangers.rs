@@ -3,9 +3,9 @@
 
 use std::net::IpAddr;
 
-use crate::http::HttpConfig;
 use crate::http::access_control::{AccessControl, RepositoryAction};
 use crate::http::auth::{OpenId, OpenIdProvider};
+use crate::http::{HttpConfig, HttpTls};
 use crate::key_path::{KeyPath, fold};
 use crate::report::ConfigReport;
 
@@ -27,9 +27,11 @@ pub(super) fn check_clients(http: &HttpConfig, path: &KeyPath, report: &ConfigRe
     }
     let address = http.listen_address();
     match &http.access_control {
+        _ if http.read_only || http.tls.as_ref().is_some_and(HttpTls::requires_certificates) => {}
         None if !http.has_logins() => {
+            let changes = if http.allow_delete { "push and delete" } else { "push" };
             let message = format!(
-                "has no authentication method: everyone who reaches {address} may push and delete \
+                "has no authentication method: everyone who reaches {address} may {changes} \
                  images. Add one, such as `htpasswd`, or keep other hosts out: listen on \
                  127.0.0.1, or, in a container, publish the port there only"
             );

@@ -12,7 +12,7 @@ use crate::report::ConfigProblem;
 use crate::source::{ConfigError, read};
 
 /// Replaces a secret in every output.
-const MASK: &str = "******";
+pub(crate) const MASK: &str = "******";
 
 /// A password, key or token, or a URL that may hold one. Formatting and serialisation mask it.
 #[derive(Clone, Default, PartialEq, Eq)]

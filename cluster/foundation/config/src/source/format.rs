@@ -37,6 +37,11 @@ impl ConfigFormat {
         }
     }
 
+    /// The value of a text, or nothing if it has a syntax error.
+    pub(crate) fn value_of(self, text: &str) -> Option<Value> {
+        self.parse(text).ok()
+    }
+
     pub(super) fn parse(self, text: &str) -> Result<Value, SyntaxError> {
         match self {
             Self::Json => json(text),

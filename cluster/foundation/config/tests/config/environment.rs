@@ -41,6 +41,7 @@ fn everything_that_is_missing_is_told_at_once() {
         cert: cert.clone(),
         key: key.clone(),
         cacert: Some(room.path().to_owned()),
+        ..HttpTls::default()
     });
     config.storage.default.root_directory = cert;
     config.log.output = Some(room.path().join("missing/zot.log"));

@@ -15,14 +15,15 @@ use super::{
     pem_files::{certificates, private_key},
 };
 
-/// Reads the files and builds the configuration: TLS 1.2 and 1.3, HTTP/2 preferred to HTTP/1.1.
+/// Reads the files and builds the configuration. HTTP/2 is preferred to HTTP/1.1.
 pub(super) fn server_config(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = certificates(&files.cert)?;
     let key = private_key(&files.key)?;
     let verifier = client_verifier(files, &provider)?;
+    let versions = if files.offer.tls12 { vec![&TLS13, &TLS12] } else { vec![&TLS13] };
     let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13, &TLS12])
+        .with_protocol_versions(&versions)
         .map_err(TlsError::Versions)?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)
@@ -31,7 +32,8 @@ pub(super) fn server_config(files: &TlsFiles) -> Result<ServerConfig, TlsError> 
             key: files.key.clone(),
             source,
         })?;
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let http2 = files.offer.http2.then(|| b"h2".to_vec());
+    config.alpn_protocols = http2.into_iter().chain([b"http/1.1".to_vec()]).collect();
     Ok(config)
 }
 
@@ -64,7 +66,6 @@ fn client_verifier(
     let Some(path) = files.client_ca.as_deref() else {
         return Ok(WebPkiClientVerifier::no_client_auth());
     };
-    let verifier =
-        TrustedCertificates::read(path)?.client_verifier(files.client_optional, provider);
+    let verifier = TrustedCertificates::read(path)?.client_verifier(files.clients, provider);
     verifier.map_err(|source| TlsError::Trusted { path: path.into(), source: source.into() })
 }

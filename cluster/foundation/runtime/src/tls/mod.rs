@@ -29,9 +29,36 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// Trusted certificates: a client's certificate must be one of them, or chain to one.
     pub client_ca: Option<PathBuf>,
-    /// Whether clients without a certificate are accepted too. Otherwise clients are members of the
-    /// cluster, which may show a certificate for servers.
-    pub client_optional: bool,
+    /// The clients that are accepted if there are trusted certificates.
+    pub clients: TlsClients,
+    /// The protocols that clients are offered.
+    pub offer: TlsOffer,
+}
+
+/// The clients that a server with trusted certificates accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsClients {
+    /// Those with a client certificate, and those without any certificate.
+    Any,
+    /// Those with a client certificate.
+    Certified,
+    /// Members of the cluster, which may show a certificate for servers.
+    Members,
+}
+
+/// The protocols that a server offers beside TLS 1.3 and HTTP/1.1; by default all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TlsOffer {
+    /// TLS 1.2.
+    pub tls12: bool,
+    /// HTTP/2.
+    pub http2: bool,
+}
+
+impl Default for TlsOffer {
+    fn default() -> Self {
+        Self { tls12: true, http2: true }
+    }
 }
 
 impl TlsFiles {

@@ -21,7 +21,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::{parse_x509_certificate, time::ASN1Time, x509::X509Version};
 
 use super::verifier::{self, AcceptServer, ShownCertificate};
-use super::{TlsError, common_name, pem_files};
+use super::{TlsClients, TlsError, common_name, pem_files};
 
 /// Certificates that are trusted: servers and clients are accepted if they show one of these, or
 /// one that was issued by one of these.
@@ -106,23 +106,23 @@ impl TrustedCertificates {
         verifier::client(WithCommonName(self))
     }
 
-    /// Makes a server accept clients by these certificates; clients without any, too, if
-    /// `is_optional`.
+    /// Makes a server accept clients by these certificates.
     pub(super) fn client_verifier(
         self,
-        is_optional: bool,
+        clients: TlsClients,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Arc<dyn ClientCertVerifier>, rustls::server::VerifierBuilderError> {
         let builder = WebPkiClientVerifier::builder_with_provider(
             Arc::new(self.authorities.clone()),
             Arc::clone(provider),
         );
+        let is_optional = clients == TlsClients::Any;
         let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
         let algorithms = provider.signature_verification_algorithms;
         Ok(Arc::new(ClientVerifier {
             by_authority: builder.build()?,
             trusted: self,
-            are_servers: !is_optional,
+            are_servers: clients == TlsClients::Members,
             algorithms,
         }))
     }

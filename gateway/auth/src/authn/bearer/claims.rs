@@ -70,9 +70,14 @@ impl TokenClaims {
     /// Whether the token is valid at `now`, in seconds since 1970. Tokens without an expiry are
     /// rejected, because a leaked one would stay valid.
     pub(super) fn check_times(&self, now: f64) -> Result<(), InvalidToken> {
-        self.check_expiry(now)?;
+        self.check_times_within(now, CLOCK_SKEW_SECONDS_MAX)
+    }
+
+    /// Does the same for an issuer whose clock may differ by `skew` seconds.
+    pub(super) fn check_times_within(&self, now: f64, skew: f64) -> Result<(), InvalidToken> {
+        self.check_expiry(now + CLOCK_SKEW_SECONDS_MAX - skew)?;
         let begins = [self.time("nbf")?, self.time("iat")?];
-        if begins.into_iter().flatten().any(|begin| begin > now + CLOCK_SKEW_SECONDS_MAX) {
+        if begins.into_iter().flatten().any(|begin| begin > now + skew) {
             return Err(InvalidToken::NotYet);
         }
         Ok(())

@@ -17,6 +17,9 @@ pub(crate) enum InvalidToken {
     /// The signature does not fit any known key.
     #[error("no known key verifies its signature")]
     Signature,
+    /// The configuration does not allow its algorithm.
+    #[error("its signature algorithm is not among `algorithms`")]
+    Algorithm,
     /// A claim is missing or of another type.
     #[error("its claim {0} is missing or malformed")]
     Claim(&'static str),

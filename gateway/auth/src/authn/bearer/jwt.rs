@@ -1,19 +1,29 @@
 //! Parses JSON web tokens and checks their signatures (RFC 7515, RFC 7519).
 //!
 //! The header of a token names a key and an algorithm. It only chooses among the known ones: a key
-//! is never taken from a token or from a URL in it, and the algorithm must be one of those that the
-//! key is for.
+//! is never taken from a URL, or from the token unless a configured CA has certified it, and the
+//! algorithm must be one of those that the key is for.
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use serde_json::Value;
 
-use super::{TOKEN_BYTES_MAX, claims::TokenClaims, invalid_token::InvalidToken, key::KeySet};
+use super::{
+    TOKEN_BYTES_MAX,
+    claims::TokenClaims,
+    invalid_token::InvalidToken,
+    key::{JwtVerificationKey, KeySet},
+};
 
 /// A token whose signature has not been checked yet.
 #[derive(Debug)]
 pub(crate) struct Jwt<'a> {
     algorithm: String,
     key_id: Option<String>,
+    /// The certificates in its header, in DER, with that of the signer first.
+    chain: Vec<Vec<u8>>,
     signed: &'a str,
     payload: &'a str,
     signature: Vec<u8>,
@@ -43,7 +53,8 @@ impl<'a> Jwt<'a> {
             Some(Value::String(id)) => Some(id.clone()),
             Some(_) => return Err(InvalidToken::Malformed),
         };
-        Ok(Self { algorithm, key_id, signed, payload, signature: decoded(signature)? })
+        let chain = certificate_chain(&header).unwrap_or_default();
+        Ok(Self { algorithm, key_id, chain, signed, payload, signature: decoded(signature)? })
     }
 
     /// The algorithm that its header names.
@@ -58,9 +69,11 @@ impl<'a> Jwt<'a> {
 
     /// Its claims, if one of `keys` has signed it.
     pub(super) fn verify(&self, keys: &KeySet) -> Result<TokenClaims, InvalidToken> {
-        let vouched = keys
-            .candidates(self.key_id())
-            .any(|key| key.verifies(&self.algorithm, self.signed.as_bytes(), &self.signature));
+        let has_signed = |key: &JwtVerificationKey| {
+            key.verifies(&self.algorithm, self.signed.as_bytes(), &self.signature)
+        };
+        let vouched = keys.candidates(self.key_id()).any(has_signed)
+            || keys.certified(&self.chain).as_ref().is_some_and(has_signed);
         if vouched { self.unverified() } else { Err(InvalidToken::Signature) }
     }
 
@@ -68,6 +81,14 @@ impl<'a> Jwt<'a> {
     pub(super) fn unverified(&self) -> Result<TokenClaims, InvalidToken> {
         TokenClaims::parse(&decoded(self.payload)?)
     }
+}
+
+/// The `x5c` of a header, or of the key in it (RFC 7515 section 4.1.6).
+fn certificate_chain(header: &TokenClaims) -> Option<Vec<Vec<u8>>> {
+    let chain = header.get("x5c").or_else(|| header.get("jwk")?.get("x5c"))?.as_array()?;
+    // Some token servers leave the line breaks of PEM in it.
+    let decode = |text: &Value| STANDARD.decode(text.as_str()?.replace(['\r', '\n'], "")).ok();
+    chain.iter().map(decode).collect()
 }
 
 fn decoded(part: &str) -> Result<Vec<u8>, InvalidToken> {

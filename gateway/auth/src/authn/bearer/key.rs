@@ -1,7 +1,10 @@
 //! The public keys of token issuers, in PEM or as a JSON web key set (RFC 7517). Shared secrets are
 //! not accepted.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, HashSet},
+    fmt,
+};
 
 use aws_lc_rs::signature::{
     self as algorithms, ParsedPublicKey, RsaParameters, RsaPublicKeyComponents,
@@ -16,7 +19,7 @@ use x509_parser::{
     x509::SubjectPublicKeyInfo,
 };
 
-use super::{KEYS_BYTES_MAX, KEYS_MAX};
+use super::{KEYS_BYTES_MAX, KEYS_MAX, claims::now};
 
 /// The smallest accepted RSA key. Smaller ones can be broken.
 const RSA_BITS_MIN: usize = 2048;
@@ -51,7 +54,11 @@ pub(super) struct JwtVerificationKey {
 
 /// The keys of one issuer.
 #[derive(Debug, Default)]
-pub(crate) struct KeySet(Vec<JwtVerificationKey>);
+pub(crate) struct KeySet {
+    keys: Vec<JwtVerificationKey>,
+    /// The certificates, in DER, that may certify further keys.
+    authorities: HashSet<Vec<u8>>,
+}
 
 /// A text has no usable keys.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,6 +66,9 @@ pub enum InvalidJwtKeys {
     /// It is neither PEM nor a JSON web key set.
     #[error("neither a certificate or public key in PEM nor a JSON web key set")]
     Unknown,
+    /// A bundle has no certificate.
+    #[error("no certificate in PEM")]
+    NoCertificate,
     /// It is a private key. The registry only needs the public one.
     #[error("a private key: give its public key or certificate")]
     Private,
@@ -86,6 +96,41 @@ pub enum InvalidJwtKeys {
 }
 
 impl KeySet {
+    fn of(keys: Vec<JwtVerificationKey>) -> Self {
+        Self { keys, authorities: HashSet::new() }
+    }
+
+    /// Parses a bundle of certificates. Each may sign tokens itself, or certify a key that does.
+    pub(super) fn parse_bundle(text: &[u8]) -> Result<Self, InvalidJwtKeys> {
+        let (mut bundle, mut unusable) = (Self::default(), InvalidJwtKeys::NoCertificate);
+        for block in Pem::iter_from_buffer(text) {
+            let block = block.map_err(|_| InvalidJwtKeys::NoCertificate)?;
+            if block.label != "CERTIFICATE" {
+                continue;
+            }
+            // Old bundles have certificates with weak keys: one that is usable is enough.
+            match JwtVerificationKey::of_certificate(&block.contents) {
+                Ok(key) => {
+                    bundle.keys.push(key);
+                    bundle.authorities.insert(block.contents);
+                }
+                Err(error) => unusable = error,
+            }
+        }
+        match bundle.keys.len() {
+            0 => Err(unusable),
+            1..=KEYS_MAX => Ok(bundle),
+            _ => Err(InvalidJwtKeys::TooMany),
+        }
+    }
+
+    /// The key of the first certificate of `chain`, if the set's certificates certify it now.
+    pub(super) fn certified(&self, chain: &[Vec<u8>]) -> Option<JwtVerificationKey> {
+        let first = chain.first().filter(|_| !self.authorities.is_empty())?;
+        zot_trust::chains_to_trusted(chain, &self.authorities, now() as i64)
+            .then(|| JwtVerificationKey::of_certificate(first).ok())?
+    }
+
     /// Parses a certificate, a public key or a JSON web key set. Keys of a set that have other
     /// purposes are ignored.
     pub(crate) fn parse(text: &[u8]) -> Result<Self, InvalidJwtKeys> {
@@ -102,11 +147,7 @@ impl KeySet {
         for block in Pem::iter_from_buffer(text) {
             let block = block.map_err(|_| InvalidJwtKeys::Unknown)?;
             let key = match block.label.as_str() {
-                "CERTIFICATE" => {
-                    let (_, certificate) = X509Certificate::from_der(&block.contents)
-                        .map_err(|_| InvalidJwtKeys::Malformed("certificate"))?;
-                    JwtVerificationKey::of_spki(certificate.public_key())?
-                }
+                "CERTIFICATE" => JwtVerificationKey::of_certificate(&block.contents)?,
                 "PUBLIC KEY" => {
                     let spki = SubjectPublicKeyInfo::from_der(&block.contents)
                         .map_err(|_| InvalidJwtKeys::Malformed("public key"))?;
@@ -116,7 +157,7 @@ impl KeySet {
                 label if label.ends_with("PRIVATE KEY") => return Err(InvalidJwtKeys::Private),
                 _ => continue,
             };
-            return Ok(Self(vec![key]));
+            return Ok(Self::of(vec![key]));
         }
         Err(InvalidJwtKeys::Unknown)
     }
@@ -128,7 +169,7 @@ impl KeySet {
         }
         let keys: Vec<JwtVerificationKey> =
             set.keys.iter().filter_map(|value| Jwk::deserialize(value).ok()?.key()).collect();
-        if keys.is_empty() { Err(InvalidJwtKeys::Empty) } else { Ok(Self(keys)) }
+        if keys.is_empty() { Err(InvalidJwtKeys::Empty) } else { Ok(Self::of(keys)) }
     }
 
     /// Parses the text of an AWS secret: as zot has it, a JSON object with a name for each key (in
@@ -141,20 +182,22 @@ impl KeySet {
             return Err(InvalidJwtKeys::TooMany);
         }
         let keys =
-            named.into_iter().map(|(name, text)| match &mut Self::parse(text.as_bytes())?.0[..] {
-                [key] => Ok(JwtVerificationKey {
-                    id: Some(name),
-                    checks: std::mem::take(&mut key.checks),
-                }),
-                _ => Err(InvalidJwtKeys::Several),
-            });
+            named.into_iter().map(
+                |(name, text)| match &mut Self::parse(text.as_bytes())?.keys[..] {
+                    [key] => Ok(JwtVerificationKey {
+                        id: Some(name),
+                        checks: std::mem::take(&mut key.checks),
+                    }),
+                    _ => Err(InvalidJwtKeys::Several),
+                },
+            );
         let keys: Vec<JwtVerificationKey> = keys.collect::<Result<_, _>>()?;
-        if keys.is_empty() { Err(InvalidJwtKeys::Empty) } else { Ok(Self(keys)) }
+        if keys.is_empty() { Err(InvalidJwtKeys::Empty) } else { Ok(Self::of(keys)) }
     }
 
     /// Whether the set has a key with this ID.
     pub(super) fn knows(&self, id: &str) -> bool {
-        self.0.iter().any(|key| key.id.as_deref() == Some(id))
+        self.keys.iter().any(|key| key.id.as_deref() == Some(id))
     }
 
     /// The keys that may have signed a token which names the key `id`. Keys without an ID are
@@ -162,8 +205,8 @@ impl KeySet {
     /// even if they publish the key in PEM, without one.
     pub(super) fn candidates(&self, id: Option<&str>) -> impl Iterator<Item = &JwtVerificationKey> {
         let known = id.filter(|id| self.knows(id));
-        let only = self.0.len() == 1;
-        self.0.iter().filter(move |key| match known {
+        let only = self.keys.len() == 1;
+        self.keys.iter().filter(move |key| match known {
             Some(id) => key.id.as_deref() == Some(id),
             None => only || id.is_none() || key.id.is_none(),
         })
@@ -176,6 +219,12 @@ impl JwtVerificationKey {
         self.checks
             .iter()
             .any(|(name, key)| *name == algorithm && key.verify_sig(message, signature).is_ok())
+    }
+
+    fn of_certificate(der: &[u8]) -> Result<Self, InvalidJwtKeys> {
+        let (_, certificate) =
+            X509Certificate::from_der(der).map_err(|_| InvalidJwtKeys::Malformed("certificate"))?;
+        Self::of_spki(certificate.public_key())
     }
 
     fn of_spki(spki: &SubjectPublicKeyInfo<'_>) -> Result<Self, InvalidJwtKeys> {

@@ -15,6 +15,9 @@ use super::{
     key::{InvalidJwtKeys, KeySet},
 };
 
+/// Parses the text of a file of keys.
+pub(super) type KeyParser = fn(&[u8]) -> Result<KeySet, InvalidJwtKeys>;
+
 /// The keys of a file, as of the last read that found valid ones.
 #[derive(Debug)]
 pub(super) struct TokenKeyFile(Arc<LoadedKeyFile>);
@@ -22,6 +25,7 @@ pub(super) struct TokenKeyFile(Arc<LoadedKeyFile>);
 #[derive(Debug)]
 struct LoadedKeyFile {
     path: PathBuf,
+    parse: KeyParser,
     keys: ArcSwap<KeySet>,
 }
 
@@ -52,13 +56,15 @@ impl TokenKeyFile {
     /// Reads the file, and checks for changes every `poll`.
     pub(super) fn open(
         path: &Path,
+        parse: KeyParser,
         poll: Duration,
         tasks: &BackgroundTasks,
     ) -> Result<Self, KeyFileError> {
         let changes = Arc::new(FileWatch::new(vec![path.to_owned()]));
         let kept = Arc::new(LoadedKeyFile {
             path: path.to_owned(),
-            keys: ArcSwap::from_pointee(read(path)?),
+            parse,
+            keys: ArcSwap::from_pointee(read(path, parse)?),
         });
         let watched = Arc::clone(&kept);
         tasks.spawn(
@@ -76,7 +82,7 @@ impl TokenKeyFile {
 
 impl LoadedKeyFile {
     fn read_again(&self) {
-        match read(&self.path) {
+        match read(&self.path, self.parse) {
             Ok(keys) => {
                 tracing::info!(file = %self.path.display(), "reloaded the token verification keys");
                 self.keys.store(Arc::new(keys));
@@ -89,14 +95,14 @@ impl LoadedKeyFile {
 }
 
 /// Reads and checks a file.
-pub(super) fn read(path: &Path) -> Result<KeySet, KeyFileError> {
+pub(super) fn read(path: &Path, parse: KeyParser) -> Result<KeySet, KeyFileError> {
     let failed = |source| KeyFileError::Read { path: path.to_owned(), source };
     let size = std::fs::metadata(path).map_err(failed)?.len();
     if size > KEYS_BYTES_MAX as u64 {
         return Err(KeyFileError::Keys { path: path.to_owned(), source: InvalidJwtKeys::TooLarge });
     }
     let text = std::fs::read(path).map_err(failed)?;
-    KeySet::parse(&text).map_err(|source| KeyFileError::Keys { path: path.to_owned(), source })
+    parse(&text).map_err(|source| KeyFileError::Keys { path: path.to_owned(), source })
 }
 
 #[cfg(test)]
@@ -112,7 +118,8 @@ mod tests {
         write(&KeyPair::generate().unwrap().public_key_pem());
         let kept = LoadedKeyFile {
             path: file.path().to_owned(),
-            keys: ArcSwap::from_pointee(read(file.path()).unwrap()),
+            parse: KeySet::parse,
+            keys: ArcSwap::from_pointee(read(file.path(), KeySet::parse).unwrap()),
         };
         let before = kept.keys.load_full();
         write("half a file");

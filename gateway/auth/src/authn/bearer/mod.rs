@@ -17,6 +17,8 @@ mod realm;
 mod registry_tokens;
 mod verified_tokens;
 
+use std::path::PathBuf;
+
 use zot_config::{
     ConfigProblem, KeyPath,
     http::{HttpConfig, auth::BearerConfig},
@@ -66,13 +68,20 @@ pub(crate) fn check(http: &HttpConfig, bearer: &BearerConfig) -> Vec<ConfigProbl
     realm::warn_of_unused_passwords(http);
     let path = KeyPath::of("http.auth.bearer");
     // `zot-config` reports files that cannot be read.
-    let keys = match bearer.cert.as_ref().map(|cert| key_file::read(cert)) {
-        Some(Err(error @ KeyFileError::Keys { .. })) => {
-            Some(ConfigProblem { path: path.key("cert"), message: chain(&error).to_string() })
+    let check = |key: &str, file: &Option<PathBuf>, parse: key_file::KeyParser| match key_file::read(
+        file.as_ref()?,
+        parse,
+    ) {
+        Err(error @ KeyFileError::Keys { .. }) => {
+            Some(ConfigProblem { path: path.key(key), message: chain(&error).to_string() })
         }
         _ => None,
     };
-    keys.into_iter().chain(oidc::check(bearer, &path)).collect()
+    let keys = [
+        check("cert", &bearer.cert, key::KeySet::parse),
+        check("caBundle", &bearer.ca_bundle, key::KeySet::parse_bundle),
+    ];
+    keys.into_iter().flatten().chain(oidc::check(bearer, &path)).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Tokens of a token service. They contain the permissions of their bearer (distribution, "Token
 //! Authentication").
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use zot_config::{Secret, http::auth::BearerConfig};
 use zot_runtime::{file_watch::RELOAD_POLL, tasks::BackgroundTasks};
@@ -11,6 +11,7 @@ use super::{
     claims::{TokenClaims, now},
     granted,
     invalid_token::InvalidToken,
+    jwt::Jwt,
     key::KeySet,
     key_file::{KeyFileError, TokenKeyFile},
     verified_tokens::VerifiedTokenCache,
@@ -22,8 +23,11 @@ use crate::identity::{
 /// Checks the tokens of one token service.
 #[derive(Debug)]
 pub struct RegistryTokens {
-    keys: TokenKeys,
-    vouched: VerifiedTokenCache,
+    /// The sources of keys, each with the tokens that its keys have signed.
+    keys: Vec<(TokenKeys, VerifiedTokenCache)>,
+    /// The accepted signature algorithms; all if empty.
+    algorithms: Vec<String>,
+    clock_skew: Duration,
     /// The accepted audiences: the names of this registry, here and at the token service behind it.
     services: Vec<String>,
     issuer: Option<String>,
@@ -42,21 +46,27 @@ pub enum KeysError {
     /// The key file cannot be used.
     #[error("open http.auth.bearer.cert")]
     File(#[from] KeyFileError),
+    /// The certificate bundle cannot be used.
+    #[error("open http.auth.bearer.caBundle")]
+    Bundle(#[source] KeyFileError),
     /// The AWS secret cannot be used.
     #[error("open http.auth.bearer.awsSecretsManager")]
     Secret(#[from] AwsSecretError),
 }
 
 impl TokenKeys {
-    async fn open(
-        bearer: &BearerConfig,
-        tasks: &BackgroundTasks,
-    ) -> Result<Option<Self>, KeysError> {
-        Ok(match (&bearer.cert, &bearer.aws_secrets_manager) {
-            (Some(file), _) => Some(Self::File(TokenKeyFile::open(file, RELOAD_POLL, tasks)?)),
-            (None, Some(settings)) => Some(Self::Secret(AwsSecret::open(settings, tasks).await?)),
-            (None, None) => None,
-        })
+    async fn open(bearer: &BearerConfig, tasks: &BackgroundTasks) -> Result<Vec<Self>, KeysError> {
+        let mut all = Vec::new();
+        if let Some(file) = &bearer.cert {
+            all.push(Self::File(TokenKeyFile::open(file, KeySet::parse, RELOAD_POLL, tasks)?));
+        } else if let Some(settings) = &bearer.aws_secrets_manager {
+            all.push(Self::Secret(AwsSecret::open(settings, tasks).await?));
+        }
+        if let Some(file) = &bearer.ca_bundle {
+            let bundle = TokenKeyFile::open(file, KeySet::parse_bundle, RELOAD_POLL, tasks);
+            all.push(Self::File(bundle.map_err(KeysError::Bundle)?));
+        }
+        Ok(all)
     }
 
     fn current(&self) -> Arc<KeySet> {
@@ -77,21 +87,35 @@ impl RegistryTokens {
         tasks: &BackgroundTasks,
     ) -> Result<Option<Self>, KeysError> {
         let (Some(service), Some(_)) = (&bearer.service, &bearer.realm) else { return Ok(None) };
-        let Some(keys) = TokenKeys::open(bearer, tasks).await? else { return Ok(None) };
+        let keys = TokenKeys::open(bearer, tasks).await?;
+        if keys.is_empty() {
+            return Ok(None);
+        }
         let upstream =
             bearer.upstream_token_endpoint.as_ref().map(|endpoint| endpoint.service.clone());
         let services = [service.clone()].into_iter().chain(upstream).collect();
         Ok(Some(Self {
-            keys,
-            vouched: VerifiedTokenCache::default(),
+            keys: keys.into_iter().map(|keys| (keys, VerifiedTokenCache::default())).collect(),
+            algorithms: bearer.algorithms.clone(),
+            clock_skew: bearer.clock_skew,
             services,
             issuer: bearer.issuer.clone(),
         }))
     }
 
     fn verify(&self, token: &str) -> Result<Arc<TokenClaims>, InvalidToken> {
-        let claims = self.vouched.claims(token, &self.keys.current())?;
-        claims.check_times(now())?;
+        if !self.algorithms.is_empty() {
+            let parsed = Jwt::parse(token)?;
+            if !self.algorithms.iter().any(|name| name == parsed.algorithm()) {
+                return Err(InvalidToken::Algorithm);
+            }
+        }
+        let mut verified = Err(InvalidToken::Signature);
+        for (keys, vouched) in &self.keys {
+            verified = verified.or_else(|_| vouched.claims(token, &keys.current()));
+        }
+        let claims = verified?;
+        claims.check_times_within(now(), self.clock_skew.as_secs_f64())?;
         claims.check_audience(self.services.iter().map(String::as_str))?;
         if let Some(issuer) = &self.issuer {
             claims.check_issuer(issuer)?;

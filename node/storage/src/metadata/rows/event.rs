@@ -69,4 +69,6 @@ pub(crate) struct ClientField {
     pub(crate) method: String,
     #[prost(string, tag = "3")]
     pub(crate) user_agent: String,
+    #[prost(string, tag = "4")]
+    pub(crate) host: String,
 }

@@ -184,7 +184,10 @@ impl UpstreamRegistry {
         let mirrors = urls.iter().skip(1).map(|url| (url, Some(registry.clone())));
         let mut hosts = Vec::new();
         for (url, mirrored) in mirrors.chain(urls.first().map(|url| (url, None))) {
-            if credentials.is_none() && config.credential_helper.is_none() {
+            if credentials.is_none()
+                && config.credential_helper.is_none()
+                && config.username.is_none()
+            {
                 warn_of_unused_login(&host_and_port(url));
             }
             // What a helper issues is for the registry itself, and for mirrors of the same cloud.
@@ -199,6 +202,12 @@ impl UpstreamRegistry {
                 || UpstreamCredentials::new(credentials.map(Path::to_owned), host_and_port(url)),
                 UpstreamCredentials::Issued,
             );
+            let credentials = match (config.username.clone(), config.password.clone(), &mirrored) {
+                (Some(name), Some(password), None) => {
+                    UpstreamCredentials::Configured { name, password }
+                }
+                _ => credentials,
+            };
             hosts.push(UpstreamHost::new(config, &connected(url), mirrored, credentials)?);
         }
         let downloads = usize::try_from(config.concurrent_requests.unwrap_or(DOWNLOADS_MAX))

@@ -86,6 +86,10 @@ section! {
         "disableHTTP2" => disable_http2: bool = false;
         /// Maximum number of idle connections per host.
         "maxIdleConnsPerHost" => max_idle_connections_per_host: Option<u32> = None;
+        /// User name at the upstream, instead of its entry in `credentialsFile`.
+        "username" => username: Option<String> = None;
+        /// Password of `username`.
+        "password" => password: Option<Secret> = None;
         /// The credential helper.
         "credentialHelper" => credential_helper: Option<CredentialHelper> = None;
         /// Settings of the `oauth2` credential helper.
@@ -193,6 +197,13 @@ impl SyncRegistry {
         check_platforms(&self.platforms, path, report);
         self.check_retries(path, report);
         self.check_rates(path, report);
+        if self.username.is_some() != self.password.is_some() {
+            report.problem(&path.key("username"), "set `username` and `password` together");
+        }
+        if self.username.is_some() && (self.urls.is_empty() || self.credential_helper.is_some()) {
+            let message = "needs `urls`, and cannot be used with `credentialHelper`";
+            report.problem(&path.key("username"), message);
+        }
         for (index, content) in self.content.iter().enumerate() {
             content.check(&path.key("content").index(index), report);
         }

@@ -11,7 +11,8 @@ use crate::url;
 section! {
     /// Bearer tokens from a token server or identity provider.
     pub struct BearerConfig {
-        /// URL at which clients get a token.
+        /// URL at which clients get a token; `{origin}` stands for the scheme and host of the
+        /// request.
         "realm" => realm: Option<String> = None;
         /// Name of this registry in tokens.
         "service" => service: Option<String> = None;
@@ -21,6 +22,13 @@ section! {
         "cert" => cert: Option<PathBuf> = None;
         /// Secret in AWS Secrets Manager with the same content.
         "awsSecretsManager" => aws_secrets_manager: Option<AwsSecretsManager> = None;
+        /// File with certificates. Their keys verify tokens, and so do the keys that they certify
+        /// in a token's `x5c` header.
+        "caBundle" => ca_bundle: Option<PathBuf> = None;
+        /// Signature algorithms that the token server may use; all that fit the key if empty.
+        "algorithms" => algorithms: Vec<String> = Vec::new();
+        /// Tolerated difference between the clocks of the token server and the registry.
+        "clockSkew" => clock_skew: Duration = Duration::from_secs(5);
         /// OIDC providers whose identity tokens are accepted.
         "oidc" => oidc: Vec<BearerOidc> = Vec::new();
         /// Token server from which the registry itself fetches tokens for its clients.
@@ -112,7 +120,7 @@ impl BearerConfig {
     }
 
     fn has_key(&self) -> bool {
-        self.cert.is_some() || self.aws_secrets_manager.is_some()
+        self.cert.is_some() || self.ca_bundle.is_some() || self.aws_secrets_manager.is_some()
     }
 
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {

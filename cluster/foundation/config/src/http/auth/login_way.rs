@@ -40,7 +40,7 @@ impl AuthConfig {
             session_keys_file: _,
             session_driver: _,
         } = self;
-        let has_authority = tls.is_some_and(|tls| tls.cacert.is_some());
+        let has_authority = tls.is_some_and(HttpTls::authenticates_users);
         [
             ldap.as_ref().map(LoginWay::Ldap),
             htpasswd.as_ref().map(LoginWay::Htpasswd),
@@ -112,7 +112,7 @@ mod tests {
         let mut http = HttpConfig::default();
         http.auth.openid = Some(OpenId::default());
         assert!(matches!(http.login_ways()[..], [LoginWay::ApiKey, LoginWay::OpenId(_)]));
-        let tls = HttpTls { cert: "c".into(), key: "k".into(), cacert: Some("ca".into()) };
+        let tls = HttpTls { cacert: Some("ca".into()), ..HttpTls::default() };
         let http = HttpConfig { tls: Some(tls), ..HttpConfig::default() };
         assert_eq!(http.login_ways(), [LoginWay::Certificate(None)]);
         assert!(!http.has_sessions());

@@ -79,6 +79,10 @@ impl MutualTls {
             report
                 .problem(path, "mTLS configuration requires TLS to be enabled with CA certificate");
         }
+        if tls.is_some_and(HttpTls::requires_certificates) {
+            let message = "needs `http.tls.clientAuth` set to `login`: with `require`, a certificate authenticates no user";
+            report.problem(path, message);
+        }
         if self.identity_attributes.is_empty() {
             report.problem(&path.key("identityAttributes"), "must name at least one attribute");
         }

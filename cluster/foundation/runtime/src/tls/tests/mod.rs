@@ -78,7 +78,8 @@ impl ServerFiles {
             cert: self.path("cert.pem"),
             key: self.path("key.pem"),
             client_ca: None,
-            client_optional: false,
+            clients: crate::tls::TlsClients::Members,
+            offer: Default::default(),
         }
     }
 

@@ -90,7 +90,8 @@ async fn a_folder_swapped_behind_a_link_is_reloaded() {
         cert: server.path("data/cert.pem"),
         key: server.path("data/key.pem"),
         client_ca: None,
-        client_optional: false,
+        clients: crate::tls::TlsClients::Members,
+        offer: Default::default(),
     });
     assert_eq!(served_certificate(&watched.source, &server.authority).await, first.cert);
     symlink("v2", server.path("data.new")).unwrap();

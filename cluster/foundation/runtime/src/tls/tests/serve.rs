@@ -6,6 +6,7 @@ use rustls::version::{TLS12, TLS13};
 
 use super::*;
 use crate::telemetry::chain;
+use crate::tls::TlsClients;
 use crate::tls::{PEM_BYTES_MAX, connect_to_itself, install_provider};
 
 #[tokio::test]
@@ -53,7 +54,7 @@ async fn where_a_certificate_is_optional_only_a_wrong_one_is_refused() {
     server.write("ca.pem", &clients.0.pem());
     let files = TlsFiles {
         client_ca: Some(server.path("ca.pem")),
-        client_optional: true,
+        clients: TlsClients::Any,
         ..server.files()
     };
     let source = TlsSource::load(files).unwrap();
@@ -71,13 +72,12 @@ async fn members_may_show_a_certificate_that_was_made_for_servers_and_users_may_
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let cert = params.signed_by(&key, &server.authority.0).unwrap();
     let member = Identity { cert_pem: cert.pem(), cert: cert.der().clone(), key };
-    for client_optional in [false, true] {
-        let files =
-            TlsFiles { client_ca: Some(server.path("ca.pem")), client_optional, ..server.files() };
+    for clients in [TlsClients::Members, TlsClients::Any, TlsClients::Certified] {
+        let files = TlsFiles { client_ca: Some(server.path("ca.pem")), clients, ..server.files() };
         let answer =
             connect(&TlsSource::load(files).unwrap(), with_identity(&server.authority, &member))
                 .await;
-        assert_eq!(answer.is_ok(), !client_optional);
+        assert_eq!(answer.is_ok(), clients == TlsClients::Members);
     }
 }
 

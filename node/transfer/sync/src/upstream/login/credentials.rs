@@ -1,4 +1,5 @@
-//! Upstream usernames and passwords, from `credentialsFile` or a credential helper.
+//! Upstream usernames and passwords, from the configuration, `credentialsFile` or a credential
+//! helper.
 
 use std::{
     collections::HashMap,
@@ -25,6 +26,13 @@ pub(in crate::upstream) enum UpstreamCredentials {
         /// that has one.
         host: String,
     },
+    /// Those in the configuration.
+    Configured {
+        /// The user's name.
+        name: String,
+        /// The password.
+        password: Secret,
+    },
     /// Those that a helper gets.
     Issued(UpstreamCredentialHelper),
 }
@@ -46,6 +54,9 @@ impl UpstreamCredentials {
         match self {
             Self::Filed { file: None, .. } => Ok(None),
             Self::Filed { file: Some(file), host } => Ok(Self::read(file, host).await),
+            Self::Configured { name, password } => {
+                Ok(Some(UpstreamAccount { name: name.clone(), password: password.clone() }))
+            }
             Self::Issued(helper) => helper.account().await.map(Some),
         }
     }
