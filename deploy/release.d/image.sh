@@ -2,8 +2,9 @@
 # Makes the image of deploy/release from scratch, without a container engine. The files of each layer are in $work/PROCESSOR/LAYER.
 
 # Prints the rest of the Dockerfile's first line that begins with $1. Both images take their settings from there, so they behave alike.
+# While `variant` names a directory of deploy/, its Dockerfile counts.
 dockerfile() {
-  grep -m1 "^$1 " "$source/deploy/Dockerfile" | cut -d' ' -f2-
+  grep -m1 "^$1 " "$source/deploy/${variant:+$variant/}Dockerfile" | cut -d' ' -f2-
 }
 
 # The layer "base" for the architecture $1: the C library, CA certificates, a configuration, and a shell for the entry point and the probes of Kubernetes.
@@ -45,7 +46,18 @@ program_files() {
   link_roles "$root/usr/local/bin"
 }
 
-# Prints the descriptor of the layer $1, with the digest of its tar file as `diffId`. Both tags share layers, so each is compressed once.
+# The layer "distribution" for the architecture $1: the paths of Distribution's image, and the commands of its usual health checks.
+distribution_files() {
+  local root="$work/$1/distribution" name
+  install -D -m 0644 "$source/deploy/distribution/default.yml" "$root/etc/docker/registry/config.yml"
+  install -m 0755 -t "$root" "$source/deploy/distribution/entrypoint.sh"
+  ln -s docker/registry "$root/etc/distribution"
+  mkdir "$root/bin"
+  ln -s ../usr/local/bin/zot "$root/bin/registry"
+  for name in grep nc wget; do ln -s busybox "$root/bin/$name"; done
+}
+
+# Prints the descriptor of the layer $1, with the digest of its tar file as `diffId`. The tags share layers, so each is compressed once.
 layer() {
   if [ ! -f "$1.tar.gz" ]; then
     stable_tar -C "$1" -cf "$1.tar" .
@@ -75,10 +87,10 @@ image_config() {
         User: $user, WorkingDir: $directory, Entrypoint: $entrypoint, Cmd: $command, Labels: $labels, Volumes: {($volume): {}},
         Env: ["PATH=/usr/local/bin:/usr/bin:/bin"],
         ExposedPorts: ($ports | split(" ") | map({(. + "/tcp"): {}}) | add),
-        Healthcheck: {
+        Healthcheck: (if $check == "NONE" then {Test: ["NONE"]} else {
           Test: (["CMD"] + ($check | sub(".* CMD "; "") | fromjson)),
           Interval: nanoseconds("interval"), Timeout: nanoseconds("timeout"), StartPeriod: nanoseconds("start-period")
-        }
+        } end)
       },
       rootfs: {type: "layers", diff_ids: map(.diffId)},
       history: map({created: $created, created_by: "deploy/release"})

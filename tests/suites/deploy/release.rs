@@ -97,7 +97,9 @@ fn each_file_of_a_release_is_installed_and_takes_an_image() {
         .command(path("../tests/release"))
         .arg("made")
         .env("ZOT_IMAGE_BYTES_MAX", "1000000000"));
-    for part in ["signature", "archive", "gateway and node", "package", "image", "chart"] {
+    for part in
+        ["signature", "archive", "gateway and node", "package", "image", "-distribution", "chart"]
+    {
         assert!(said.lines().any(|line| line.starts_with("ok") && line.contains(part)), "{said}");
     }
 }
@@ -117,7 +119,7 @@ fn the_same_programs_give_the_same_bytes() {
         fs::read_to_string(directory.at(output).join("SHA256SUMS")).unwrap()
     });
     assert_eq!(first, second);
-    assert_eq!(first.lines().count(), 7, "{first}");
+    assert_eq!(first.lines().count(), 8, "{first}");
 
     let package = first.split_whitespace().find(|name| name.ends_with(".deb")).unwrap();
     let field = ["--field", &format!("first/{package}"), "Version"];

@@ -1,0 +1,7 @@
+# REGISTRY_* variables override these settings. To replace them, mount your own config.yml here.
+version: 0.1
+storage:
+  filesystem:
+    rootdirectory: /var/lib/registry
+http:
+  addr: :5000
