@@ -10,7 +10,7 @@
 
 x-member: &member
   image: localhost/zot
-  build: {context: .., dockerfile: deploy/Dockerfile, args: {REVISION: "${REVISION:-unknown}", PROFILE: "${ZOT_PROFILE:-dist}"}}
+  pull_policy: never
   restart: unless-stopped
   # More than `http.limits.drainTimeout`, so that requests in progress can finish.
   stop_grace_period: 75s
@@ -79,6 +79,8 @@ services:
   node1:
     <<: *node
     hostname: node1
+    # One service builds the image for all. Without BuildKit, each service with this key would compile it again.
+    build: {context: .., dockerfile: deploy/Dockerfile, args: {REVISION: "${REVISION:-unknown}", PROFILE: "${ZOT_PROFILE:-dist}"}}
     volumes: ["./config.json:/etc/zot/config.json:ro", "node1:/var/lib/zot"]
   node2:
     <<: *node
