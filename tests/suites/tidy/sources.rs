@@ -69,6 +69,14 @@ fn modules_have_names_that_say_something() {
 }
 
 #[test]
+fn no_module_is_called_target() {
+    let declares = |text: &str| text.lines().any(|line| line.ends_with("mod target;"));
+    let sources = sources().into_iter().filter(|(_, text)| declares(text));
+    let wrong: Vec<String> = sources.map(|(path, _)| path).collect();
+    assert_nothing("git, Docker builds and these tests skip directories called `target`", &wrong);
+}
+
+#[test]
 fn every_crate_takes_its_lints_and_versions_from_the_workspace() {
     let mut wrong = Vec::new();
     for (path, text) in texts().into_iter().filter(|(path, _)| path.ends_with("Cargo.toml")) {

@@ -2,7 +2,7 @@
 //! connect as the client for upstream registries does.
 
 mod site;
-mod target;
+mod target_client;
 
 use std::{path::Path, time::Duration};
 
@@ -17,7 +17,7 @@ use zot_runtime::telemetry::chain;
 
 pub use self::{
     site::{SiteClient, SiteDownloads, SiteLink},
-    target::{OutgoingBlob, TargetClient, TargetState},
+    target_client::{OutgoingBlob, TargetClient, TargetState},
 };
 use super::{
     InvalidUpstreamRegistry,
