@@ -34,16 +34,23 @@ impl ByteSize {
         self.0
     }
 
-    /// Parses a whole number and a unit in upper or lower case. Without a unit, the number counts
-    /// bytes.
+    /// Parses a number and a unit in upper or lower case. Without a unit, the number counts bytes.
+    /// A fraction is rounded down to whole bytes, and needs a larger unit.
     fn parse(text: &str) -> Option<Self> {
-        let (number, unit) =
-            text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-        let (number, unit): (u64, _) = (number.parse().ok()?, unit.trim_start());
-        let (_, bytes) = UNITS.iter().find(|(name, _)| {
+        let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+        let (number, unit) = (&text[..end], text[end..].trim_start());
+        let &(_, unit) = UNITS.iter().find(|(name, _)| {
             name.eq_ignore_ascii_case(if unit.is_empty() { "B" } else { unit })
         })?;
-        number.checked_mul(*bytes).map(Self)
+        let (whole, fraction) = match number.split_once('.') {
+            None => (number, 0),
+            // In many countries, `1.500` is a thousand and five hundred.
+            Some((whole, digits)) if unit > 1 && (1..=2).contains(&digits.len()) => {
+                (whole, format!("{digits:0<2}").parse::<u64>().ok()? * unit / 100)
+            }
+            Some(_) => return None,
+        };
+        whole.parse::<u64>().ok()?.checked_mul(unit)?.checked_add(fraction).map(Self)
     }
 }
 
@@ -132,7 +139,10 @@ mod tests {
             [read("50GiB"), read("500 mb"), read("7"), read("1B")],
             [Some(50 << 30), Some(500_000_000), Some(7), Some(1)]
         );
-        for other in ["", "GiB", "-1", "1.5GB", "1 x", "99999999TiB"] {
+        assert_eq!([read("1.5GB"), read("0.25 GiB")], [Some(1_500_000_000), Some(1 << 28)]);
+        for other in
+            ["", "GiB", "-1", "1.5", "1.GB", "1..5GB", "1.500GB", "1,5GB", "1 x", "99999999TiB"]
+        {
             assert_eq!(read(other), None, "{other}");
         }
     }
