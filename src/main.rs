@@ -99,6 +99,7 @@ fn print_schema() -> ExitCode {
 /// Checks a configuration by the rules of the gateway and of the node.
 async fn check(config: &Config, answering: &AnsweringServices) -> ConfigFindings {
     ConfigFindings::from(zot_gateway::check(config))
+        .and(zot_gateway::check_logins(config, answering).await.into())
         .and(zot_node::check(config))
         .and(zot_node::check_stores(config, answering).await)
 }

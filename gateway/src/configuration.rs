@@ -8,6 +8,7 @@ use zot_config::{
     extensions::{InvalidPrefix, UpstreamNamespaces},
     http::HttpConfig,
 };
+use zot_process::AnsweringServices;
 use zot_runtime::telemetry::chain;
 use zot_trust::{SigstoreRoots, TrustedRootError};
 
@@ -115,6 +116,11 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
         message: error.to_string(),
     });
     zot_auth::check(config).into_iter().chain(invalid).chain(metrics).chain(root).collect()
+}
+
+/// Finds the services of a gateway that refuse its password.
+pub async fn check_logins(config: &Config, answering: &AnsweringServices) -> Vec<ConfigProblem> {
+    zot_auth::check_logins(config, &|section| answering.may_ask(section)).await
 }
 
 fn limit(timeout: PeerTimeout) -> Duration {

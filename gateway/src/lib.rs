@@ -19,7 +19,7 @@ pub mod server;
 mod signature_verifier;
 mod zero_copy_queue;
 
-pub use configuration::{InvalidOption, check};
+pub use configuration::{InvalidOption, check, check_logins};
 pub use gateway_server::{GatewayServer, cluster};
 pub use named_nodes::{check_nodes, reach_cluster, remembered_nodes};
 pub use program::run_program;

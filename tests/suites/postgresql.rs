@@ -150,13 +150,17 @@ async fn a_refused_password_of_redis_fails_verify_too() {
     let redis = Redis::start_with_password().await;
     for login in [":wrong@", ""] {
         let url = format!("redis://{login}127.0.0.1:{}", redis.port());
-        let registry = Sandbox::builder()
-            .shared(&services.endpoints())
-            .set("/storage/cacheDriver", json!({"name": "redis", "url": url}));
-        let verified = registry.prepare().run("verify");
-        assert!(
-            verified.code == Some(1) && verified.stderr.contains("log in to Redis"),
-            "{verified:?}"
-        );
+        for section in ["/storage/cacheDriver", "/http/auth/sessionDriver"] {
+            let registry = Sandbox::builder()
+                .shared(&services.endpoints())
+                .set(section, json!({"name": "redis", "url": url, "pasword": "right"}));
+            let verified = registry.prepare().run("verify");
+            assert!(
+                verified.code == Some(1) && verified.stderr.contains("log in to Redis"),
+                "{verified:?}"
+            );
+            let output = format!("{}{}", verified.stdout, verified.stderr);
+            assert!(output.contains("did you mean `password`?"), "{output}");
+        }
     }
 }

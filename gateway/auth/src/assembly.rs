@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use zot_config::{
-    Config, ConfigProblem,
+    Config, ConfigProblem, KeyPath,
     http::{HttpConfig, auth::LoginWay},
 };
 use zot_macros::boxed;
@@ -44,6 +44,29 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
         LoginWay::ApiKey | LoginWay::OpenId(_) | LoginWay::Certificate(_) => Vec::new(),
     });
     rules.unwrap_or_default().into_iter().chain(logins).chain(browser::check(config)).collect()
+}
+
+/// Logs in to Redis and to the LDAP directory, and returns the logins that they refuse. Only the
+/// services of the sections that `may_ask` accepts are asked.
+#[boxed]
+pub async fn check_logins(
+    config: &Config,
+    may_ask: &(dyn Fn(&KeyPath) -> bool + Sync),
+) -> Vec<ConfigProblem> {
+    let mut problems = Vec::new();
+    for (path, redis) in browser::redis_sections(config).collect::<Vec<_>>() {
+        if may_ask(&path) {
+            problems.extend(zot_redis::check_login(path, redis).await);
+        }
+    }
+    for way in config.http.login_ways() {
+        if let LoginWay::Ldap(settings) = way
+            && may_ask(&KeyPath::of(ldap::SECTION))
+        {
+            problems.extend(ldap::check_login(settings).await);
+        }
+    }
+    problems
 }
 
 /// The files that [`AuthService::open`] reads once. After a change of one, it has to be called

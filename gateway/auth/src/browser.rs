@@ -5,6 +5,7 @@ use std::sync::Arc;
 use zot_config::{
     Config, ConfigProblem, KeyPath, Secret,
     http::auth::{SessionDriver, SessionKeys, SessionPlace},
+    redis::RedisConfig,
 };
 use zot_redis::{RedisConnection, RedisKeyGroup};
 use zot_runtime::telemetry::chain;
@@ -30,22 +31,24 @@ pub(crate) struct BrowserAuthentication {
     pub(crate) logins: Option<ProviderLogins>,
 }
 
-/// Problems with the Redis settings of sessions and of the cluster.
-pub(crate) fn check(config: &Config) -> Vec<ConfigProblem> {
+/// The Redis settings of sessions and of the cluster, each with its section.
+pub(crate) fn redis_sections(config: &Config) -> impl Iterator<Item = (KeyPath, &RedisConfig)> {
     let own = match &config.http.auth.session_driver {
         Some(SessionDriver::Redis(redis)) => Some(("http.auth.sessionDriver", redis.as_ref())),
         _ => None,
     };
-    let shared = config
-        .cluster
-        .as_ref()
-        .and_then(|cluster| cluster.redis.as_ref())
-        .map(|redis| ("cluster.redis", redis));
-    let unusable = |(path, redis): (&str, _)| {
+    let shared = config.cluster.as_ref().and_then(|cluster| cluster.redis.as_ref());
+    let sections = own.into_iter().chain(shared.map(|redis| ("cluster.redis", redis)));
+    sections.map(|(path, redis)| (KeyPath::of(path), redis))
+}
+
+/// Problems with the Redis settings of sessions and of the cluster.
+pub(crate) fn check(config: &Config) -> Vec<ConfigProblem> {
+    let unusable = |(path, redis)| {
         let error = RedisConnection::open(redis).err()?;
-        Some(ConfigProblem { path: KeyPath::of(path), message: chain(&error).to_string() })
+        Some(ConfigProblem { path, message: chain(&error).to_string() })
     };
-    own.into_iter().chain(shared).filter_map(unusable).collect()
+    redis_sections(config).filter_map(unusable).collect()
 }
 
 impl BrowserAuthentication {

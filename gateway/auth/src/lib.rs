@@ -26,7 +26,7 @@ pub mod rate;
 pub mod sessions;
 
 pub use accounts::Internal;
-pub use assembly::{check, files_read_once};
+pub use assembly::{check, check_logins, files_read_once};
 pub use auth_dependencies::AuthDependencies;
 pub use auth_open_error::AuthOpenError;
 pub use auth_service::{AuthService, IdentifiedSender};

@@ -23,8 +23,9 @@ pub fn run_program() -> ExitCode {
             zot_process::serve(ServerProgram::Gateway, &config, run)
         }
         Some(GatewayCommand::Verify(arguments)) => {
-            let check = async |config: &_, _: &_| {
+            let check = async |config: &_, answering: &_| {
                 ConfigFindings::from(crate::check(config))
+                    .and(crate::check_logins(config, answering).await.into())
                     .and(crate::check_nodes(config, arguments.offline).await)
             };
             zot_process::verify(&arguments, ServerProgram::Gateway, check)

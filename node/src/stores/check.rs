@@ -25,7 +25,7 @@ const BUCKET_WITHIN: Duration = Duration::from_secs(10);
 /// The warning about a database without metadata, beside a bucket that had some.
 const EMPTIED: &str = "points to an empty database, but this bucket's metadata was in a database: correct the address if it still is. If it is lost, the next start rebuilds it from the image layouts in the bucket";
 
-/// Checks the bucket and the database of every store. Services whose addresses are in the file are
+/// Checks the bucket and the database of every store, and the Redis of upload sessions. Services whose addresses are in the file are
 /// asked only if they respond.
 #[boxed]
 pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> ConfigFindings {
@@ -52,6 +52,12 @@ pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> Con
         {
             findings = findings.and(check_bucket(config, &section, store).await);
         }
+    }
+    let section = KeyPath::of("cluster.redis");
+    if let Some(redis) = config.cluster.as_ref().and_then(|cluster| cluster.redis.as_ref())
+        && answering.may_ask(&section)
+    {
+        findings.problems.extend(zot_redis::check_login(section, redis).await);
     }
     findings
 }

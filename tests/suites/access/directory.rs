@@ -49,6 +49,24 @@ async fn in_each(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_search_account_fails_verify() {
+    if let Err(reason) = Ldap::available() {
+        return skip("a_refused_search_account_fails_verify", &reason);
+    }
+    let directory = Ldap::start().await;
+    let verify = |password: &str| {
+        let registry = Sandbox::builder().set("/http/auth/ldap", settings(&directory));
+        registry.set("/http/auth/ldap/bindPassword", json!(password)).prepare().run("verify")
+    };
+    assert_eq!(verify(SERVICE_PASSWORD).code, Some(0));
+    let refused = verify("wrong");
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains("invalidCredentials"),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn groups_of_the_directory_decide() {
     let policy = json!({"repositories": {"**": {"policies": [
         {"groups": [ADMINS], "actions": ["read", "create"]},

@@ -15,6 +15,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub struct AnsweringServices {
     settings: BTreeSet<KeyPath>,
+    silent: BTreeSet<KeyPath>,
     offline: bool,
 }
 
@@ -27,6 +28,11 @@ impl AnsweringServices {
     /// Whether the service of this setting responds.
     pub fn is_at(&self, setting: &KeyPath) -> bool {
         self.settings.contains(setting)
+    }
+
+    /// Whether the service of this section may be asked: none of its addresses is silent.
+    pub fn may_ask(&self, section: &KeyPath) -> bool {
+        !self.offline && !self.silent.iter().any(|setting| setting.is_within(section))
     }
 
     /// Whether services may be asked whose addresses are not in the file, such as Amazon's.
@@ -48,7 +54,10 @@ pub(crate) async fn ask(services: Vec<ExternalService>) -> (AnsweringServices, V
             Ok(()) => {
                 answering.settings.insert(path);
             }
-            Err(message) => warnings.push(ConfigWarning { path, message }),
+            Err(message) => {
+                answering.silent.insert(path.clone());
+                warnings.push(ConfigWarning { path, message });
+            }
         }
     }
     (answering, warnings)
@@ -89,6 +98,7 @@ mod tests {
         drop(closed);
         let (answering, warnings) = ask(services).await;
         assert!(answering.is_at(&KeyPath::of("a")) && !answering.is_at(&KeyPath::of("b")));
+        assert!(answering.may_ask(&KeyPath::of("a")) && !answering.may_ask(&KeyPath::of("b")));
         assert_eq!(
             warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
             [format!("b: {address} does not respond: connection refused")]

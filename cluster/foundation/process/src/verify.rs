@@ -67,38 +67,36 @@ pub fn verify(
 ) -> ExitCode {
     let path = &arguments.config;
     let Some(logs) = output::logs() else { return ExitCode::FAILURE };
-    let found = Config::load(path).and_then(|loaded| {
-        let found = check(&loaded.config, part, arguments.offline, understood);
-        if found.problems.is_empty() {
-            return Ok(ConfigFindings {
-                warnings: [loaded.warnings, found.warnings].concat(),
-                ..found
-            });
-        }
-        Err(ConfigError::Invalid { path: path.clone(), problems: found.problems })
-    });
-    match found {
-        Ok(found) => {
-            accept(&logs, path, &found.warnings);
-            ExitCode::SUCCESS
-        }
+    let loaded = match Config::load(path) {
+        Ok(loaded) => loaded,
         Err(error) => {
             output::refuse(&logs, path, &error);
-            ExitCode::FAILURE
+            return ExitCode::FAILURE;
         }
+    };
+    let ConfigFindings { problems, warnings } =
+        check(&loaded.config, part, arguments.offline, understood);
+    // A warning often explains a problem, such as a misspelt key for a password that is refused.
+    warn(&logs, &[loaded.warnings, warnings].concat());
+    if !problems.is_empty() {
+        output::refuse(&logs, path, &ConfigError::Invalid { path: path.clone(), problems });
+        return ExitCode::FAILURE;
     }
-}
-
-/// Reports a valid configuration with its warnings.
-fn accept(logs: &LogGuard, path: &Path, warnings: &[ConfigWarning]) {
     if logs.is_read_by_people() {
-        warnings
-            .iter()
-            .for_each(|warning| output::print_stderr(format_args!("warning: {warning}")));
         output::print_stderr(format_args!("{} is valid", path.display()));
     } else {
-        output::warn(warnings);
         tracing::info!(config = %path.display(), "config file is valid");
+    }
+    ExitCode::SUCCESS
+}
+
+fn warn(logs: &LogGuard, warnings: &[ConfigWarning]) {
+    if logs.is_read_by_people() {
+        for warning in warnings {
+            output::print_stderr(format_args!("warning: {warning}"));
+        }
+    } else {
+        output::warn(warnings);
     }
 }
 

@@ -94,7 +94,7 @@ impl PostgresMetadata {
     ) -> Result<Option<&'static str>> {
         let metadata = Self::new(config, options)?;
         let risk = settings::check(&metadata.database).await?;
-        metadata.tables_version().await?;
+        metadata.check_tables().await?;
         Ok(risk)
     }
 

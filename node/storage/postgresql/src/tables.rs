@@ -1,10 +1,11 @@
 //! Creates the tables, and migrates those of earlier releases.
 
+use std::fmt::Display;
+
 use zot_storage::{Error, Result};
 
 use crate::{
     PostgresMetadata,
-    failure::PostgresFailure,
     link::{PostgresCall, PostgresSql},
     rows::unreadable,
 };
@@ -31,22 +32,34 @@ impl PostgresMetadata {
         }
     }
 
+    /// Fails if the user lacks a privilege that [`Self::provide_tables`] needs. Changes nothing.
+    pub(crate) async fn check_tables(&self) -> Result<()> {
+        if self.tables_version().await? >= Some(VERSION) {
+            return self.expect_rights().await;
+        }
+        let schema = &self.schema;
+        let may_create = format!(
+            "SELECT coalesce(has_schema_privilege(to_regnamespace('{schema}')::oid, 'CREATE'), \
+             has_database_privilege(current_database(), 'CREATE'))"
+        );
+        if self.ask("find_rights", may_create).await? {
+            return Ok(());
+        }
+        Err(self.forbidden("permission denied"))
+    }
+
     /// Returns the version of the tables, or `None` if there are none.
     ///
     /// # Errors
     /// Fails if only newer releases can use them.
     pub(crate) async fn tables_version(&self) -> Result<Option<i32>> {
         let name = format!("{}.tables_version", self.schema);
-        let query = async |sql: String| {
-            let sql = PostgresSql::Query(sql);
-            let call = PostgresCall { name: "find_tables", sql, is_change: false };
-            self.database.call(call).await
-        };
-        let found = query(format!("SELECT to_regclass('{name}') IS NOT NULL")).await?;
-        if !found.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)? {
+        if !self.ask("find_tables", format!("SELECT to_regclass('{name}') IS NOT NULL")).await? {
             return Ok(None);
         }
-        let rows = query(format!("SELECT version, oldest_reader FROM {name}")).await?;
+        let sql = PostgresSql::Query(format!("SELECT version, oldest_reader FROM {name}"));
+        let call = PostgresCall { name: "find_tables", sql, is_change: false };
+        let rows = self.database.call(call).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         let (version, oldest_reader): (i32, i32) =
             (row.try_get(0).map_err(unreadable)?, row.try_get(1).map_err(unreadable)?);
@@ -66,10 +79,7 @@ impl PostgresMetadata {
         let table = format!("{}.uploads", self.schema);
         let rights = "unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) needed";
         let sql = format!("SELECT bool_and(has_table_privilege('{table}', needed)) FROM {rights}");
-        let sql = PostgresSql::Query(sql);
-        let call = PostgresCall { name: "find_rights", sql, is_change: false };
-        let rows = self.database.call(call).await?;
-        if rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)? {
+        if self.ask("find_rights", sql).await? {
             return Ok(());
         }
         let reason = format!(
@@ -80,7 +90,14 @@ impl PostgresMetadata {
         Err(Error::remote("use the tables in PostgreSQL", reason))
     }
 
-    fn forbidden(&self, failure: PostgresFailure) -> Error {
+    /// Runs a query whose result is true or false.
+    async fn ask(&self, name: &'static str, sql: String) -> Result<bool> {
+        let call = PostgresCall { name, sql: PostgresSql::Query(sql), is_change: false };
+        let rows = self.database.call(call).await?;
+        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)
+    }
+
+    fn forbidden(&self, failure: impl Display) -> Error {
         let reason = format!(
             "{failure}. Let the user create the schema `{}`, or start the registry once as a user who may",
             self.schema

@@ -160,6 +160,14 @@ impl LdapDirectory {
         Ok(entries)
     }
 
+    /// The directory's refusal of the account for searches. A failure to ask it is no refusal.
+    pub(super) async fn refusal_of_search_account(&self) -> Option<DirectoryError> {
+        self.bound().await.err().filter(|error| {
+            matches!(error, DirectoryError::Bind(LdapError::LdapResult { result })
+                if REFUSALS.contains(&result.rc))
+        })
+    }
+
     /// A new connection for searches.
     async fn bound(&self) -> Result<Ldap, DirectoryError> {
         let mut connection = self.reach.connect().await.map_err(DirectoryError::Connect)?;

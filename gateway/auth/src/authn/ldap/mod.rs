@@ -66,9 +66,12 @@ pub enum LdapError {
 #[error("no response in {} seconds", LOGIN_TIMEOUT.as_secs())]
 struct LdapLoginTimeout;
 
+/// The section of the configuration.
+pub(crate) const SECTION: &str = "http.auth.ldap";
+
 /// Problems with the files and filters of a configuration.
 pub(crate) fn check(settings: &Settings) -> Vec<ConfigProblem> {
-    let path = KeyPath::of("http.auth.ldap");
+    let path = KeyPath::of(SECTION);
     let problem = |key: &str, error: &(dyn std::error::Error + 'static)| ConfigProblem {
         path: path.key(key),
         message: chain(error).to_string(),
@@ -83,6 +86,14 @@ pub(crate) fn check(settings: &Settings) -> Vec<ConfigProblem> {
     let credentials =
         settings.bind_credentials().err().map(|error| problem("credentialsFile", &error));
     [query, authority, credentials].into_iter().flatten().collect()
+}
+
+/// Returns a problem if the directory refuses the account that searches for users.
+pub(crate) async fn check_login(settings: &Settings) -> Option<ConfigProblem> {
+    let tasks = BackgroundTasks::new();
+    let directory = directory(settings, &LdapUserQuery::new(settings).ok()?, &tasks).ok()?;
+    let refusal = directory.refusal_of_search_account().await?;
+    Some(ConfigProblem { path: KeyPath::of(SECTION), message: chain(&refusal).to_string() })
 }
 
 impl LdapUsers {

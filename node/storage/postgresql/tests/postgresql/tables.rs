@@ -20,6 +20,7 @@ async fn a_login_with_tls_verifies_the_server() {
             server.port()
         ))
     };
+    server.query(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
     let authority = server.authority().display().to_string();
     let check = async |options: &str, cacert: &str| {
         let cacert = Some(cacert).filter(|path| !path.is_empty()).map(Into::into);
@@ -56,6 +57,8 @@ async fn daily_work_needs_few_rights() {
 
     let refused = error_chain(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
     assert!(refused.contains("permission denied") && refused.contains(&name), "{refused}");
+    let check = async || PostgresMetadata::check(&daily, patient()).await;
+    assert!(error_chain(&check().await.unwrap_err()).contains("permission denied"));
     assert!(PostgresMetadata::existing(&daily, patient()).await.unwrap().is_none());
     open(&config).await;
     // These are the statements in the manual.
@@ -63,6 +66,7 @@ async fn daily_work_needs_few_rights() {
     server.query(&format!(
         "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {name} TO {user}"
     ));
+    check().await.unwrap();
     let store = open(&daily).await;
     put(&store, tag("v1"), RowCondition::Absent, "1").await.unwrap();
     let changed = put(&store, tag("v1"), RowCondition::Present, "2").await.unwrap();
@@ -73,6 +77,7 @@ async fn daily_work_needs_few_rights() {
     server.query(&format!("REVOKE ALL ON {name}.uploads FROM {user}"));
     let refused = error_chain(&PostgresMetadata::open(&daily, patient()).await.unwrap_err());
     assert!(refused.contains(&format!("{name}.uploads")) && refused.contains("GRANT"), "{refused}");
+    assert_eq!(error_chain(&check().await.unwrap_err()), refused);
 }
 
 #[tokio::test(flavor = "multi_thread")]
