@@ -21,6 +21,7 @@ mod distribution_settings;
 mod docker;
 mod events;
 mod examples;
+mod fleet;
 mod front;
 mod hostile;
 mod limits;

@@ -1,8 +1,9 @@
 //! A registry of either shape, as its clients see it.
 
-use std::{net::SocketAddr, path::PathBuf, thread};
+use std::{fs, net::SocketAddr, path::PathBuf, thread};
 
-use serde_json::json;
+use serde_json::{Value, json};
+use zot_services::wait;
 
 use super::{
     Settings, Shape, setting_of,
@@ -12,7 +13,7 @@ use crate::{
     client::Client,
     cluster::{Cluster, Services},
     front::{Front, Names},
-    sandbox::{Output, Sandbox},
+    sandbox::{Output, Sandbox, set},
 };
 
 /// A running registry. Dropping it fails the test if an unexpected error was logged.
@@ -143,6 +144,36 @@ impl Registry {
             Holder::AllInOne(sandbox) => sandbox.config_file(),
             Holder::Own(cluster) => cluster.gateways()[0].config_file(),
             Holder::Standing(standing) => standing.cluster().gateways()[0].config_file(),
+        }
+    }
+
+    /// Changes settings in the files of all its processes, and waits until the gateways have applied
+    /// them, and the nodes each of the `parts`, such as `upstreams`.
+    pub async fn reconfigure(&self, changes: &[(&str, Value)], parts: &[&str]) {
+        let (gateways, nodes, files) = match &self.holder {
+            Holder::AllInOne(sandbox) => (1, 1, vec![sandbox.config_file()]),
+            Holder::Own(cluster) => {
+                let members = cluster.gateways().iter().chain(cluster.nodes());
+                let files = members.map(|member| member.config_file()).collect();
+                (cluster.gateways().len(), cluster.nodes().len(), files)
+            }
+            Holder::Standing(_) => unreachable!("other tests use this cluster too"),
+        };
+        let applied = |part: &str| self.logs().matches(&format!("applied the new {part}")).count();
+        let processes =
+            parts.iter().map(|part| (*part, nodes)).chain([("authentication", gateways)]);
+        let expected: Vec<_> =
+            processes.map(|(part, count)| (part, applied(part) + count)).collect();
+        for file in files {
+            let text = fs::read(&file).expect("the configuration");
+            let mut config: Value = serde_json::from_slice(&text).expect("JSON");
+            changes.iter().for_each(|(path, value)| set(&mut config, path, value.clone()));
+            let new = file.with_extension("new");
+            fs::write(&new, config.to_string()).expect("a new file");
+            fs::rename(new, file).expect("the file is replaced");
+        }
+        for (part, count) in expected {
+            wait::until(&format!("all have the new {part}"), async || applied(part) >= count).await;
         }
     }
 

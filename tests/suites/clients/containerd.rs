@@ -3,7 +3,12 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use zot_tests::{Sandbox, shapes::Shape, skip::skip};
+use zot_tests::{
+    Sandbox, in_each_shape,
+    shapes::{Settings, Shape},
+    skip::skip,
+    wait,
+};
 
 use crate::{
     authority::{Authority, Served},
@@ -129,6 +134,30 @@ async fn containerd_pulls_from_another_registry_through_a_cache() {
     };
     assert!(requests.iter().any(is_by_its_name_there));
 }
+
+async fn a_tag_that_containerd_only_resolves_survives_an_outage(shape: Shape) {
+    let Some(containerd) = Containerd::start().await else { return };
+    let Some(crane) = Program::find("crane") else { return };
+    let mut there = Sandbox::start().await;
+    let sync = json!({"registries": [{"hosts": [there.url()], "onDemand": true}]});
+    let cache = shape.start(Settings::default().set("/extensions/sync", sync)).await;
+    let layout = Layout::with_image(crane.home().join("source"), "v1");
+    let image = format!("{}/a/b:v1", there.address());
+    crane.run(&format!("push --insecure {} {image}", layout.path().display())).await;
+    // The machine has the image from before the cache was there.
+    containerd.images(&format!("pull --plain-http --snapshotter native {image}")).await;
+    let hosts = containerd.ctr.home().join("hosts");
+    fs::create_dir_all(hosts.join("_default")).expect("a directory");
+    let mirror = format!("[host.\"{}\"]\ncapabilities = [\"pull\", \"resolve\"]\n", cache.url());
+    fs::write(hosts.join("_default/hosts.toml"), mirror).expect("a file");
+    let pull = format!("pull --hosts-dir {} --snapshotter native {image}", hosts.display());
+    containerd.images(&pull).await;
+    let copied = format!("copied {} of", layout.digest("v1"));
+    wait::until("the image is stored", async || cache.logs().contains(&copied)).await;
+    assert!(there.terminate().await.success());
+    containerd.images(&pull).await;
+}
+in_each_shape!(resolved_tag, a_tag_that_containerd_only_resolves_survives_an_outage);
 
 #[tokio::test]
 async fn containerd_trusts_our_authority_and_shows_its_certificate() {

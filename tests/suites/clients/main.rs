@@ -14,6 +14,7 @@ mod daemon;
 mod docker;
 mod docker_tls;
 mod everyday_pages;
+mod helm;
 mod large;
 mod layout;
 mod layouts;

@@ -41,7 +41,7 @@ impl Default for RememberedCooldowns {
 }
 
 impl RememberedCooldowns {
-    fn pass(&self, minutes: u64) {
+    pub(super) fn pass(&self, minutes: u64) {
         self.now_unix_ms.fetch_add(minutes * 60_000, Ordering::Relaxed);
     }
 }
@@ -115,12 +115,12 @@ impl CooldownRecords for RememberedCooldowns {
     }
 }
 
-fn v1() -> ManifestReference {
+pub(super) fn v1() -> ManifestReference {
     ManifestReference::Tag("v1".parse().unwrap())
 }
 
 /// The section of a cache whose new images wait for three days.
-fn waiting(there: &Scripted, change: impl FnOnce(&mut SyncContent)) -> SyncConfig {
+pub(super) fn waiting(there: &Scripted, change: impl FnOnce(&mut SyncContent)) -> SyncConfig {
     let mut section = there.section();
     let mut content = SyncContent {
         prefix: "**".to_owned(),
@@ -133,25 +133,28 @@ fn waiting(there: &Scripted, change: impl FnOnce(&mut SyncContent)) -> SyncConfi
 }
 
 impl Here {
-    async fn pull(&self, reference: &ManifestReference) -> Result<StoredManifest, RegistryError> {
+    pub(super) async fn pull(
+        &self,
+        reference: &ManifestReference,
+    ) -> Result<StoredManifest, RegistryError> {
         self.through.get_manifest(&cx(), &app(), reference).await
     }
 
     /// Waits until a manifest is stored under a reference.
-    async fn keeps(&self, reference: &ManifestReference, digest: Digest) {
+    pub(super) async fn keeps(&self, reference: &ManifestReference, digest: Digest) {
         let stat = async || self.memory.stat_manifest(&cx(), &app(), reference).await;
         while !matches!(stat().await, Ok(info) if info.digest == digest) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
-    async fn watch(&self) -> usize {
+    pub(super) async fn watch(&self) -> usize {
         self.copying().watch_held_tags(&|_| true).await.unwrap()
     }
 }
 
 /// Adds an image with these platforms, and returns its digest.
-fn index(there: &There, tag: &str, platforms: &[Digest]) -> Digest {
+pub(super) fn index(there: &There, tag: &str, platforms: &[Digest]) -> Digest {
     let platforms: Vec<_> = platforms.iter().map(entry).collect();
     there.add(
         "app",

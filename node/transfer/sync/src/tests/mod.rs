@@ -19,7 +19,10 @@ mod replicas;
 mod scripted;
 mod services;
 mod signed_copies;
+mod tag_lists;
 mod there;
+mod upstream_changes;
+mod withdrawals;
 
 use std::sync::Arc;
 

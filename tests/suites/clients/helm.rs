@@ -1,0 +1,39 @@
+//! Helm, which chooses a chart's version from the tag list.
+
+use std::fs;
+
+use serde_json::json;
+use zot_tests::{
+    Sandbox, in_each_shape,
+    shapes::{Settings, Shape},
+};
+
+use crate::program::Program;
+
+async fn a_version_range_finds_the_newest_chart_through_a_cache(shape: Shape) {
+    let Some(helm) = Program::find("helm") else { return };
+    let there = Sandbox::start().await;
+    let upstream = json!({"urls": [there.url()], "onDemand": true, "tagListCheckInterval": "0s"});
+    let cache = shape
+        .start(Settings::default().set("/extensions/sync", json!({"registries": [upstream]})))
+        .await;
+    fs::create_dir(helm.home().join("web")).unwrap();
+    for (published, chosen) in [("1.0.0", "1.0.0"), ("1.1.0", "1.1.0"), ("2.0.0", "1.1.0")] {
+        let chart = format!("apiVersion: v2\nname: web\nversion: {published}\n");
+        fs::write(helm.home().join("web/Chart.yaml"), chart).unwrap();
+        helm.run("package web").await;
+        helm.run(&format!(
+            "push --plain-http web-{published}.tgz oci://{}/charts",
+            there.address()
+        ))
+        .await;
+        let shown = helm
+            .run(&format!(
+                "show chart --plain-http --version ^1.0 oci://{}/charts/web",
+                cache.address()
+            ))
+            .await;
+        assert!(shown.contains(&format!("version: {chosen}\n")), "{shown}");
+    }
+}
+in_each_shape!(version_range, a_version_range_finds_the_newest_chart_through_a_cache);

@@ -1,0 +1,54 @@
+//! Withdrawn images stay refused, and tags that move all the time do not freeze unnoticed.
+
+use serde_json::json;
+use zot_tests::{Image, Sandbox, digest_of, in_each_shape, shapes::Shape, wait};
+
+use super::{APP, cache, operations_page, pull, stored, upstream};
+
+async fn withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow(shape: Shape) {
+    let entry = |prefix: &str, follows: bool| json!({"prefix": prefix, "destination": "there", "cooldown": "3s", "cooldownServeReplaced": follows});
+    let there = Sandbox::start().await;
+    let content = json!({"content": [entry("following", true), entry("**", false)]});
+    let registry = shape.start(cache(&[upstream(&there.url(), content)])).await;
+    let (client, publisher, [good, bad]) =
+        (registry.client(), there.client(), [1, 2].map(Image::small));
+    for name in ["app", "frozen", "following"] {
+        publisher.push_image(name, "latest", &good).await;
+        pull(&client, &format!("there/{name}"), "latest", &good).await;
+        stored(&registry, &format!("there/{name}"), &good).await;
+    }
+    for (image, is_held) in [(&bad, true), (&good, false)] {
+        publisher.push_image("app", "latest", image).await;
+        wait::until("the cache has seen the tag move", async || {
+            client.get_manifest(APP, "latest").await.expect(200).headers.contains_key("warning")
+                == is_held
+        })
+        .await;
+    }
+
+    // Each round is a night with a new build.
+    let mut nights = 100..;
+    wait::until("one tag is frozen, and the other follows", async || {
+        let build = Image::small(nights.next().unwrap());
+        for name in ["frozen", "following"] {
+            publisher.push_image(name, "latest", &build).await;
+        }
+        let frozen = client.get_manifest("there/frozen", "latest").await.expect(200);
+        let following = client.get_manifest("there/following", "latest").await.expect(200);
+        assert!(frozen.body == good.manifest.bytes && following.body != build.manifest.bytes);
+        frozen.all("warning").concat().contains("is frozen")
+            && following.body != good.manifest.bytes
+    })
+    .await;
+    assert!(registry.logs().contains("there/frozen:latest is frozen"));
+    assert!(!registry.logs().contains("there/following:latest is frozen"));
+    assert!(operations_page(&client).await.contains("frozen: the tag moves more often"));
+
+    // A whole cooldown has passed since the bad image was withdrawn.
+    client.get_manifest(APP, &bad.digest()).await.expect_error(403, "DENIED");
+    client.get_blob(APP, &digest_of(&bad.layers[0])).await.expect_error(403, "DENIED");
+    let accepted = format!("/v2/{APP}/_zot/accepted/{}", bad.digest());
+    client.put(&accepted).basic("alice", "secret").await.expect(204);
+    pull(&client, APP, &bad.digest(), &bad).await;
+}
+in_each_shape!(withdrawn, withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow);

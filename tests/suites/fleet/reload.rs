@@ -1,0 +1,112 @@
+//! Upstreams, quotas, webhooks and retention change while the registry serves.
+
+use serde_json::{Value, json};
+use zot_services::{Webhook, port, skip::skip};
+use zot_tests::{
+    Client, Image, Sandbox,
+    cluster::Services,
+    content, digest_of, in_each_shape,
+    shapes::{Settings, Shape},
+    wait,
+};
+
+use super::{APP, pull, stored, upstream};
+
+async fn upstreams_come_and_go_and_clients_reach_only_listed_hosts(shape: Shape) {
+    let (one, listed, unlisted) =
+        tokio::join!(Sandbox::start(), Sandbox::start(), Sandbox::start());
+    let images = [1, 2, 3].map(Image::small);
+    for (there, image) in [&one, &listed, &unlisted].into_iter().zip(&images) {
+        there.client().push_image("app", "v1", image).await;
+    }
+    let registry = shape.start(Settings::default()).await;
+    let client = registry.client();
+    client.get_manifest(APP, "v1").await.expect(404);
+    let configure = async |entries: Value| {
+        registry
+            .reconfigure(&[("/extensions/sync", json!({"registries": entries}))], &["upstreams"])
+            .await;
+    };
+
+    let hosts = json!({"hosts": [listed.url()], "onDemand": true});
+    configure(json!([upstream(&one.url(), json!({"pollInterval": "1h"})), hosts])).await;
+    let from = |there: &Sandbox| format!("/v2/app/manifests/v1?ns={}", there.address());
+    let local = |there: &Sandbox| format!("{}/app", there.address()).replace(':', "_");
+    assert!(client.get(&from(&listed)).await.expect(200).body == images[1].manifest.bytes);
+    stored(&registry, &local(&listed), &images[1]).await;
+    client.get(&from(&unlisted)).await.expect(404);
+    client.get_manifest(&local(&unlisted), "v1").await.expect(404);
+    assert!(!unlisted.logs().text().contains("through:"), "the cache has sent it a request");
+    wait::until("scheduled sync has begun", async || {
+        client.catalog().await.iter().any(|name| name == APP)
+    })
+    .await;
+
+    configure(json!([hosts])).await;
+    one.client().push_image("app", "v2", &images[2]).await;
+    pull(&client, APP, "v1", &images[0]).await;
+    client.get_manifest(APP, "v2").await.expect(404);
+    pull(&client, &local(&listed), "v1", &images[1]).await;
+}
+in_each_shape!(upstreams, upstreams_come_and_go_and_clients_reach_only_listed_hosts);
+
+/// Pushes a blob of 30,000 new bytes, and returns the status.
+async fn push(client: &Client, seed: u64) -> u16 {
+    let (upload, bytes) = (client.start_upload("team/app").await, content::bytes(seed, 30_000));
+    client.finish_upload(&upload, &digest_of(&bytes), &bytes).await.status.as_u16()
+}
+
+async fn quotas_webhooks_and_retention_apply_and_end(shape: Shape) {
+    if let (Shape::Cluster, Err(reason)) = (shape, Services::available()) {
+        return skip("fleet::reload::limits::cluster", &reason);
+    }
+    let settings = Settings::default().set("/storage/gc", true).set("/storage/gcInterval", "1s");
+    let (registry, hook) = (shape.start(settings.shared()).await, Webhook::start(port::free()));
+    let client = registry.client();
+    for (seed, tag) in (1..).zip(["old", "new"]) {
+        client.push_image("ci/app", tag, &Image::small(seed)).await;
+    }
+    assert_eq!(push(&client, 0).await, 201);
+
+    let sink = json!({"type": "http", "address": format!("http://127.0.0.1:{}/", hook.port())});
+    let policy = json!({"repositories": ["ci/**"], "keepTags": [{"patterns": ["^new$"]}]});
+    let quota =
+        |size: &str| ("/storage/quotas", json!([{"repositories": ["team/**"], "size": size}]));
+    let changes = [
+        quota("10kB"),
+        ("/extensions/events", json!({"sinks": [sink]})),
+        ("/storage/retention", json!({"policies": [policy], "holdFor": "0s"})),
+    ];
+    registry.reconfigure(&changes, &["quotas", "event sinks", "retention"]).await;
+    wait::until("retention applies", async || client.tags("ci/app").await == ["new"]).await;
+    client.push_image("other", "v1", &Image::small(3)).await;
+    let is_reported = |name: &str| hook.received().iter().any(|event| event.body["name"] == name);
+    wait::until("the event comes", async || is_reported("other")).await;
+    let mut seeds = 1..;
+    wait::until("the quota applies", async || push(&client, seeds.next().unwrap()).await != 201)
+        .await;
+
+    let changes = [quota("10GB"), ("/extensions/events/enable", json!(false))];
+    registry.reconfigure(&changes, &["quotas", "event sinks"]).await;
+    client.push_image("unreported", "v1", &Image::small(4)).await;
+    assert_eq!(push(&client, seeds.next().unwrap()).await, 201);
+    assert!(!is_reported("unreported") && !registry.logs().contains("apply after a restart"));
+}
+in_each_shape!(limits, quotas_webhooks_and_retention_apply_and_end);
+
+#[tokio::test]
+async fn an_upstream_that_cannot_be_used_leaves_the_others_as_they_were() {
+    let (there, image) = (Sandbox::start().await, Image::small(1));
+    there.client().push_image("app", "v1", &image).await;
+    let refusal = "could not apply the new upstreams";
+    let sync = json!({"registries": [upstream(&there.url(), json!({}))]});
+    let cache =
+        Sandbox::builder().set("/extensions/sync", sync).tolerate_errors(refusal).start().await;
+    let mut config: Value =
+        serde_json::from_slice(&std::fs::read(cache.config_file()).unwrap()).unwrap();
+    config["extensions"]["sync"]["registries"] = json!([{"hosts": ["*.co.uk"], "onDemand": true}]);
+    std::fs::write(cache.config_file(), config.to_string()).unwrap();
+    wait::until("the change is refused", async || cache.logs().text().contains(refusal)).await;
+    assert!(cache.logs().text().contains("public suffix `co.uk`"));
+    pull(&cache.client(), APP, "v1", &image).await;
+}

@@ -1,0 +1,83 @@
+//! Images that machines use stay: in the cache, and at a registry with retention.
+
+use serde_json::json;
+use zot_services::Fault;
+use zot_tests::{
+    Client, Image, Sandbox, digest_of, in_each_shape,
+    shapes::{Settings, Shape},
+    wait,
+};
+
+use super::{APP, CONTAINERD, cache, pull, stored, upstream, upstream_behind_proxy};
+
+/// Collects garbage every second.
+fn collecting(settings: Settings) -> Settings {
+    settings.set("/storage/gc", true).set("/storage/gcDelay", "3s").set("/storage/gcInterval", "1s")
+}
+
+async fn resolve(client: &Client, repository: &str, tag: &str, agent: &str) -> u16 {
+    let path = format!("/v2/{repository}/manifests/{tag}");
+    client.head(&path).header("user-agent", agent).await.status.as_u16()
+}
+
+async fn pinned_and_resolved_images_outlast_garbage_collection_and_an_outage(shape: Shape) {
+    let (there, way, url) = upstream_behind_proxy().await;
+    let registry = shape.start(collecting(cache(&[upstream(&url, json!({}))]))).await;
+    let (client, [pinned, resolved, deleted, crawled]) =
+        (registry.client(), [1, 2, 3, 4].map(Image::small));
+    for (tag, image) in
+        [("pinned", &pinned), ("resolved", &resolved), ("deleted", &deleted), ("crawled", &crawled)]
+    {
+        there.client().push_image("app", tag, image).await;
+    }
+    pull(&client, APP, &pinned.digest(), &pinned).await;
+    stored(&registry, APP, &pinned).await;
+    assert_eq!(resolve(&client, APP, "crawled", "RenovateBot/41").await, 200);
+    assert_eq!(resolve(&client, APP, "resolved", CONTAINERD).await, 200);
+    stored(&registry, APP, &resolved).await;
+    pull(&client, APP, "deleted", &deleted).await;
+    stored(&registry, APP, &deleted).await;
+    client
+        .delete(&format!("/v2/{APP}/manifests/deleted"))
+        .basic("alice", "secret")
+        .await
+        .expect(202);
+    // The pinned image has been without a tag for longer.
+    wait::until("the deleted image is collected", async || {
+        let is_removal = |line: &str| {
+            line.contains("removed untagged manifest") && line.contains(&deleted.digest())
+        };
+        registry.logs().lines().any(is_removal)
+    })
+    .await;
+
+    way.set(Fault::Cut);
+    pull(&client, APP, &pinned.digest(), &pinned).await;
+    assert_eq!(resolve(&client, APP, "resolved", CONTAINERD).await, 200);
+    pull(&client, APP, &resolved.digest(), &resolved).await;
+    registry.gateways()[0].get_blob(APP, &digest_of(&crawled.config)).await.expect(503);
+}
+in_each_shape!(pinned, pinned_and_resolved_images_outlast_garbage_collection_and_an_outage);
+
+async fn runtimes_keep_images_also_through_a_cache_and_crawlers_do_not(shape: Shape) {
+    let policy = json!({"repositories": ["**"], "keepTags": [{"pulledWithin": "8s"}]});
+    let settings = Settings::default()
+        .set("/storage/retention", json!({"policies": [policy], "holdFor": "0s"}));
+    let registry = shape.start(collecting(settings)).await;
+    let sync = json!({"registries": [upstream(&registry.url(), json!({}))]});
+    let edge = Sandbox::builder().set("/extensions/sync", sync).start().await;
+    let (client, through_edge) = (registry.client(), edge.client());
+    for (seed, tag) in (1..).zip(["direct", "cached", "crawled", "crawled-in-cache"]) {
+        client.push_image("app", tag, &Image::small(seed)).await;
+    }
+    wait::until("retention has removed what only crawlers want", async || {
+        assert_eq!(resolve(&client, "app", "direct", CONTAINERD).await, 200);
+        assert_eq!(resolve(&through_edge, APP, "cached", CONTAINERD).await, 200);
+        resolve(&client, "app", "crawled", "RenovateBot/41").await;
+        resolve(&through_edge, APP, "crawled-in-cache", "RenovateBot/41").await;
+        client.tags("app").await.len() <= 2
+    })
+    .await;
+    assert_eq!(client.tags("app").await, ["cached", "direct"]);
+}
+in_each_shape!(retention, runtimes_keep_images_also_through_a_cache_and_crawlers_do_not);
