@@ -23,7 +23,7 @@ use crate::{
     Error, GarbageCollector, Result,
     metadata::{
         CommitOutcome, Row, RowCondition, RowCursor, RowKey, RowKind, Transaction,
-        format::{SCHEMA_VERSION, SCHEMA_WITH_BLAKE3, SWEEP, upgrade},
+        format::{SCHEMA_VERSION, SCHEMA_WITH_LEASES, SWEEP, upgrade},
         rows::{BytesLocation, DeletedRow, LinkRow, ManifestRow, SchemaRow},
     },
 };
@@ -105,7 +105,7 @@ impl GarbageCollector {
         let Some(row) = self.content.metadata.get(&RowKey::Schema).await? else { return Ok(None) };
         let schema: SchemaRow = row.read(&RowKey::Schema)?;
         // While a process fills the store, the rows do not refer to everything.
-        if !schema.filler.is_empty() || schema.version > SCHEMA_WITH_BLAKE3 {
+        if !schema.filler.is_empty() || schema.version > SCHEMA_WITH_LEASES {
             return Ok(None);
         }
         if schema.version >= SCHEMA_VERSION {

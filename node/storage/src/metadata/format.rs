@@ -1,4 +1,5 @@
-//! Upgrades a store with its first BLAKE3 digest, which earlier releases cannot read.
+//! Raises the format of a store when it first gets something that earlier releases do not know: a
+//! BLAKE3 digest, or a read lease.
 //!
 //! Until then, an earlier release can open the store. Afterwards it refuses to, because of the
 //! version in [`RowKey::Schema`].
@@ -24,8 +25,11 @@ use crate::{Error, Result, wall::unix_ms};
 /// [`RowKey::Holder`].
 pub(crate) const SCHEMA_VERSION: u32 = 2;
 
-/// The version of a store with BLAKE3 digests, the newest that this release reads.
+/// The version of a store with BLAKE3 digests.
 pub(crate) const SCHEMA_WITH_BLAKE3: u32 = 3;
+
+/// The version of a store whose writers must revoke read leases, the newest that this release reads.
+pub(crate) const SCHEMA_WITH_LEASES: u32 = 4;
 
 /// The name under which the sweep saves its position. Without it, a sweep is due.
 pub(crate) const SWEEP: &str = "sweep";
@@ -88,35 +92,89 @@ pub(crate) fn upgrade(row: &Row, schema: SchemaRow, version: u32) -> (SchemaRow,
     (upgraded, upgrade)
 }
 
+/// The reason for raising the format of a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FormatNeed {
+    /// Rows or bytes need this format from now on. The text names them for the log.
+    Content(u32, &'static str),
+    /// Processes hold read leases. [`lower_format`] undoes this.
+    Leases,
+}
+
+/// Raises the format of a store if `check` allows that, unless it was done before. Returns `false`
+/// for a store that is not complete: the process that fills it sets the format.
+pub(crate) async fn raise_format(
+    metadata: &dyn MetadataStore,
+    check: Option<&FormatCheck>,
+    need: FormatNeed,
+) -> Result<bool> {
+    loop {
+        let Some(row) = metadata.get(&RowKey::Schema).await? else { return Ok(false) };
+        let schema: SchemaRow = row.read(&RowKey::Schema)?;
+        if !schema.filler.is_empty() {
+            return Ok(false);
+        }
+        let before = schema.version_of_content();
+        let (needed, content, reason) = match need {
+            FormatNeed::Content(needed, reason) => (needed, before.max(needed), reason),
+            FormatNeed::Leases => (SCHEMA_WITH_LEASES, before, "read leases"),
+        };
+        if schema.version >= needed && content == before {
+            return Ok(true);
+        }
+        if let Some(check) = check {
+            check(needed)?;
+        }
+        let version = schema.version.max(needed);
+        let version_without_leases =
+            if content < version { content.max(SCHEMA_VERSION) } else { 0 };
+        let (_, upgrade) = upgrade(&row, SchemaRow { version_without_leases, ..schema }, version);
+        // After a conflict, another process may have upgraded it.
+        if metadata.commit(upgrade).await? == CommitOutcome::Committed {
+            tracing::info!(
+                "upgraded the metadata to format version {needed} for {reason}: earlier releases cannot open this store"
+            );
+        }
+    }
+}
+
+/// Gives a store the oldest format that its content allows, and returns it; nothing if the store is
+/// empty. No other process may use the store.
+pub async fn lower_format(metadata: &dyn MetadataStore) -> Result<Option<u32>> {
+    loop {
+        let Some(row) = metadata.get(&RowKey::Schema).await? else { return Ok(None) };
+        is_complete(&row)?;
+        let schema: SchemaRow = row.read(&RowKey::Schema)?;
+        let version = schema.version_of_content();
+        if version == schema.version {
+            return Ok(Some(version));
+        }
+        let lowered = SchemaRow { version, version_without_leases: 0, ..schema };
+        let mut lowering = Transaction::new();
+        lowering.put(RowKey::Schema, RowCondition::Version(row.version), lowered.encode_to_vec());
+        metadata.commit(lowering).await?;
+    }
+}
+
+impl SchemaRow {
+    /// The format that the rows and bytes need.
+    fn version_of_content(&self) -> u32 {
+        if self.version_without_leases == 0 { self.version } else { self.version_without_leases }
+    }
+}
+
 impl UpgradingMetadata {
     pub(crate) fn new(metadata: Arc<dyn MetadataStore>, check: Option<FormatCheck>) -> Self {
         Self { metadata, check, upgraded_for: AtomicU64::new(0) }
     }
 
-    /// Upgrades the store, unless that was done before. A process that fills a store does so itself.
     async fn upgrade(&self) -> Result<()> {
-        loop {
-            let losses = self.metadata.losses();
-            let Some(row) = self.metadata.get(&RowKey::Schema).await? else { return Ok(()) };
-            let schema: SchemaRow = row.read(&RowKey::Schema)?;
-            if !schema.filler.is_empty() {
-                return Ok(());
-            }
-            if schema.version >= SCHEMA_WITH_BLAKE3 {
-                self.upgraded_for.store(losses + 1, Ordering::Relaxed);
-                return Ok(());
-            }
-            if let Some(check) = &self.check {
-                check(SCHEMA_WITH_BLAKE3)?;
-            }
-            let (_, upgrade) = upgrade(&row, schema, SCHEMA_WITH_BLAKE3);
-            // After a conflict, another process may have upgraded it.
-            if self.metadata.commit(upgrade).await? == CommitOutcome::Committed {
-                tracing::info!(
-                    "upgraded the metadata to format version {SCHEMA_WITH_BLAKE3} for the first BLAKE3 digest: earlier releases cannot open this store"
-                );
-            }
+        let losses = self.metadata.losses();
+        let need = FormatNeed::Content(SCHEMA_WITH_BLAKE3, "the first BLAKE3 digest");
+        if raise_format(self.metadata.as_ref(), self.check.as_ref(), need).await? {
+            self.upgraded_for.store(losses + 1, Ordering::Relaxed);
         }
+        Ok(())
     }
 }
 
@@ -182,9 +240,9 @@ impl std::fmt::Debug for UpgradingMetadata {
 /// Whether a store with this schema row is complete. Fails if a newer release wrote it.
 pub(crate) fn is_complete(row: &Row) -> Result<bool> {
     let SchemaRow { version, filler, .. } = row.read(&RowKey::Schema)?;
-    if version > SCHEMA_WITH_BLAKE3 {
+    if version > SCHEMA_WITH_LEASES {
         return Err(Error::metadata("read")(format!(
-            "a newer release wrote it: its schema has version {version}, this release reads up to {SCHEMA_WITH_BLAKE3}"
+            "a newer release wrote it: its schema has version {version}, this release reads up to {SCHEMA_WITH_LEASES}"
         )));
     }
     Ok(filler.is_empty())

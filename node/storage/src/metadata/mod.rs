@@ -18,7 +18,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 
 use crate::Result;
-pub use format::FormatCheck;
+pub use format::{FormatCheck, lower_format};
 pub(crate) use key::KeyReader;
 pub use key::{RowKey, RowKind, RowRange};
 pub use memory::{MemoryBackup, MemoryMetadata};
@@ -33,7 +33,7 @@ pub use watched::ChangeWatchers;
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
 
 /// The newest format of the metadata that this release reads and writes.
-pub const FORMAT: u32 = format::SCHEMA_WITH_BLAKE3;
+pub const FORMAT: u32 = format::SCHEMA_WITH_LEASES;
 
 /// The number of rows that a walk over ordered rows returns at a time.
 const WALKED_ROWS: usize = 1000;

@@ -39,6 +39,9 @@ pub(crate) struct SchemaRow {
     /// is rebuilt do not say it.
     #[prost(uint64, tag = "5")]
     pub(crate) tags_since_unix_ms: u64,
+    /// The version that the content needs, if only read leases need `version`; otherwise zero.
+    #[prost(uint32, tag = "6")]
+    pub(crate) version_without_leases: u32,
 }
 
 /// Row of [`RowKey::Repository`].
