@@ -67,6 +67,8 @@ pub(crate) enum ZotCommand {
     /// Import the images of a `zot export` archive. Resumes after an interruption, and is safe to
     /// repeat.
     Import(control::import::ImportArguments),
+    /// Adopt the storage of Distribution (`registry:2`, `registry:3`) in place, or copy any registry over HTTP, and compare every tag and digest. Resumes after an interruption, and is safe to repeat.
+    Migrate(control::migrate::MigrateArguments),
     /// Show what garbage collection will remove, or run it now. Works whether the registry is
     /// running or stopped.
     Gc {

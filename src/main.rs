@@ -71,6 +71,7 @@ fn run_program() -> ExitCode {
         Some(ZotCommand::Restore(arguments)) => control::restore::run(arguments),
         Some(ZotCommand::Export(arguments)) => control::export::run(&arguments),
         Some(ZotCommand::Import(arguments)) => control::import::run(&arguments),
+        Some(ZotCommand::Migrate(arguments)) => control::migrate::run(&arguments),
         Some(ZotCommand::Gc { command }) => control::garbage::run(command),
         Some(ZotCommand::Retention { command }) => control::retention::run(command),
         Some(ZotCommand::VerifyFeature { feature }) => control::verify_feature::run(feature),

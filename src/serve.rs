@@ -30,17 +30,24 @@ async fn open(
 ) -> anyhow::Result<Option<Arc<StorageNode>>> {
     front.is_doing("opening the storage");
     let (starting, ownership) = member.unzip();
-    let progress = |done, all| {
-        let doing = zot_node::reading_layouts(done, all);
+    let report = |doing: String| {
         if let Some(starting) = starting {
             starting.is_doing(doing.clone());
         }
         front.is_doing(doing);
     };
+    let progress = |done, all| report(zot_node::reading_layouts(done, all));
     let opened = process
         .unless_signalled(StorageNode::open(&process.config, ownership, &progress, &process.tasks))
         .await;
-    Ok(opened.transpose()?.map(Arc::new))
+    let Some(node) = opened.transpose()? else { return Ok(None) };
+    let adopted = process.unless_signalled(node.adopt_distribution(&process.config, &report)).await;
+    if let Some(Ok(())) = adopted {
+        return Ok(Some(Arc::new(node)));
+    }
+    let closed = node.close(process.ending.left_for(ShutdownStep::Storage)).await;
+    adopted.transpose()?;
+    closed.context("close the storage").map(|()| None)
 }
 
 async fn alone(process: &ServerProcess) -> anyhow::Result<()> {

@@ -12,7 +12,9 @@ use zot_runtime::{
     telemetry::chain,
 };
 
-use crate::{StorageNode, metrics, reload, retention, scans, scrub, sizes, stores::OpenedStore};
+use crate::{
+    StorageNode, adoption, metrics, reload, retention, scans, scrub, sizes, stores::OpenedStore,
+};
 
 /// How often idle uploads are looked for within the time after which they expire.
 const REAPS_PER_EXPIRY: u32 = 10;
@@ -70,6 +72,7 @@ pub(crate) fn start(
         .writing(node.journal().clone());
     scheduler.start(ReapOpenUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
     scheduler.start(ReapUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
+    adoption::start(node, &scheduler);
     retention::start(node, &scheduler);
     reload::start(node, config, configurations, &scheduler, tasks);
     scrub::start(node, config, &scheduler);

@@ -2,6 +2,7 @@
 //! them, and runs their jobs.
 
 mod activity;
+mod adoption;
 mod assembly;
 mod authorized_registry;
 mod check;

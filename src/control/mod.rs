@@ -5,6 +5,7 @@ pub(crate) mod backup;
 pub(crate) mod export;
 pub(crate) mod garbage;
 pub(crate) mod import;
+pub(crate) mod migrate;
 mod registry;
 pub(crate) mod replication;
 pub(crate) mod restore;
@@ -110,6 +111,8 @@ fn is_change(request: &ControlRequest) -> bool {
             | ControlRequest::RestoreTag { .. }
             | ControlRequest::RestoreTags { .. }
             | ControlRequest::Restore(_)
+            | ControlRequest::Migrate
+            | ControlRequest::ReleaseAdopted(_)
     )
 }
 

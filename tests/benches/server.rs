@@ -55,7 +55,7 @@ pub(crate) struct Side {
     pub(crate) is_us: bool,
     /// The program's file name, which the report uses.
     pub(crate) name: String,
-    program: PathBuf,
+    pub(crate) program: PathBuf,
     dialect: Dialect,
     /// More settings, for programs with zot's file.
     settings: Value,

@@ -10,6 +10,7 @@ pub mod browser;
 pub mod client;
 pub mod cluster;
 pub mod content;
+pub mod distribution_tree;
 pub mod front;
 mod print_note;
 pub mod sandbox;

@@ -18,6 +18,7 @@ mod copies;
 mod credentials;
 mod deploy;
 mod distribution_settings;
+mod distribution_storage;
 mod docker;
 mod events;
 mod examples;

@@ -84,6 +84,8 @@ impl ControlExecutor {
                 ControlRequest::AcceptImages { images } => {
                     executor.accept_images(&images, &answers).await
                 }
+                ControlRequest::Migrate => executor.migrate(&answers).await,
+                ControlRequest::ReleaseAdopted(it) => executor.release_adopted(it, &answers).await,
                 ControlRequest::ListContent => executor.list_content(&answers).await,
                 ControlRequest::Restore(restore) => executor.restore(&restore, &answers).await,
             }

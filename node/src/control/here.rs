@@ -19,7 +19,7 @@ use zot_runtime::tasks::BackgroundTasks;
 
 use super::{ControlError, ControlExecutor, ControlProgress, ControlRequest, ControlResponse};
 use crate::{
-    RepositoryOwnership, StorageNode,
+    RepositoryOwnership, StorageNode, adoption,
     stores::{self, StoreUser},
 };
 
@@ -41,6 +41,7 @@ pub(super) async fn with_registry<T>(
     take: &mut (dyn FnMut(ControlResponse) + Send),
     work: impl AsyncFnOnce(Arc<dyn Registry>) -> T,
 ) -> Result<T, ControlError> {
+    check_metadata(config, false).await?;
     let (config, _temporary) = for_command(config, false)?;
     let node = open(&config, take).await?;
     let done = work(node.registry()).await;
@@ -54,8 +55,6 @@ fn for_command(
     config: &Config,
     needs_upstreams: bool,
 ) -> Result<(Config, Option<TempDir>), ControlError> {
-    check_owners(config)?;
-    check_metadata(config)?;
     let mut config = config.clone();
     // They have directories of their own, and few commands need them.
     config.storage.all.blob_cache = None;
@@ -79,8 +78,20 @@ pub(super) async fn execute_during<T>(
     take: &mut (dyn FnMut(ControlResponse) + Send),
     work: impl Future<Output = T>,
 ) -> Result<Option<T>, ControlError> {
+    let is_migration = *request == ControlRequest::Migrate;
+    check_metadata(config, is_migration).await?;
     let (config, _temporary) = for_command(config, request.needs_upstreams())?;
     let node = Arc::new(open(&config, take).await?);
+    for (_, tree) in node.adoptions() {
+        if is_migration {
+            adoption::expect_adoptable(&config).map_err(ControlError::Failed)?;
+        } else if tree.has_adopted().await.is_ok_and(|has_adopted| !has_adopted) {
+            take(ControlResponse::Remark(format!(
+                "the images in `{}` are left out: `zot migrate` or a start adopts them",
+                tree.place()
+            )));
+        }
+    }
     // Other processes that use a shared store may be of an older release, so that its format has to
     // stay.
     let format = if stores::are_shared(&config) { 0 } else { zot_storage::FORMAT };
@@ -176,15 +187,19 @@ pub fn create_stores(config: &Config) -> Result<Vec<PathBuf>, ControlError> {
 
 /// Refuses remote stores whose metadata is on the disk of another host or container. Opening such a
 /// store would make new metadata from the bucket. They would lack what the registry stores later,
-/// which the next command would remove as garbage.
-fn check_metadata(config: &Config) -> Result<(), ControlError> {
-    for file in
-        config.storage.stores().filter_map(|(_, store)| stores::metadata_file(config, store))
-    {
+/// which the next command would remove as garbage. With `may_create`, accepts a bucket that no
+/// registry has used.
+async fn check_metadata(config: &Config, may_create: bool) -> Result<(), ControlError> {
+    check_owners(config)?;
+    let sections: Vec<_> = config.storage.stores().map(|(_, store)| store).collect();
+    for store in sections {
+        let Some(file) = stores::metadata_file(config, store) else { continue };
         let is_there = file.try_exists().map_err(|source| {
             ControlError::Failed(format!("{}: {source}", file.display()).into())
         })?;
-        if !is_there {
+        if !(is_there
+            || may_create && stores::is_new_bucket(store).await.map_err(ControlError::Failed)?)
+        {
             return Err(ControlError::NoMetadata { file });
         }
     }

@@ -15,6 +15,7 @@ mod execute;
 mod garbage;
 mod here;
 mod listen;
+mod migration;
 mod registry;
 mod replication;
 mod response;
@@ -32,6 +33,7 @@ use std::fmt::{self, Display};
 use serde::{Deserialize, Serialize};
 pub use zot_oci::TextValue;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+pub use zot_storage::adoption::ReleasedContent;
 
 pub use backup::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RegistryOrigin, RestoreRequest,
@@ -44,6 +46,7 @@ pub(crate) use execute::ControlExecutor;
 pub use garbage::{CollectedRepository, PlannedContent};
 pub use here::{check_owners, create_stores};
 pub(crate) use listen::start;
+pub use migration::{ReleaseRequest, ReleaseSubject, survey_distribution};
 pub use registry::with_registry;
 pub use replication::ReplicationLine;
 pub use response::{ControlProgress, ControlResponse};
@@ -130,6 +133,11 @@ pub enum ControlRequest {
     ListContent,
     /// Restores content from a backup. Responds with [`RestoredRepository`]s.
     Restore(RestoreRequest),
+    /// Adopts what is new in Distribution's storage, and compares all of it. Responds with
+    /// [`MigrationReport`](zot_graph::MigrationReport)s that add up to the result.
+    Migrate,
+    /// Ends a protection of adopted content. Responds with a [`ReleasedContent`] for each store.
+    ReleaseAdopted(ReleaseRequest),
 }
 
 impl ControlRequest {

@@ -89,6 +89,11 @@ async fn serve(
     node: &Arc<StorageNode>,
     ownership: &RepositoryOwnership,
 ) -> anyhow::Result<Option<ServeOutcome>> {
+    let doing = |step: String| starting.is_doing(step);
+    let adopted = process.unless_signalled(node.adopt_distribution(&process.config, &doing)).await;
+    if adopted.transpose()?.is_none() {
+        return Ok(None);
+    }
     let opened = process
         .unless_signalled(ClusteredNode::open(process, cluster, starting, node, ownership))
         .await;

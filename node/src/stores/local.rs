@@ -6,6 +6,7 @@ use zot_storage::{LocalEngine, LocalOptions, Progress, RebuildResult};
 
 use super::{
     configured,
+    distribution::open_adoption,
     opened::{OpenedStore, adopted},
 };
 use crate::retention::GarbageSettings;
@@ -20,6 +21,8 @@ pub(super) async fn open(
     adopted(&place, local.adopted);
     let (engine, collector) = configured(local.engine.clone(), config, store)?;
     Ok(OpenedStore {
+        adoption: open_adoption(store, None, &engine).await?,
+        adopts: store.adopt_distribution,
         engine,
         collector,
         place,

@@ -3,6 +3,7 @@
 mod bucket_lease;
 mod bytes;
 mod check;
+mod distribution;
 mod drivers;
 mod identity;
 mod local;
@@ -32,6 +33,7 @@ use crate::{
 };
 pub(crate) use bytes::open_bytes;
 pub use check::check_stores;
+pub(crate) use distribution::{find_tree, is_new_bucket};
 pub(crate) use drivers::bucket_driver;
 pub(crate) use identity::used;
 pub(crate) use locked_directory::{metadata_file, own_directory};

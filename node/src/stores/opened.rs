@@ -5,7 +5,7 @@ use std::{any::Any, sync::Arc};
 use zot_config::storage::StoreConfig;
 use zot_storage::{
     Engine, GarbageCollector, RebuildResult, RetentionRules as _, StoreIdentity,
-    writers::WriterGuard,
+    adoption::DistributionAdoption, writers::WriterGuard,
 };
 
 use super::{bucket_lease::BucketLease, orphaned_bytes::OrphanedBytes};
@@ -28,6 +28,10 @@ pub(crate) struct OpenedStore {
     pub(crate) garbage: Option<GarbageSettings>,
     /// Finds and removes bytes in a remote store that no upload and no row refers to.
     pub(crate) orphans: Option<OrphanedBytes>,
+    /// Present if the store has Distribution's storage, or had it.
+    pub(crate) adoption: Option<DistributionAdoption>,
+    /// Whether new content of that storage is adopted.
+    pub(crate) adopts: bool,
     /// Kept until the store is closed.
     #[expect(dead_code, reason = "held, not used")]
     pub(super) guard: Option<Box<dyn Any + Send + Sync>>,

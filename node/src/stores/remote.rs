@@ -21,6 +21,7 @@ use zot_storage::{
 use super::{
     bucket_lease::{self, BucketLease},
     configured,
+    distribution::open_adoption,
     drivers::{database_driver, open_bucket},
     identity::{self, BucketMetadata},
     locked_directory::{LockedDirectory, needs_disk},
@@ -77,13 +78,16 @@ pub(super) async fn open(
     // from orphans.
     let knows_all = config.cluster.is_none() || store.shares_uploads(config.cluster.as_ref());
     let orphans = knows_all.then(|| OrphanedBytes {
-        bucket,
+        bucket: bucket.clone(),
         sessions,
         unreferenced: UnreferencedBytes::default(),
     });
     let (engine, collector) = configured(engine, config, store)?;
     let (identity, garbage) = (Some(identity), GarbageSettings::of(store)?);
+    let adoption = open_adoption(store, Some(&*bucket), &engine).boxed().await;
     Ok(OpenedStore {
+        adoption: writers::leave_on_error(writer_guard.as_deref(), adoption).await?,
+        adopts: store.adopt_distribution,
         engine,
         collector,
         place,

@@ -15,8 +15,8 @@ use bytes::Bytes;
 use zot_contract::{BoxError, UploadId};
 
 use crate::{
-    ListedBytes, Progress, Result, StoreIdentity, backup::BackupFiles, blobs::BlobStore,
-    layouts::LayoutStore, metadata::MetadataStore, sessions::UploadSessionStore,
+    ListedBytes, Progress, Result, StoreIdentity, adoption::DistributionTree, backup::BackupFiles,
+    blobs::BlobStore, layouts::LayoutStore, metadata::MetadataStore, sessions::UploadSessionStore,
     writers::HeartbeatBucket,
 };
 
@@ -40,6 +40,9 @@ pub trait BucketDriver: Debug + Send + Sync {
 pub trait ImageBucket: BlobStore + HeartbeatBucket {
     /// Returns the image layouts.
     fn image_layouts(&self) -> Arc<dyn LayoutStore>;
+
+    /// Returns Distribution's storage under the keys that begin with `prefix`. Sends nothing.
+    fn distribution_tree(&self, prefix: String) -> Arc<dyn DistributionTree>;
 
     /// Removes what uploads left that are older than `age`, have no session and are not open in
     /// this process. Returns the number of uploads. Looks up the session of each upload right

@@ -13,6 +13,7 @@
 //! Rows are the source of truth, and every change to them is conditional, so several processes can
 //! write at the same time.
 
+pub mod adoption;
 mod attempts;
 pub mod backup;
 pub mod blobs;

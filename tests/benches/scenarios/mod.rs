@@ -1,5 +1,6 @@
 //! The scenarios. Each file has those of one kind.
 
+mod adoption;
 mod cache;
 mod databases;
 mod export;
@@ -51,6 +52,7 @@ scenarios! {
     "images deleted from large stores: how soon their space is free, and how pushes and pulls slow down",
     garbage::run;
     "export", "`zot export` beside a plain copy of the same bytes, and `zot import`", export::run;
+    "adoption", "Distribution's storage on a disk: the time until it is served, and memory", adoption::run;
     "large", "16 large transfers in flight, and with --full one huge push: memory", pushes::large;
     "cache",
     "both as caches of a third registry: blobs that are new, a manifest that is known",

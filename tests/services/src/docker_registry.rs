@@ -1,14 +1,40 @@
-//! Distribution's registry, as Debian packages it (`docker-registry`).
+//! Distribution's registry: release 2.8 as Debian packages it (`docker-registry`), and release 3.
 
 use std::{
     fs,
     net::{Ipv4Addr, TcpStream},
+    path::PathBuf,
     process::Command,
 };
 
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{port, process::Process, skip::find_program, wait};
+use crate::{installed, port, process::Process, skip::find_program, wait};
+
+/// A major release of Distribution.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DistributionRelease {
+    /// Debian's package.
+    V2,
+    /// The binary that `tests/install/distribution.sh` builds.
+    V3,
+}
+
+impl DistributionRelease {
+    fn program(self) -> Result<PathBuf, String> {
+        let found = match self {
+            Self::V2 => find_program("docker-registry"),
+            Self::V3 => Some(installed().join("distribution3/registry")).filter(|it| it.is_file()),
+        };
+        found.ok_or_else(|| format!("Distribution {self:?} is not installed"))
+    }
+
+    /// Returns why it cannot be started here, if it cannot.
+    pub fn available(self) -> Result<(), String> {
+        self.program().map(drop)
+    }
+}
 
 /// A running registry. It has no list of referrers, and accepts anonymous pushes.
 pub struct DockerRegistry {
@@ -35,17 +61,32 @@ impl DockerRegistry {
         Self::start_with(true).await
     }
 
+    /// Starts a release on existing storage, such as `{"filesystem": {…}}`. Clients may delete, and push any manifest.
+    pub async fn serve(release: DistributionRelease, mut storage: Value) -> Self {
+        storage["delete"] = json!({"enabled": true});
+        storage["redirect"] = json!({"disable": true});
+        let settings = json!({"storage": storage, "validation": {"disabled": true}});
+        Self::spawn(release, TempDir::new().expect("a directory"), settings).await
+    }
+
     async fn start_with(deletes: bool) -> Self {
-        let (directory, port) = (TempDir::new().expect("a directory"), port::free());
-        let file = directory.path().join("config.yml");
-        let storage = directory.path().join("storage");
-        let configuration = format!(
-            "version: 0.1\nlog: {{level: warn}}\nstorage: {{delete: {{enabled: {deletes}}}, filesystem: {{rootdirectory: {}}}}}\nhttp: {{addr: '127.0.0.1:{port}'}}\n",
-            storage.display()
-        );
-        fs::write(&file, configuration).expect("the configuration");
-        let mut command = Command::new("docker-registry");
-        command.arg("serve").arg(&file);
+        let directory = TempDir::new().expect("a directory");
+        let filesystem = json!({"rootdirectory": directory.path().join("storage")});
+        let settings =
+            json!({"storage": {"delete": {"enabled": deletes}, "filesystem": filesystem}});
+        Self::spawn(DistributionRelease::V2, directory, settings).await
+    }
+
+    async fn spawn(release: DistributionRelease, directory: TempDir, mut settings: Value) -> Self {
+        let (file, port) = (directory.path().join("config.yml"), port::free());
+        settings["version"] = "0.1".into();
+        settings["log"] = json!({"level": "warn"});
+        settings["http"] = json!({"addr": format!("127.0.0.1:{port}")});
+        fs::write(&file, settings.to_string()).expect("the configuration");
+        let mut command = Command::new(release.program().expect("the program"));
+        command.arg("serve").arg(&file).env("OTEL_TRACES_EXPORTER", "none");
+        // With this variable, the S3 driver of release 2 does not start.
+        command.env_remove("AWS_CA_BUNDLE");
         let process = Process::spawn(command, &directory.path().join("output.log"));
         wait::until("docker-registry listens", async || {
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()

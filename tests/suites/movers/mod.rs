@@ -1,7 +1,7 @@
 //! The contract of every feature that moves images: the destination gets every byte of every odd
 //! image. `tidy/movers.rs` fails for a mover that is not in the table here.
 
-mod odd_images;
+pub(crate) mod odd_images;
 
 use std::fs;
 
@@ -9,6 +9,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use zot_tests::{
     Client, Sandbox,
+    distribution_tree::TreeBuilder,
     shapes::{Registry, Settings, Shape},
     wait,
 };
@@ -42,8 +43,10 @@ movers! {
     scheduled_sync in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/copying/"];
     on_demand_cache in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/sync/src/images/storing.rs"];
     export_and_import in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/archive/"];
-    // These two work on one store, below everything in which the shapes differ.
+    migration in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/migration/"];
+    // These work on one store, below everything in which the shapes differ.
     backup_and_restore in [all_in_one: AllInOne] is ["node/storage/src/backup/"];
+    adoption in [all_in_one: AllInOne] is ["node/storage/src/adoption/"];
     rebuild in [all_in_one: AllInOne] is ["node/storage/src/rebuild/"];
 }
 
@@ -104,6 +107,27 @@ async fn export_and_import(shape: Shape, images: Vec<OddRepository>) {
     assert_complete(&destination.client(), &images).await;
 }
 
+async fn migration(shape: Shape, images: Vec<OddRepository>) {
+    let (source, destination) = tokio::join!(filled(&images), shape.start(Settings::default()));
+    let list = source.directory().join("digests");
+    let untagged = images.iter().filter(|image| !image.has_tags());
+    let lines: Vec<String> =
+        untagged.map(|it| format!("{}@{}", it.name, it.manifests[0].digest)).collect();
+    fs::write(&list, lines.join("\n")).unwrap();
+    let output =
+        destination.run("migrate", &["--from", &source.url(), "--digests", list.to_str().unwrap()]);
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert_complete(&destination.client(), &images).await;
+    wait_until_omission_is_logged(|| output.stdout.clone()).await;
+}
+
+async fn adoption(_: Shape, images: Vec<OddRepository>) {
+    let mut registry = Sandbox::builder().prepare();
+    images.iter().for_each(|image| image.write(&TreeBuilder::new(registry.root())));
+    registry.restart().await;
+    assert_complete(&registry.client(), &images).await;
+}
+
 async fn backup_and_restore(shape: Shape, images: Vec<OddRepository>) {
     let (source, destination) =
         tokio::join!(shape.start(Settings::default()), shape.start(Settings::default()));
@@ -145,7 +169,7 @@ fn run(registry: &Registry, command: &str, arguments: &[&str]) {
     assert_eq!(output.code, Some(0), "{output:?}");
 }
 
-async fn assert_complete(client: &Client, images: &[OddRepository]) {
+pub(crate) async fn assert_complete(client: &Client, images: &[OddRepository]) {
     let missing = join_all(images.iter().map(|image| image.missing(client))).await.concat();
     assert!(missing.is_empty(), "the destination lacks {missing:#?}");
 }

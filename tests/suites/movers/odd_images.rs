@@ -5,13 +5,14 @@ use zot_tests::{
     Client, Manifest,
     content::{descriptor, media_type, sha512_of},
     digest_of,
+    distribution_tree::TreeBuilder,
 };
 
 const FOREIGN_LAYER: &str = "application/vnd.oci.image.layer.nondistributable.v1.tar+gzip";
 
 /// The content of one repository, in the order of its push.
-pub(super) struct OddRepository {
-    pub(super) name: &'static str,
+pub(crate) struct OddRepository {
+    pub(crate) name: &'static str,
     blobs: Vec<(String, Vec<u8>)>,
     pub(super) manifests: Vec<OddManifest>,
     /// The digest algorithm for new content.
@@ -107,7 +108,7 @@ pub(super) fn absent_manifest() -> Value {
 }
 
 /// Returns a repository of each kind.
-pub(super) fn odd_repositories() -> Vec<OddRepository> {
+pub(crate) fn odd_repositories() -> Vec<OddRepository> {
     let build = |(name, add): (&'static str, OddKind)| {
         let mut repository =
             OddRepository { name, blobs: Vec::new(), manifests: Vec::new(), hash: digest_of };
@@ -176,6 +177,44 @@ impl OddRepository {
         for OddManifest { digest, content, tag, .. } in &self.manifests {
             let tag = tag.as_ref().map(|tag| format!("?tag={tag}")).unwrap_or_default();
             client.put_manifest(self.name, &format!("{digest}{tag}"), content).await.expect(201);
+        }
+    }
+
+    /// Pushes as Distribution requires it. Returns whether it accepts and serves everything.
+    pub(crate) async fn push_to_distribution(&self, client: &Client) -> bool {
+        for (digest, bytes) in &self.blobs {
+            let upload = client.start_upload(self.name).await;
+            client.finish_upload(&upload, digest, bytes).await.expect(201);
+        }
+        for OddManifest { digest, content, tag, .. } in &self.manifests {
+            if client.put_manifest(self.name, tag.as_ref().unwrap_or(digest), content).await.status
+                != 201
+            {
+                return false;
+            }
+        }
+        self.is_served_by_distribution(client).await
+    }
+
+    /// Distribution has no list of referrers, and converts manifests for clients without `Accept`.
+    pub(crate) async fn is_served_by_distribution(&self, client: &Client) -> bool {
+        for OddManifest { digest, content, tag, .. } in &self.manifests {
+            for reference in tag.iter().chain([digest]) {
+                let request = client.get(&format!("/v2/{}/manifests/{reference}", self.name));
+                if request.header("accept", &content.media_type).await.body != content.bytes {
+                    return false;
+                }
+            }
+        }
+        self.missing(client).await.iter().all(|path| !path.contains("/blobs/"))
+    }
+
+    /// Writes the content as Distribution stores it, including what Distribution refuses.
+    pub(super) fn write(&self, tree: &TreeBuilder) {
+        self.blobs.iter().for_each(|(digest, bytes)| tree.blob(self.name, digest, bytes));
+        for OddManifest { digest, content, tag, .. } in &self.manifests {
+            tree.manifest(self.name, digest, &content.bytes);
+            tag.iter().for_each(|tag| tree.tag(self.name, tag, digest));
         }
     }
 

@@ -18,7 +18,7 @@ use zot_storage::{
 };
 
 use crate::{
-    BucketLimits, BucketListEntry, MultipartUpload, ObjectStore, RequestCounts, keys,
+    BucketLimits, BucketListEntry, MultipartUpload, ObjectStore, RequestCounts, distribution, keys,
     keys::BucketKeys,
     read,
     staged::{StageState, StagedUpload},
@@ -287,6 +287,10 @@ impl BlobStore for BucketBlobs {
     }
 
     async fn delete(&self, at: &BlobAddress) -> Result<()> {
+        // The object is the way back to Distribution. The release removes it.
+        if keys::is_adopted(at.as_str()) && !distribution::is_released(&self.store).await? {
+            return Ok(());
+        }
         self.store.bucket.delete(&self.store.keys.at(at)).await?;
         // Content of a layout that zot wrote has a mark, so that the layout does not lose it.
         match keys::kept(at.as_str()) {

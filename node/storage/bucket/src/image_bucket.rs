@@ -10,18 +10,23 @@ use uuid::Uuid;
 use zot_contract::UploadId;
 use zot_storage::{
     ListedBytes, Result,
+    adoption::DistributionTree,
     drivers::{BucketNote, ImageBucket},
     layouts::LayoutStore,
     sessions::UploadSessionStore,
     writers::HeartbeatBucket,
 };
 
-use crate::{BucketBlobs, PlacedBlob, keys::WRITERS};
+use crate::{BucketBlobs, PlacedBlob, distribution::BucketTree, keys::WRITERS};
 
 #[async_trait::async_trait]
 impl ImageBucket for BucketBlobs {
     fn image_layouts(&self) -> Arc<dyn LayoutStore> {
         Arc::new(self.layouts())
+    }
+
+    fn distribution_tree(&self, prefix: String) -> Arc<dyn DistributionTree> {
+        Arc::new(BucketTree { store: self.store().clone(), prefix })
     }
 
     async fn remove_abandoned_uploads(

@@ -7,6 +7,7 @@
 //! <prefix>_tails/<upload>/<nonce>                 further bytes of an unfinished upload that do not fill a part yet
 //! <prefix>_zot/store.json                         which metadata belong to the bucket
 //! <prefix>_zot/holder.json                        the process that has them on its own disk
+//! <prefix>_zot/distribution/                      notes on what was adopted of Distribution's storage
 //! <prefix>_zot/writers/<process>                  the heartbeat of a process that has them in a database
 //! <prefix><repository>/oci-layout, index.json     the repository as an OCI image layout: its manifests and tags
 //! <prefix><repository>/blobs/<algorithm>/<hex>    its manifests and other small content
@@ -30,6 +31,9 @@ const OWN: &str = "_own/";
 const UPLOADED: &str = "_uploaded/";
 /// The start of names of the unfinished ends of uploads.
 const TAILS: &str = "_tails/";
+
+/// The start of places in Distribution's storage. The whole key follows, which may be outside the prefix.
+const ADOPTED: &str = "_distribution/";
 
 /// The start of names of heartbeats.
 pub(crate) const WRITERS: &str = "_zot/writers/";
@@ -58,7 +62,7 @@ impl BucketKeys {
 
     /// Returns the key of a name: that of a blob, a place, or a tail.
     pub(crate) fn of(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix)
+        name.strip_prefix(ADOPTED).map_or_else(|| format!("{}{name}", self.prefix), str::to_owned)
     }
 
     pub(crate) fn blob(&self, key: &BlobKey) -> String {
@@ -120,6 +124,16 @@ pub(crate) fn is_place(name: &str) -> bool {
     name.starts_with(UPLOADED)
 }
 
+/// Returns the place of an object in Distribution's storage.
+pub(crate) fn adopted(key: &str) -> String {
+    format!("{ADOPTED}{key}")
+}
+
+/// Returns whether a name is a place in Distribution's storage.
+pub(crate) fn is_adopted(name: &str) -> bool {
+    name.starts_with(ADOPTED)
+}
+
 /// Returns whether a name is that of bytes that belong to one repository.
 pub(crate) fn is_own(name: &str) -> bool {
     let parts = name
@@ -179,7 +193,7 @@ pub(crate) fn pointers_to(repository: &RepositoryName, digest: &Digest) -> Strin
 /// Returns the name of the mark that protects content of a layout from removal, given the content's
 /// name.
 pub(crate) fn kept(content: &str) -> Option<String> {
-    let (repository, rest) = content.rsplit_once(CONTENTS)?;
+    let (repository, rest) = content.rsplit_once(CONTENTS).filter(|_| !is_adopted(content))?;
     Some(format!("{repository}{KEPT}{rest}"))
 }
 

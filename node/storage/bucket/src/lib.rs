@@ -20,6 +20,7 @@
 mod backups;
 mod blobs;
 mod buffer;
+mod distribution;
 mod failure;
 pub mod http;
 mod image_bucket;

@@ -10,6 +10,7 @@
 //! | `image_layouts.rs` | the image layouts that show the same content to other tools |
 //! | `places.rs`, `names.rs` | what keeps pushes and removals of the same bytes apart |
 
+mod adopted;
 mod cooldown;
 mod deletions;
 mod image_layouts;
@@ -45,6 +46,7 @@ use crate::{
     replication::{ChangeSource, OwnSite},
     writers::WriterGuard,
 };
+pub(crate) use adopted::AdoptionRow;
 pub use cooldown::{CooldownRecord, NewWait};
 pub(crate) use deletions::DeletionId;
 use names::NameLocks;

@@ -56,7 +56,7 @@ impl ContentStore {
         Ok(found)
     }
 
-    async fn manifest_digests(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>> {
+    pub(crate) async fn manifest_digests(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>> {
         let (mut digests, mut after) = (BTreeSet::new(), None);
         loop {
             let range = RowRange::Manifests(name.clone(), after);

@@ -1,4 +1,4 @@
-//! The calls that an export and an import make to a registry.
+//! The calls that an export, an import and a migration make to a registry.
 
 use std::{sync::Arc, time::Duration};
 
@@ -44,7 +44,9 @@ impl RegistryAccess {
         Self { registry, claims, user: "zot export".into() }
     }
 
-    pub(crate) fn as_user(&self, user: &str) -> Self {
+    /// Writes as another user.
+    #[must_use]
+    pub fn as_user(&self, user: &str) -> Self {
         Self { user: user.into(), ..self.clone() }
     }
 
@@ -80,7 +82,7 @@ impl RegistryAccess {
 
     /// Returns the tags of a repository, or its manifests `by_digest`; nothing if it does not exist.
     /// A process of an earlier release lists tags in both cases.
-    pub(crate) async fn images(
+    pub async fn images(
         &self,
         name: &RepositoryName,
         by_digest: bool,
@@ -103,7 +105,7 @@ impl RegistryAccess {
     }
 
     /// Returns the most recent earlier values of the tags of a repository.
-    pub(crate) async fn past_tags(&self, name: &RepositoryName) -> Result<Vec<PastTag>> {
+    pub async fn past_tags(&self, name: &RepositoryName) -> Result<Vec<PastTag>> {
         let cx = self.reading(name);
         patiently(|| self.registry.list_past_tags(&cx, name, None)).await
     }
@@ -140,7 +142,8 @@ impl RegistryAccess {
         referrers.await
     }
 
-    pub(crate) async fn manifest(
+    /// Returns a manifest, if the repository has it.
+    pub async fn manifest(
         &self,
         name: &RepositoryName,
         digest: Digest,
@@ -152,7 +155,7 @@ impl RegistryAccess {
     }
 
     /// Returns the digest of a manifest, if the repository has it.
-    pub(crate) async fn resolve(
+    pub async fn resolve(
         &self,
         name: &RepositoryName,
         reference: ManifestReference,
@@ -163,11 +166,7 @@ impl RegistryAccess {
     }
 
     /// Returns the size of a blob, if the repository has it.
-    pub(crate) async fn blob_size(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<u64>> {
+    pub async fn blob_size(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<u64>> {
         let cx = self.reading(name);
         let found = patiently(|| self.registry.stat_blob(&cx, name, digest)).await;
         present(found.map(|info| info.size))
@@ -186,7 +185,7 @@ impl RegistryAccess {
     }
 
     /// Stores a blob. The registry checks its digest.
-    pub(crate) async fn upload(
+    pub async fn upload(
         &self,
         name: &RepositoryName,
         digest: &Digest,
@@ -205,7 +204,7 @@ impl RegistryAccess {
     }
 
     /// Gives a repository a blob of another one.
-    pub(crate) async fn share_blob(
+    pub async fn share_blob(
         &self,
         name: &RepositoryName,
         digest: &Digest,
@@ -223,7 +222,7 @@ impl RegistryAccess {
     }
 
     /// Stores a manifest as a client would. One that a cache took with its faults keeps them.
-    pub(crate) async fn push(&self, name: &RepositoryName, push: &ManifestPush) -> Result<()> {
+    pub async fn push(&self, name: &RepositoryName, push: &ManifestPush) -> Result<()> {
         let cx = self.writing(name, None);
         let put =
             |origin| self.registry.put_manifest(&cx, name, ManifestPush { origin, ..push.clone() });

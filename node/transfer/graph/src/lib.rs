@@ -16,6 +16,7 @@
 
 mod copy;
 mod error;
+mod migration;
 mod needs;
 mod options;
 mod registry;
@@ -26,6 +27,7 @@ mod walk;
 
 pub use copy::{CopyReport, DestinationState, GraphDestination, copy_attachments, copy_graph};
 pub use error::{GraphError, OmissionReason, OmittedContent};
+pub use migration::{FindingKind, MigrationFinding, MigrationReport};
 pub use needs::{GraphManifest, ManifestNeeds, cosign_tags};
 pub use options::{ChildFilter, GraphOptions, MANIFESTS_MAX, ReferrerFilter, RootWrite};
 pub use registry::{BlobSource, RegistryRepository};

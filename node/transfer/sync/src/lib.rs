@@ -47,6 +47,7 @@ pub use traffic::TrafficTotals;
 pub use upstream::fuzzing;
 pub use upstream::{
     ClientError, InvalidUpstreamRegistry, OutgoingBlob, PeerError, RequestAllowance, SiteClient,
-    SiteDownloads, SiteLink, TargetClient, TargetState, is_request_of_site,
+    SiteDownloads, SiteLink, SourceBlob, SourceClient, SourceManifest, TargetClient, TargetState,
+    is_request_of_site,
 };
 pub use upstream_set::{OpenPullThroughError, unusable};

@@ -147,6 +147,9 @@ fn translate_driver(settings: &mut SettingsTranslator<'_>, driver: &str, redirec
         // For services without storage classes.
         let class = settings.text(&theirs).filter(|class| !class.eq_ignore_ascii_case("none"));
         class.into_iter().for_each(|class| settings.set(&theirs, &ours, class));
+    } else if settings.ours("storage.storageDriver.rootdirectory").is_none_or(|root| root == "/") {
+        // These drivers have another default here.
+        settings.set("", "storage.distributionRoot", "/");
     }
     let message =
         "is not supported: save the service account's key as a JSON file, and name it in `keyfile`";

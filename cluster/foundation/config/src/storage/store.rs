@@ -57,6 +57,10 @@ section! {
         /// Whether reading a blob mounts it from another repository. It has no effect: clients
         /// mount blobs themselves.
         "hydrateBlobOnRead" => hydrate_blob_on_read: bool = false;
+        /// Whether the storage of Distribution (`registry:2`, `registry:3`) is adopted, if there is any.
+        "adoptDistribution" => adopt_distribution: bool = true;
+        /// Distribution's `rootdirectory` on the same disk or in the same bucket; that of this store if absent.
+        "distributionRoot" => distribution_root: Option<String> = None;
         /// The remote store; local if absent.
         "storageDriver" => storage_driver: Option<StorageDriver> = None;
         /// Database with the metadata of a remote store.

@@ -164,6 +164,9 @@ impl GarbageCollector {
         if facts.tagged.contains(&candidate.digest) {
             return Ok(None);
         }
+        if row.is_pinned && self.content.holds_pinned().await? {
+            return Ok(None);
+        }
         // What the registry attached itself goes with its image, whatever the policy says about the
         // referrers of clients.
         let removes_referrers = facts.rules.removes_referrers || row.pushed_by == SCANNER;

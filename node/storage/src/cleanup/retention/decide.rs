@@ -29,6 +29,9 @@ const MANIFESTS_AT_A_TIME: usize = 500;
 /// Manifests looked up at a time: a remote store serves many requests as fast as one.
 const LOOKUPS_AT_A_TIME: usize = 16;
 
+/// The reason for keeping a pinned manifest.
+const IMPORTED: &str = "imported by digest";
+
 /// The manifests that no tag points to and no index lists.
 #[derive(Default)]
 struct UntaggedTimes {
@@ -73,6 +76,14 @@ impl GarbageCollector {
             self.spare_young(name, untagged.kept_for, &known, &images, &mut verdicts).await?;
             decisions.extend(images.into_iter().zip(verdicts));
             attached.extend(self.judge_attached(name, untagged, &known, referrers).await?);
+            if !pinned.is_empty() && self.content.holds_pinned().await? {
+                let all = decisions.iter_mut().chain(&mut attached);
+                for (_, verdict) in all
+                    .filter(|(it, _)| it.tag.is_none() && pinned.get(&it.digest) == Some(&IMPORTED))
+                {
+                    *verdict = RetentionDecision::kept("adopted, and not released");
+                }
+            }
         }
         let decided =
             |is_attached| move |(image, verdict)| decision(name, image, verdict, is_attached);
@@ -167,7 +178,7 @@ impl GarbageCollector {
         row: &ManifestRow,
     ) -> Result<Option<&'static str>> {
         Ok(match self.content.copy_lifetime(name, digest, row).await? {
-            _ if row.is_pinned => Some("imported by digest"),
+            _ if row.is_pinned => Some(IMPORTED),
             CopyLifetime::Until(until) if until <= self.content.wall.unix_ms() => None,
             CopyLifetime::Until(_) => Some("cached, and used within seven days"),
             CopyLifetime::WhileThereIsRoom => Some("cached, and within `cacheSize`"),

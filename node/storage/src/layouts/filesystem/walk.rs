@@ -53,6 +53,11 @@ fn walk(
         }) {
             let name =
                 if name.is_empty() { component.to_owned() } else { format!("{name}/{component}") };
+            // Distribution has a directory for each blob there.
+            if name.ends_with("docker/registry/v2/blobs") && directory.join("repositories").is_dir()
+            {
+                continue;
+            }
             match walk(&path, &name, search, found) {
                 Err(error) if search == LayoutSearchScope::PastBlobs => {
                     tracing::warn!(error = %chain(&error), "could not search a directory for changed image layouts; skipping it");

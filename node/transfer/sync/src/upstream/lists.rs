@@ -46,7 +46,7 @@ impl UpstreamRegistry {
         Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    async fn list(
+    pub(super) async fn list(
         &self,
         kind: UpstreamRequestKind,
         repository: &str,

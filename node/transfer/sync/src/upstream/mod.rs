@@ -45,7 +45,8 @@ pub use self::{
     cache_chain::is_request_of_site,
     client::ClientError,
     peer::{
-        OutgoingBlob, PeerError, SiteClient, SiteDownloads, SiteLink, TargetClient, TargetState,
+        OutgoingBlob, PeerError, SiteClient, SiteDownloads, SiteLink, SourceBlob, SourceClient,
+        SourceManifest, TargetClient, TargetState,
     },
 };
 pub(crate) use self::{

@@ -31,7 +31,7 @@ use crate::{cooldown::CooldownRule, failure::UpstreamFailure, traffic::UpstreamT
 pub(super) const MANIFEST_BYTES_MAX: usize = 4 << 20;
 /// The beginning of the media types of Docker's first format of images, schema 1. This registry
 /// cannot store them: their digests are not those of their bytes.
-const SCHEMA_1: &str = "application/vnd.docker.distribution.manifest.v1+";
+pub(super) const SCHEMA_1: &str = "application/vnd.docker.distribution.manifest.v1+";
 /// Whether a client pushed the tag or the manifest to the registry that responds.
 const PUSHED: HeaderName = HeaderName::from_static("zot-pushed");
 /// The slowest download: at least so many bytes in this time. A slower one fails.

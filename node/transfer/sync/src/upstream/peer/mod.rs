@@ -2,6 +2,7 @@
 //! connect as the client for upstream registries does.
 
 mod site;
+mod source;
 mod target_client;
 
 use std::{path::Path, time::Duration};
@@ -17,6 +18,7 @@ use zot_runtime::telemetry::chain;
 
 pub use self::{
     site::{SiteClient, SiteDownloads, SiteLink},
+    source::{SourceBlob, SourceClient, SourceManifest},
     target_client::{OutgoingBlob, TargetClient, TargetState},
 };
 use super::{

@@ -1,0 +1,138 @@
+//! `zot migrate` for Distribution's storage: a dry run, a pass with its comparison, and the release.
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use zot_config::Config;
+use zot_graph::MigrationReport;
+use zot_macros::boxed;
+use zot_oci::RepositoryName;
+use zot_storage::adoption::{AdoptionContext, survey_tree};
+
+use super::{
+    ControlError, ControlProgress, ControlResponse,
+    execute::{BoxError, ControlExecutor},
+    response::ControlResponseSender,
+};
+use crate::{adoption, stores};
+
+/// The most findings in one response, so that it fits into a line.
+const FINDINGS_AT_A_TIME: usize = 100;
+
+const NO_TREE: &str = "found no storage of Distribution (`docker/registry/v2/repositories`) to adopt: point `storage.rootDirectory` or \
+    `storageDriver.rootdirectory` to its `rootdirectory`, or set `storage.distributionRoot`; `--from URL` copies from a running registry";
+
+const NOT_ADOPTED: &str = "there is nothing to release: no storage of Distribution was adopted";
+
+/// A protection of adopted content that the operator can end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReleaseSubject {
+    /// Distribution's files.
+    Storage,
+    /// The hold on images without a tag.
+    Untagged,
+}
+
+/// The request to end a protection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseRequest {
+    /// The protection.
+    pub subject: ReleaseSubject,
+    /// Whether to count only.
+    pub is_dry_run: bool,
+    /// Whether to delete content that could not be adopted too.
+    pub is_forced: bool,
+}
+
+fn progress_of(doing: &str, done: u64, all: u64) -> ControlProgress {
+    ControlProgress { doing: doing.to_owned(), done, all }
+}
+
+/// Reports what an adoption would do, without opening the stores.
+///
+/// # Errors
+/// There is no storage of Distribution, or it cannot be read or adopted.
+#[boxed]
+pub async fn survey_distribution(
+    config: &Config,
+    take: &mut (dyn FnMut(ControlResponse) + Send),
+) -> Result<MigrationReport, ControlError> {
+    let (take, mut report, mut places) = (Mutex::new(take), MigrationReport::default(), Vec::new());
+    let progress = |doing: &'static str, done: u64, all: u64| {
+        (*take.lock())(ControlResponse::Progress(progress_of(doing, done, all)));
+    };
+    let sections: Vec<_> = config.storage.stores().map(|(_, store)| store).collect();
+    for store in sections {
+        if !store.adopt_distribution || places.contains(&store.place()) {
+            continue;
+        }
+        places.push(store.place());
+        let Some(tree) = stores::find_tree(store).await.map_err(ControlError::Failed)? else {
+            continue;
+        };
+        adoption::expect_adoptable(config).map_err(ControlError::Failed)?;
+        let serves = |name: &RepositoryName| adoption::is_routed_to(config, store, name);
+        let found =
+            survey_tree(&*tree, AdoptionContext { serves: &serves, progress: &progress }).await;
+        report.merge(found.map_err(|error| ControlError::Failed(error.into()))?);
+    }
+    if report.sources.is_empty() { Err(ControlError::Failed(NO_TREE.into())) } else { Ok(report) }
+}
+
+impl ControlExecutor {
+    /// Makes a pass over each tree. Sends reports that add up to the result.
+    pub(super) async fn migrate(&self, answers: &ControlResponseSender) -> Result<(), BoxError> {
+        let progress =
+            |doing: &'static str, done, all| answers.progress(progress_of(doing, done, all));
+        let mut has_tree = false;
+        for (store, adoption) in self.node.adoptions() {
+            let serves = |name: &RepositoryName| self.node.routes_to(store, name);
+            let cx = AdoptionContext { serves: &serves, progress: &progress };
+            let report = tokio::select! {
+                report = adoption.migrate(cx) => report?,
+                never = adoption::hold_bucket(store), if !self.is_running => match never {},
+            };
+            let Some(mut report) = report else { continue };
+            has_tree = true;
+            let findings = std::mem::take(&mut report.findings);
+            answers.item(&report).await?;
+            for some in findings.chunks(FINDINGS_AT_A_TIME) {
+                answers
+                    .item(&MigrationReport { findings: some.to_vec(), ..Default::default() })
+                    .await?;
+            }
+        }
+        if has_tree { Ok(()) } else { Err(NO_TREE.into()) }
+    }
+
+    /// Ends a protection in each store that has adopted a tree.
+    pub(super) async fn release_adopted(
+        &self,
+        ReleaseRequest { subject, is_dry_run, is_forced }: ReleaseRequest,
+        answers: &ControlResponseSender,
+    ) -> Result<(), BoxError> {
+        let progress =
+            |doing: &'static str, done, all| answers.progress(progress_of(doing, done, all));
+        let mut has_adopted = false;
+        for store in self.node.stores() {
+            let Some(adoption) = &store.adoption else {
+                continue;
+            };
+            let serves = |name: &RepositoryName| self.node.routes_to(store, name);
+            let cx = AdoptionContext { serves: &serves, progress: &progress };
+            let releasing = match subject {
+                ReleaseSubject::Storage => adoption.release_storage(cx, is_dry_run, is_forced),
+                ReleaseSubject::Untagged => adoption.release_untagged(cx, is_dry_run),
+            };
+            let released = tokio::select! {
+                released = releasing => released?,
+                never = adoption::hold_bucket(store), if !self.is_running => match never {},
+            };
+            if let Some(released) = released {
+                has_adopted = true;
+                answers.item(&released).await?;
+            }
+        }
+        if has_adopted { Ok(()) } else { Err(NOT_ADOPTED.into()) }
+    }
+}

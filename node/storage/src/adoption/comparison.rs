@@ -1,0 +1,79 @@
+//! The final comparison: lists the tree again, and looks up every tag and manifest in the rows.
+
+use std::collections::{BTreeMap, HashMap};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zot_graph::{FindingKind, MigrationReport};
+use zot_oci::{Digest, RepositoryName, Tag};
+
+use super::{
+    listing::TreeRepository,
+    pass::{AdoptionPass, REPOSITORIES_AT_A_TIME},
+    tree::fingerprint,
+};
+use crate::{ContentStore, Result};
+
+const CHANGED: &str = "Distribution has changed it since it was read; run the command again";
+
+/// Compares the tree with the rows after a pass. Leaves out what the pass has reported.
+pub(super) async fn compare(
+    pass: &AdoptionPass<'_>,
+    content: &ContentStore,
+) -> Result<MigrationReport> {
+    let names = pass.names(&mut MigrationReport::default()).await?;
+    let (mut report, mut done, all) = (MigrationReport::default(), 0, names.len() as u64);
+    let comparing = stream::iter(names).map(|name| compare_repository(pass, content, name));
+    let mut comparing = comparing.buffer_unordered(REPOSITORIES_AT_A_TIME);
+    while let Some(compared) = comparing.try_next().await? {
+        report.merge(compared);
+        done += 1;
+        (pass.cx.progress)("comparing all tags and digests", done, all);
+    }
+    Ok(report)
+}
+
+async fn compare_repository(
+    pass: &AdoptionPass<'_>,
+    content: &ContentStore,
+    name: RepositoryName,
+) -> Result<MigrationReport> {
+    let (mut report, adopted) = (MigrationReport::default(), pass.adopted(&name).await?);
+    let found =
+        TreeRepository::read(pass.tree, &name, &adopted, &mut MigrationReport::default()).await?;
+    content.compare_layout(&name).await;
+    let manifests = content.manifest_digests(&name).await?;
+    let tags = content.tag_times(&name, &HashMap::new()).await?;
+    let tags: BTreeMap<Tag, Digest> =
+        tags.into_iter().filter_map(|it| Some((it.tag?, it.digest))).collect();
+    let rejected = pass.rejected.lock();
+    for (tag, link) in &found.tags {
+        let was_adopted = adopted.tags.get(tag).is_some_and(|known| known.digest == link.target);
+        let (kind, detail) = match tags.get(tag) {
+            Some(here) if *here == link.target && manifests.contains(here) => {
+                report.equal_tags += 1;
+                continue;
+            }
+            Some(here) if was_adopted && *here != link.target => {
+                (FindingKind::ChangedHere, format!("it stays at {here}, not {}", link.target))
+            }
+            None if was_adopted => (FindingKind::DeletedHere, "it stays deleted".to_owned()),
+            _ if rejected.contains(&fingerprint(&link.target)) => continue,
+            _ => (FindingKind::Different, CHANGED.to_owned()),
+        };
+        report.note(kind, format_args!("{name}:{tag}"), detail);
+    }
+    for digest in found.manifests.keys() {
+        if manifests.contains(digest) {
+            report.equal_manifests += 1;
+        } else if adopted.manifests.contains_key(digest) {
+            report.note(
+                FindingKind::DeletedHere,
+                format_args!("{name}@{digest}"),
+                "it stays deleted",
+            );
+        } else if !rejected.contains(&fingerprint(digest)) {
+            report.note(FindingKind::Different, format_args!("{name}@{digest}"), CHANGED);
+        }
+    }
+    Ok(report)
+}

@@ -1,0 +1,350 @@
+//! Adopts the storage of Distribution (`registry:2`, `registry:3`) in place.
+//!
+//! A *pass* reads the links of the tree and writes rows that refer to its bytes. It changes nothing in
+//! the tree, so Distribution can run meanwhile, and again later. Notes record what was adopted: each
+//! pass handles only what Distribution has changed since, and what clients did here stands.
+//!
+//! | file | has |
+//! |---|---|
+//! | `tree.rs`, `directory.rs` | the port for the tree, and its implementation on a disk |
+//! | `notes.rs` | the state, and what was adopted of each repository |
+//! | `pass.rs` | a pass, which reads with `listing.rs`, `sizes.rs` and `images.rs`, and writes with `writer.rs` and `deletions.rs` |
+//! | `comparison.rs` | the final comparison of `zot migrate` |
+//! | `release.rs` | the end of the hold on untagged images, and the removal of the tree |
+
+mod comparison;
+mod deletions;
+mod directory;
+mod images;
+mod lease;
+mod listing;
+mod notes;
+mod pass;
+mod release;
+mod sizes;
+mod tree;
+mod writer;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use prost::Message;
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
+use uuid::Uuid;
+use zot_graph::{FindingKind, MigrationReport};
+use zot_macros::boxed;
+
+use crate::{
+    Engine, Error, Result,
+    content::AdoptionRow,
+    error::chain,
+    metadata::{
+        CommitOutcome, RowKey, RowRange, Transaction,
+        format::{FormatNeed, SCHEMA_WITH_LEASES, forget_pulls, raise_format},
+    },
+};
+pub use directory::DistributionDirectory;
+pub use notes::AdoptionState;
+use notes::TreeOwnership;
+pub use pass::AdoptionContext;
+use pass::AdoptionPass;
+pub use release::ReleasedContent;
+pub use tree::{DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile};
+use writer::{ADOPTION_MARK, put};
+
+/// How long a later start looks for new images before it serves. A job finishes a longer pass.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(5);
+
+/// How often to check whether the image layouts have the adopted images.
+const PROJECTED_POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// Projection marks read at a time.
+const MARKS_AT_A_TIME: usize = 200;
+
+/// The findings about content that a release would destroy.
+const LOST_BY_RELEASE: [FindingKind; 5] = [
+    FindingKind::Failed,
+    FindingKind::Different,
+    FindingKind::Schema1,
+    FindingKind::Damaged,
+    FindingKind::InvalidName,
+];
+
+/// The adoption of one tree by one store.
+#[derive(Debug)]
+pub struct DistributionAdoption {
+    engine: Engine,
+    tree: Arc<dyn DistributionTree>,
+    /// Held while this process works on the adoption.
+    working: Mutex<()>,
+    /// Whether this process has finished a pass.
+    is_current: AtomicBool,
+}
+
+/// Reports what a pass would adopt. Needs no metadata, and changes nothing.
+#[boxed]
+pub async fn survey_tree(
+    tree: &dyn DistributionTree,
+    cx: AdoptionContext<'_>,
+) -> Result<MigrationReport> {
+    let state = AdoptionState::read(tree).await?.unwrap_or_default();
+    AdoptionPass::new(tree, None, cx, state).await?.run().await
+}
+
+impl DistributionAdoption {
+    /// Prepares the adoption. If one has begun, protects its images in rows that a rebuild has replaced.
+    #[boxed]
+    pub async fn open(engine: Engine, tree: Arc<dyn DistributionTree>) -> Result<Self> {
+        let adoption = Self { engine, tree, working: Mutex::default(), is_current: false.into() };
+        if let Some(state) = AdoptionState::read(&*adoption.tree).await? {
+            adoption.update_row(&state).await?;
+        }
+        Ok(adoption)
+    }
+
+    /// Returns the location of the tree, for people.
+    pub fn place(&self) -> String {
+        self.tree.place()
+    }
+
+    /// Returns whether any pass has ended.
+    #[boxed]
+    pub async fn has_adopted(&self) -> Result<bool> {
+        Ok(AdoptionState::read(&*self.tree).await?.is_some_and(|state| state.ended > 0))
+    }
+
+    /// Adopts the tree before a registry serves it. Returns nothing if no pass was needed, or if it is
+    /// left to [`Self::catch_up`].
+    #[boxed]
+    pub async fn adopt_at_start(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
+        if self.lacks_images().await? {
+            return self
+                .exclusively(Box::pin(async {
+                    // Another process may have done it meanwhile.
+                    if self.lacks_images().await? { self.serving_pass(cx).await } else { Ok(None) }
+                }))
+                .await;
+        }
+        if !self.engine.content.has_local_metadata() {
+            return Ok(None);
+        }
+        // Distribution may have run since the last start. A failure must not stop what works.
+        let Ok(passed) = timeout(CATCH_UP_WITHIN, self.catch_up(cx)).await else { return Ok(None) };
+        Ok(passed.unwrap_or_else(|error| {
+            tracing::warn!(error = %chain(&error), "could not look for new images in Distribution's storage, trying again later");
+            None
+        }))
+    }
+
+    /// Adopts what Distribution has stored since the last pass, unless this process has made one.
+    #[boxed]
+    pub async fn catch_up(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
+        if self.is_current.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        self.exclusively(Box::pin(self.serving_pass(cx))).await
+    }
+
+    /// Makes a pass and compares every tag and digest. Returns nothing if the tree has no repositories.
+    #[boxed]
+    pub async fn migrate(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
+        self.exclusively(Box::pin(self.pass(cx, true))).await
+    }
+
+    /// Waits until the image layouts have the images of the last pass, and notes that.
+    #[boxed]
+    pub async fn note_projection(&self) -> Result<()> {
+        let Some(state) = AdoptionState::read(&*self.tree).await? else { return Ok(()) };
+        let is_pending = state.projected < state.ended && state.ended == state.begun;
+        if !is_pending || self.update_row(&state).await? != state.lineage {
+            return Ok(());
+        }
+        while self.has_marks().await? {
+            sleep(PROJECTED_POLL_EVERY).await;
+        }
+        let noting = async {
+            let Some(current) = AdoptionState::read(&*self.tree).await? else { return Ok(()) };
+            let projected = current.projected.max(state.ended);
+            AdoptionState { projected, ..current }.write(&*self.tree).await
+        };
+        self.exclusively(Box::pin(noting)).await
+    }
+
+    /// Lets garbage collection and retention remove adopted images that have no tag. Returns nothing if
+    /// no adoption has begun.
+    #[boxed]
+    pub async fn release_untagged(
+        &self,
+        cx: AdoptionContext<'_>,
+        is_dry_run: bool,
+    ) -> Result<Option<ReleasedContent>> {
+        let releasing = async {
+            let Some(state) = AdoptionState::read(&*self.tree).await? else { return Ok(None) };
+            if !is_dry_run {
+                let state = AdoptionState { are_untagged_released: true, ..state };
+                state.write(&*self.tree).await?;
+                self.update_row(&state).await?;
+            }
+            let manifests =
+                release::unpin_all(&self.engine.content, &*self.tree, cx, is_dry_run).await?;
+            Ok(Some(ReleasedContent { manifests, ..Default::default() }))
+        };
+        self.exclusively(Box::pin(releasing)).await
+    }
+
+    /// Removes the tree, after a last pass. Without `is_forced`, refuses if that leaves anything out.
+    /// Returns nothing if no adoption has begun.
+    #[boxed]
+    pub async fn release_storage(
+        &self,
+        cx: AdoptionContext<'_>,
+        is_dry_run: bool,
+        is_forced: bool,
+    ) -> Result<Option<ReleasedContent>> {
+        let (content, tree) = (&self.engine.content, &*self.tree);
+        let releasing = async {
+            if AdoptionState::read(tree).await?.is_none() {
+                return Ok(None);
+            }
+            if is_dry_run {
+                return release::remove_tree(content, tree, cx, true).await.map(Some);
+            }
+            let lost =
+                self.pass(cx, true).await?.map_or(0, |report| report.count(&LOST_BY_RELEASE));
+            if lost > 0 && !is_forced {
+                return Err(Error::remote(
+                    format!("release `{}`", tree.place()),
+                    format!(
+                        "the content of {lost} findings is not adopted and would be lost: `zot migrate` lists them, and `--force` deletes them"
+                    ),
+                ));
+            }
+            content.expect_sole_writer().await?;
+            let state = AdoptionState::read(tree).await?.unwrap_or_default();
+            AdoptionState { storage: TreeOwnership::Releasing, ..state.clone() }
+                .write(tree)
+                .await?;
+            let released = release::remove_tree(content, tree, cx, false).await?;
+            // No later pass may take the removal for deletions by clients.
+            AdoptionState { storage: TreeOwnership::Released, is_served: true, ..state }
+                .write(tree)
+                .await?;
+            Ok(Some(released))
+        };
+        self.exclusively(Box::pin(releasing)).await
+    }
+
+    async fn exclusively<T: Send>(&self, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+        let (_one, content) = (self.working.lock().await, &self.engine.content);
+        if content.has_local_metadata() {
+            work.await
+        } else {
+            lease::with_lease(&*content.metadata, work).await
+        }
+    }
+
+    /// Whether the rows may lack images of the tree, so that no request may be served.
+    async fn lacks_images(&self) -> Result<bool> {
+        let Some(state) = AdoptionState::read(&*self.tree).await? else { return Ok(true) };
+        let are_rows_lost = self.update_row(&state).await? != state.lineage;
+        Ok(!state.is_served || (are_rows_lost && state.projected < state.begun))
+    }
+
+    /// Makes a pass for a registry that serves the images from then on.
+    async fn serving_pass(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
+        let report = self.pass(cx, false).await?;
+        if let Some(state) = AdoptionState::read(&*self.tree).await?.filter(|it| !it.is_served) {
+            // Clients have pulled from Distribution since the first pass.
+            forget_pulls(&*self.engine.content.metadata).await?;
+            AdoptionState { is_served: true, ..state }.write(&*self.tree).await?;
+        }
+        self.is_current.store(true, Ordering::Relaxed);
+        Ok(report)
+    }
+
+    #[boxed]
+    async fn pass(
+        &self,
+        cx: AdoptionContext<'_>,
+        compares: bool,
+    ) -> Result<Option<MigrationReport>> {
+        let (content, tree) = (&self.engine.content, &*self.tree);
+        let before = AdoptionState::read(tree).await?.unwrap_or_default();
+        if before.storage == TreeOwnership::Releasing {
+            tracing::warn!(
+                place = tree.place(),
+                "the release of Distribution's storage was interrupted: `zot migrate --release storage` finishes it"
+            );
+            return Ok(None);
+        }
+        if tree.repositories(1).await?.is_empty() {
+            return Ok(None);
+        }
+        // A tree that has repositories after its release is in use again.
+        let mut state =
+            AdoptionState { begun: before.begun + 1, storage: TreeOwnership::Kept, ..before };
+        let mut pass = AdoptionPass::new(tree, Some(&self.engine), cx, state.clone()).await?;
+        let lineage = self.update_row(&state).await?;
+        pass.state.lineage = lineage;
+        state.write(tree).await?;
+        let mut report = pass.run().await?;
+        (state.ended, state.lineage) = (state.begun, lineage);
+        state.write(tree).await?;
+        if report.added_blobs > 0 {
+            content.recount_quotas(Duration::ZERO).await?;
+        }
+        if compares {
+            report.merge(comparison::compare(&pass, content).await?);
+        }
+        Ok(Some(report))
+    }
+
+    /// Writes the row of the adoption if it is absent or outdated. Returns the lineage of the rows.
+    async fn update_row(&self, state: &AdoptionState) -> Result<u64> {
+        let (metadata, key) = (&*self.engine.content.metadata, AdoptionRow::key());
+        loop {
+            let found = metadata.get(&key).await?;
+            let known = found.as_ref().map(|row| row.read::<AdoptionRow>(&key)).transpose()?;
+            let lineage = known.map_or_else(|| Uuid::new_v4().as_u64_pair().1, |row| row.lineage);
+            let row = AdoptionRow { lineage, holds_pinned: !state.are_untagged_released };
+            if known == Some(row) {
+                return Ok(lineage);
+            }
+            // Earlier releases know neither the places of adopted bytes nor pins.
+            let need = FormatNeed::Content(SCHEMA_WITH_LEASES, "content adopted from Distribution");
+            raise_format(metadata, None, need).await?;
+            let change = put(key.clone(), found.as_ref(), row.encode_to_vec());
+            if metadata.commit(Transaction::of(vec![change])).await? == CommitOutcome::Committed {
+                return Ok(lineage);
+            }
+        }
+    }
+
+    /// Whether the projector has yet to handle an adopted image.
+    async fn has_marks(&self) -> Result<bool> {
+        let mut after = None;
+        loop {
+            let range = RowRange::Unprojected(after.take());
+            let mut marks = self.engine.content.metadata.scan(&range, MARKS_AT_A_TIME).await?;
+            if marks.iter().any(|(_, row)| row.value == ADOPTION_MARK) {
+                return Ok(true);
+            }
+            let is_full = marks.len() == MARKS_AT_A_TIME;
+            match marks.pop() {
+                Some((RowKey::Unprojected(name, digest), _)) if is_full => {
+                    after = Some((name, digest))
+                }
+                _ => return Ok(false),
+            }
+        }
+    }
+}

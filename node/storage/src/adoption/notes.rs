@@ -1,0 +1,168 @@
+//! The notes about an adoption. They are stored beside the content and not in rows, so that a
+//! rebuild does not bring back what clients have deleted.
+//!
+//! A note that says "adopted" is only true while the rows or the image layouts have the image. So
+//! each entry names its pass, and each note the *lineage* of the rows: a random number in a row,
+//! which is lost with them. Under other rows, only the entries of projected passes count.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use serde::{Deserialize, Serialize};
+use zot_oci::{Digest, RepositoryName, Tag};
+
+use super::tree::{DistributionTree, NOTES};
+use crate::{Error, Result, metadata::rows::DigestField};
+
+const STATE: &str = "state.json";
+
+/// The progress of an adoption.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct AdoptionState {
+    /// The number of the last pass that began.
+    pub(super) begun: u32,
+    /// The number of the last pass that ended, and the lineage of its rows.
+    pub(super) ended: u32,
+    pub(super) lineage: u64,
+    /// The number of the last pass whose images are all in the image layouts.
+    pub(super) projected: u32,
+    /// Whether a registry has served the images.
+    pub(super) is_served: bool,
+    pub(super) are_untagged_released: bool,
+    pub(super) storage: TreeOwnership,
+}
+
+/// Whether the operator has given up the way back.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum TreeOwnership {
+    /// Nothing of the tree may be removed.
+    #[default]
+    Kept,
+    /// The tree is being removed, so it says nothing about images.
+    Releasing,
+    /// Only the bytes that rows refer to are left.
+    Released,
+}
+
+impl AdoptionState {
+    /// Reads the state; nothing if no adoption has begun.
+    pub async fn read(tree: &dyn DistributionTree) -> Result<Option<Self>> {
+        let Some(bytes) = tree.note(STATE).await? else { return Ok(None) };
+        let state = serde_json::from_slice(&bytes);
+        state.map(Some).map_err(|error| Error::damaged(format!("{NOTES}/{STATE}"), error))
+    }
+
+    /// Whether this registry may delete bytes of the tree.
+    pub fn is_released(&self) -> bool {
+        self.storage != TreeOwnership::Kept
+    }
+
+    pub(super) async fn write(&self, tree: &dyn DistributionTree) -> Result<()> {
+        let bytes = serde_json::to_vec_pretty(self).map_err(Error::metadata("encode"))?;
+        tree.set_notes(vec![(STATE.to_owned(), bytes.into())]).await
+    }
+}
+
+/// The tags and manifests of a repository that passes have handled. Later passes leave them alone,
+/// whatever has become of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct AdoptedContent {
+    pub(super) manifests: BTreeMap<Digest, AdoptedManifest>,
+    pub(super) tags: BTreeMap<Tag, AdoptedTag>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct AdoptedManifest {
+    pub(super) pass: u32,
+    /// Whether it lacked a blob. Each pass looks for that again.
+    pub(super) is_incomplete: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct AdoptedTag {
+    pub(super) pass: u32,
+    pub(super) digest: Digest,
+    /// The time of its link, which need not be read while that is the same; zero if it has to be.
+    pub(super) modified_unix_ms: u64,
+}
+
+/// The stored form of [`AdoptedContent`].
+#[derive(Clone, PartialEq, Message)]
+struct AdoptedContentNote {
+    #[prost(fixed64, tag = "1")]
+    lineage: u64,
+    #[prost(message, repeated, tag = "2")]
+    entries: Vec<AdoptedEntryField>,
+}
+
+/// A tag, or a manifest if `tag` is empty.
+#[derive(Clone, PartialEq, Message)]
+struct AdoptedEntryField {
+    #[prost(message, required, tag = "1")]
+    digest: DigestField,
+    #[prost(uint32, tag = "2")]
+    pass: u32,
+    #[prost(string, tag = "3")]
+    tag: String,
+    #[prost(uint64, tag = "4")]
+    modified_unix_ms: u64,
+    #[prost(bool, tag = "5")]
+    is_incomplete: bool,
+}
+
+impl AdoptedContent {
+    /// Reads the entries that count under rows of this `lineage`.
+    pub(super) async fn read(
+        tree: &dyn DistributionTree,
+        name: &RepositoryName,
+        lineage: u64,
+        projected: u32,
+    ) -> Result<Self> {
+        let (file, mut content) = (note_name(name), Self::default());
+        let Some(bytes) = tree.note(&file).await? else { return Ok(content) };
+        let what = || format!("{NOTES}/{file} (delete it to adopt all of `{name}` again)");
+        let note =
+            AdoptedContentNote::decode(bytes).map_err(|error| Error::damaged(what(), error))?;
+        for entry in note.entries {
+            let AdoptedEntryField { digest, pass, tag, modified_unix_ms, is_incomplete } = entry;
+            let digest = Digest::try_from(&digest)?;
+            if note.lineage != lineage && pass > projected {
+                continue;
+            }
+            if tag.is_empty() {
+                content.manifests.insert(digest, AdoptedManifest { pass, is_incomplete });
+            } else {
+                let tag = tag.parse::<Tag>().map_err(|error| Error::damaged(what(), error))?;
+                content.tags.insert(tag, AdoptedTag { pass, digest, modified_unix_ms });
+            }
+        }
+        Ok(content)
+    }
+
+    /// Returns the name and the content of the note.
+    pub(super) fn to_note(&self, name: &RepositoryName, lineage: u64) -> (String, Bytes) {
+        let manifests = self.manifests.iter().map(|(digest, adopted)| AdoptedEntryField {
+            digest: digest.into(),
+            pass: adopted.pass,
+            is_incomplete: adopted.is_incomplete,
+            ..Default::default()
+        });
+        let tags = self.tags.iter().map(|(tag, adopted)| AdoptedEntryField {
+            digest: (&adopted.digest).into(),
+            pass: adopted.pass,
+            tag: tag.to_string(),
+            modified_unix_ms: adopted.modified_unix_ms,
+            is_incomplete: false,
+        });
+        let note = AdoptedContentNote { lineage, entries: manifests.chain(tags).collect() };
+        (note_name(name), note.encode_to_vec().into())
+    }
+}
+
+/// A hash, because names of repositories nest and are longer than those of files.
+fn note_name(name: &RepositoryName) -> String {
+    Digest::sha256(name.as_str().as_bytes()).hex()
+}

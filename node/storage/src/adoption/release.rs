@@ -1,0 +1,209 @@
+//! Ends the two protections of an adoption: the hold on untagged images, and the tree itself.
+
+use std::collections::{BTreeMap, HashSet};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message;
+use serde::{Deserialize, Serialize};
+use zot_oci::{Digest, RepositoryName};
+
+use super::{
+    notes::AdoptedContent,
+    pass::{AdoptionContext, REPOSITORIES_AT_A_TIME},
+    sizes::list_shard,
+    tree::{
+        DistributionTree, REPOSITORIES, REPOSITORY_PARTS, blob_shards, data_path, digest_of_data,
+        fingerprint,
+    },
+    writer::put,
+};
+use crate::{
+    BlobKey, ContentStore, Result,
+    attempts::ConflictRetries,
+    metadata::{
+        CommitOutcome, RowKey, RowKind, Transaction,
+        rows::{BlobRow, ManifestRow},
+    },
+};
+
+/// Manifests that are released in one transaction, at most.
+const MANIFESTS_AT_A_TIME: usize = 250;
+
+/// Unneeded files that are collected before they are removed. Each batch lists the image layouts.
+const FILES_AT_A_TIME: usize = 100_000;
+
+/// The result of a release, or of its dry run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReleasedContent {
+    /// Manifests that garbage collection may now remove once they have no tag.
+    pub manifests: u64,
+    /// Blobs of the tree that this registry does not need.
+    pub freed_blobs: u64,
+    /// Their size in bytes.
+    pub freed_bytes: u64,
+    /// Blobs of the tree that this registry goes on using.
+    pub kept_blobs: u64,
+    /// Their size in bytes.
+    pub kept_bytes: u64,
+}
+
+/// Unpins the adopted manifests of all repositories. Returns their number.
+pub(super) async fn unpin_all(
+    content: &ContentStore,
+    tree: &dyn DistributionTree,
+    cx: AdoptionContext<'_>,
+    is_dry_run: bool,
+) -> Result<u64> {
+    let (names, mut unpinned) = (content.all_repository_names().await?, 0);
+    // Each manifest has a candidate too.
+    let at_a_time = MANIFESTS_AT_A_TIME.min(content.metadata.changes_max() / 2);
+    for (done, name) in names.iter().enumerate() {
+        (cx.progress)("releasing untagged images", done as u64, names.len() as u64);
+        let adopted = AdoptedContent::read(tree, name, 0, u32::MAX).await?;
+        let digests: Vec<Digest> = adopted.manifests.into_keys().collect();
+        for some in digests.chunks(at_a_time) {
+            unpinned += unpin(content, name, some, is_dry_run).await?;
+        }
+    }
+    content.wake();
+    Ok(unpinned)
+}
+
+async fn unpin(
+    content: &ContentStore,
+    name: &RepositoryName,
+    digests: &[Digest],
+    is_dry_run: bool,
+) -> Result<u64> {
+    let keys: Vec<RowKey> = digests.iter().map(|it| RowKey::Manifest(name.clone(), *it)).collect();
+    let mut attempts = ConflictRetries::default();
+    loop {
+        let rows = content.metadata.get_many(&keys).await?;
+        let (mut changes, mut pinned) = (Vec::new(), Vec::new());
+        for ((digest, key), row) in digests.iter().zip(&keys).zip(rows) {
+            let Some(row) = row else { continue };
+            let manifest: ManifestRow = row.read(key)?;
+            if manifest.is_pinned {
+                let unpinned = ManifestRow { is_pinned: false, ..manifest };
+                changes.push(put(key.clone(), Some(&row), unpinned.encode_to_vec()));
+                changes.extend(content.candidate(name, digest));
+                pinned.push(*digest);
+            }
+        }
+        let Some(first) = pinned.first().filter(|_| !is_dry_run) else {
+            return Ok(pinned.len() as u64);
+        };
+        if content.metadata.commit(Transaction::of(changes)).await? == CommitOutcome::Committed {
+            // The image layout has the pins too, for a rebuild.
+            if let Some(projector) = &content.projector {
+                projector.changes.mark(name, &[*first]).await?;
+            }
+            return Ok(pinned.len() as u64);
+        }
+        attempts.again().await?;
+    }
+}
+
+/// Removes the tree, except the bytes that the store refers to. The links go first, so that
+/// Distribution never finds an image without its layers.
+pub(super) async fn remove_tree(
+    content: &ContentStore,
+    tree: &dyn DistributionTree,
+    cx: AdoptionContext<'_>,
+    is_dry_run: bool,
+) -> Result<ReleasedContent> {
+    if !is_dry_run {
+        (cx.progress)("removing Distribution's repositories", 0, 0);
+        let names = stream::iter(tree.repositories(usize::MAX).await?);
+        let removals = names.map(|name| remove_repository(tree, name));
+        removals.buffer_unordered(REPOSITORIES_AT_A_TIME).try_collect::<()>().await?;
+    }
+    let (needed, shards) = (needed_bytes(content, tree).await?, blob_shards());
+    let (mut released, mut unneeded, all) = (ReleasedContent::default(), Vec::new(), shards.len());
+    for (done, (directory, start)) in shards.into_iter().enumerate() {
+        (cx.progress)("removing Distribution's blobs", done as u64, all as u64);
+        let mut linked = Vec::new();
+        for (digest, size) in list_shard(tree, directory, start).await? {
+            if needed.contains(&fingerprint(&digest)) {
+                released.kept_blobs += 1;
+                released.kept_bytes += size;
+                // On a disk, the store has its own name for the bytes.
+                linked.extend(tree.is_local().then(|| data_path(&digest)));
+            } else {
+                unneeded.push((digest, size));
+            }
+        }
+        if unneeded.len() >= FILES_AT_A_TIME || done + 1 == all {
+            let some = std::mem::take(&mut unneeded);
+            linked.extend(unreferenced(content, tree, some, &mut released).await?);
+        }
+        if !is_dry_run {
+            content.expect_sole_writer().await?;
+            tree.remove_files(linked).await?;
+        }
+    }
+    Ok(released)
+}
+
+async fn remove_repository(tree: &dyn DistributionTree, name: String) -> Result<()> {
+    for part in REPOSITORY_PARTS.into_iter().rev() {
+        tree.remove_directory(&format!("{REPOSITORIES}/{name}/{part}")).await?;
+    }
+    Ok(())
+}
+
+/// Returns the bytes of the tree that rows refer to.
+async fn needed_bytes(
+    content: &ContentStore,
+    tree: &dyn DistributionTree,
+) -> Result<HashSet<u128>> {
+    content.compare_layouts().await?;
+    let (mut needed, mut after) = (HashSet::new(), None);
+    loop {
+        let (rows, next) = content.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
+        for (key, row) in rows {
+            let stored_as = match &key {
+                RowKey::Blob(digest) if tree.is_local() => Some(*digest),
+                _ => digest_of_data(&row.read::<BlobRow>(&key)?.place),
+            };
+            needed.extend(stored_as.as_ref().map(fingerprint));
+        }
+        after = next;
+        if after.is_none() {
+            return Ok(needed);
+        }
+    }
+}
+
+/// Returns the paths of those bytes that no image layout points to either, and counts all.
+async fn unreferenced(
+    content: &ContentStore,
+    tree: &dyn DistributionTree,
+    bytes: Vec<(Digest, u64)>,
+    released: &mut ReleasedContent,
+) -> Result<Vec<String>> {
+    let mut referenced = HashSet::new();
+    if let Some(projector) = content.projector.as_ref().filter(|_| !tree.is_local()) {
+        // In a bucket, this only names the places.
+        let files: Vec<_> =
+            bytes.iter().map(|(it, _)| (data_path(it), BlobKey::shared(it))).collect();
+        let places = tree.keep(files).await?;
+        let sizes: BTreeMap<String, u64> =
+            places.into_iter().zip(bytes.iter().map(|(_, size)| *size)).collect();
+        let places = projector.layouts.referenced_places(&sizes).await?;
+        referenced.extend(places.iter().filter_map(|place| digest_of_data(place)));
+    }
+    let mut paths = Vec::new();
+    for (digest, size) in bytes {
+        if referenced.contains(&digest) {
+            released.kept_blobs += 1;
+            released.kept_bytes += size;
+        } else {
+            released.freed_blobs += 1;
+            released.freed_bytes += size;
+            paths.push(data_path(&digest));
+        }
+    }
+    Ok(paths)
+}
