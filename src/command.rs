@@ -49,6 +49,12 @@ pub(crate) enum ZotCommand {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
     },
+    /// Lower the format of the stores, so that the previous release can open them. Stop the registry
+    /// first.
+    Downgrade {
+        /// The configuration file: JSON, YAML or TOML.
+        config: PathBuf,
+    },
     /// Pair a bucket with its metadata after one of them was moved, copied or restored. Stop the
     /// registry first.
     Pair {

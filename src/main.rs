@@ -4,6 +4,7 @@ mod cluster;
 mod command;
 mod control;
 mod distribution_command;
+mod downgrade;
 mod mirror_config;
 mod pair;
 mod progress;
@@ -66,6 +67,7 @@ fn run_program() -> ExitCode {
         }
         Some(ZotCommand::Cluster { command }) => cluster::run(command),
         Some(ZotCommand::Rebuild { config }) => rebuild::rebuild(&config),
+        Some(ZotCommand::Downgrade { config }) => downgrade::downgrade(&config),
         Some(ZotCommand::Pair { config }) => pair::pair(&config),
         Some(ZotCommand::Backup(arguments)) => control::backup::run(arguments),
         Some(ZotCommand::Restore(arguments)) => control::restore::run(arguments),

@@ -126,7 +126,7 @@ async fn serve_members(
     let removed = move || is_removed().then_some("this node was removed from its cluster".into());
     let served = ServedRegistry {
         lacks: Box::new(move || asked.lacks().or_else(&removed)),
-        ..registry.into()
+        ..zot_gateway::served_cluster(process, registry)?
     };
     let opened = process.unless_signalled(front.open(process, served)).await;
     let ended = match opened.transpose()? {

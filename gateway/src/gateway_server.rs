@@ -38,6 +38,7 @@ use crate::{
     http::{Gateway, GatewayOptions, GatewayServices, Health, RequestLogs, SearchExtension},
     internal_context::{internal, internal_for},
     pull_rules::PullRuleJudge,
+    response_cache::{CachingRegistry, LeaseContext},
     served_registry::ServedRegistry,
     server::{DrainResult, HttpServer, ServerOptions},
     signature_verifier::{ImageSignatureVerifier, trust},
@@ -84,6 +85,28 @@ pub fn cluster(
         });
     }
     Ok(registry)
+}
+
+/// Returns a cluster as a gateway serves it: with hot responses from memory, unless that is turned off.
+pub fn served_cluster(
+    process: &ServerProcess,
+    cluster: ClusterRegistry,
+) -> anyhow::Result<ServedRegistry> {
+    let settings = &process.config.storage.all.metadata_cache;
+    if settings.leases == Some(false) {
+        return Ok(cluster.into());
+    }
+    let claims = sealer(process)?;
+    let context: LeaseContext = Box::new(move |name| {
+        internal_for(claims.as_deref(), || GrantedRights::Repository {
+            name: name.to_string(),
+            acts: GrantedActions { read: true, ..GrantedActions::default() },
+            from: None,
+        })
+    });
+    let caching =
+        CachingRegistry::new(cluster.clone(), settings.bytes_max(), context, process.tasks.clone());
+    Ok(ServedRegistry { registry: Arc::new(caching), ..cluster.into() })
 }
 
 /// The members that gateways remember for those that start later, if the cluster has a Redis.

@@ -12,6 +12,7 @@ mod named_nodes;
 mod program;
 pub mod pull_rules;
 mod ready;
+pub mod response_cache;
 #[cfg(test)]
 mod sandbox;
 mod served_registry;
@@ -20,7 +21,7 @@ mod signature_verifier;
 mod zero_copy_queue;
 
 pub use configuration::{InvalidOption, check, check_logins};
-pub use gateway_server::{GatewayServer, cluster};
+pub use gateway_server::{GatewayServer, cluster, served_cluster};
 pub use named_nodes::{check_nodes, reach_cluster, remembered_nodes};
 pub use program::run_program;
 pub use ready::ready;

@@ -83,7 +83,7 @@ impl ClusterRegistry {
         };
         let begun = Instant::now();
         let moved = loop {
-            let candidates = self.candidates_for(&placement, about, act)?;
+            let candidates = self.candidates_for(cx, &placement, about, act)?;
             match self.ask_by(&placement, cx, candidates, act, &call).await {
                 Err(RegistryError::Moved { view })
                     if view < placement.view().number && begun.elapsed() < NEWS_WITHIN =>
@@ -95,7 +95,7 @@ impl ClusterRegistry {
             }
         };
         let newer = self.directory.reach(moved).await?;
-        let mut candidates = self.candidates_for(&newer, about, act)?;
+        let mut candidates = self.candidates_for(cx, &newer, about, act)?;
         // The move is followed once. If the repository moves again, any member that reaches the
         // stores serves it.
         candidates.iter_mut().for_each(|candidate| candidate.failover = true);
@@ -164,6 +164,12 @@ impl ClusterRegistry {
                         failed = error;
                         break;
                     }
+                    // The next member may have the content in memory.
+                    Some((Err(error), _)) if cx.allows_stale && OutOfReach::caused(&error) => {
+                        failed = error;
+                        break;
+                    }
+                    Some((answer, _)) if cx.allows_stale => return answer,
                     Some((Err(error), backend)) if OutOfReach::caused(&error) => {
                         backend.find();
                         backend.cut_off();
@@ -198,11 +204,16 @@ impl ClusterRegistry {
 
     fn candidates_for(
         &self,
+        cx: &CallContext,
         placement: &RepositoryPlacement,
         about: OwnerKey<'_>,
         act: CallEffect,
     ) -> Result<Vec<MemberCandidate>> {
         match about {
+            // These have served the repository, whether or not they reach the database now.
+            OwnerKey::Repository(repository) if cx.allows_stale => {
+                self.candidates(placement, placement.candidates(repository).take(TRIED_MAX), act)
+            }
             OwnerKey::Repository(repository) => {
                 self.candidates(placement, placement.candidates(repository), act)
             }

@@ -23,6 +23,7 @@ mod changes;
 mod failover_body;
 mod failover_download;
 mod follow;
+mod leases;
 mod lists;
 mod lost;
 mod member_registry;

@@ -9,7 +9,11 @@ use super::{
     error::HttpRefusal,
     health::{self, Health},
     home, metrics,
-    oci::{base, blobs, catalog, manifests, referrers, sites, tags, uploads},
+    oci::{
+        base, blobs, catalog, manifests,
+        outage::{self, PulledContent},
+        referrers, sites, tags, uploads,
+    },
     pages,
     request::body::RequestBody,
     response::cors,
@@ -70,11 +74,8 @@ async fn answer(
             referrers::list(call, repository, subject).await?
         }
 
-        (Route::Manifest { repository, reference }, &Method::GET) => {
-            manifests::get(call, repository, reference).await?
-        }
-        (Route::Manifest { repository, reference }, &Method::HEAD) => {
-            manifests::head(call, repository, reference).await?
+        (Route::Manifest { repository, reference }, &Method::GET | &Method::HEAD) => {
+            outage::pull(call, repository, PulledContent::Manifest(reference)).await?
         }
         (Route::Manifest { repository, reference }, &Method::PUT) => {
             manifests::put(call, repository, reference, body).await?
@@ -86,11 +87,8 @@ async fn answer(
             manifests::accept(call, repository, digest).await?
         }
 
-        (Route::Blob { repository, digest }, &Method::GET) => {
-            blobs::get(call, repository, digest).await?
-        }
-        (Route::Blob { repository, digest }, &Method::HEAD) => {
-            blobs::head(call, repository, digest).await?
+        (Route::Blob { repository, digest }, &Method::GET | &Method::HEAD) => {
+            outage::pull(call, repository, PulledContent::Blob(digest)).await?
         }
         (Route::Blob { repository, digest }, &Method::DELETE) => {
             blobs::delete(call, repository, digest).await?

@@ -13,6 +13,7 @@ mod health;
 mod home;
 mod metrics;
 mod oci;
+mod outages;
 mod pages;
 mod request;
 mod request_logger;
@@ -92,6 +93,7 @@ pub struct Gateway {
     opened: OnceLock<GatewayServices>,
     early: EarlyRequests,
     fail_delay: FailDelay,
+    outages: outages::DatabaseOutages,
     options: ArcSwap<GatewayOptions>,
     health: Health,
     records: Arc<RequestRecords>,
@@ -108,6 +110,7 @@ impl Gateway {
             opened: OnceLock::new(),
             early: EarlyRequests::within(options.early_requests_wait),
             fail_delay: FailDelay::new(),
+            outages: outages::DatabaseOutages::default(),
             options: ArcSwap::from_pointee(options),
             health,
             records: Arc::new(RequestRecords { logs, meter }),
@@ -289,6 +292,7 @@ impl Gateway {
             finder: opened.finder.as_ref(),
             signatures: opened.signatures.as_ref(),
             pull_rules: &opened.pull_rules,
+            outages: &self.outages,
             overlook: &opened.overlook,
             options: &options,
             permit: &permit,

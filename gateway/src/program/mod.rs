@@ -53,8 +53,8 @@ async fn serve(process: &ServerProcess) -> anyhow::Result<DrainResult> {
         "find `cluster` in the configuration: a gateway needs its `nodes` and `hashKey`",
     )?;
     let front = GatewayServer::listen(process).await?;
-    let registry = crate::cluster(process, cluster, None)?;
-    let opened = process.unless_signalled(front.open(process, registry.into())).await;
+    let served = crate::served_cluster(process, crate::cluster(process, cluster, None)?)?;
+    let opened = process.unless_signalled(front.open(process, served)).await;
     if opened.transpose()?.is_some() {
         process.signal().await;
     }

@@ -17,7 +17,7 @@ mod store_proof;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::join_all};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 use zot_cluster::{HashKey, MemberStorage, NodeId, UsedStores};
@@ -33,11 +33,12 @@ use zot_runtime::{
     schedule::{ProcessRoles, StandaloneRoles},
     telemetry::chain,
 };
+use zot_storage::metadata::MetadataCache;
 
 use self::{address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, state_disk::StateDisk};
 use crate::{
     StorageNode, authorized_registry::AuthorizedRegistry, metrics, owned_registry::OwnedRegistry,
-    traced_registry::TracedRegistry,
+    plane_revoker::PlaneRevoker, traced_registry::TracedRegistry,
 };
 
 pub use self::{
@@ -54,6 +55,8 @@ pub struct ClusteredNode {
     consensus: Consensus,
     registry: Arc<dyn Registry>,
     storage: MemberStorage,
+    /// The caches of its stores, which hold its read leases.
+    caches: Vec<Arc<MetadataCache>>,
     /// Why the cluster refuses this node's storage, if it does.
     misplaced: watch::Receiver<Option<String>>,
     serving: JoinHandle<Result<ServeOutcome, ServeError>>,
@@ -96,6 +99,8 @@ impl ClusteredNode {
             tls.clone().map_or_else(NodeDialer::plain, NodeDialer::secured).proving(claims.clone());
         let noted =
             noted_members::find(cluster, &starting.place().advertised, &dialer, &claims).await;
+        let revoker = PlaneRevoker::new(dialer.clone(), claims.clone());
+        let caches = connect_caches(node, &starting.place().advertised, revoker);
         let transport = Arc::new(GrpcConsensusTransport::new(PeerTransport::new(dialer)));
         let stores = node.used_stores(&process.config);
         let disk = StateDisk::new(state_directory(&process.config, cluster), node.blob_cache());
@@ -153,7 +158,7 @@ impl ClusteredNode {
             let _over = over;
             serving.await
         });
-        Ok(Self { consensus, registry, storage, misplaced, serving, served, stop })
+        Ok(Self { consensus, registry, storage, caches, misplaced, serving, served, stop })
     }
 
     /// The identity of this node in the cluster.
@@ -215,7 +220,12 @@ impl ClusteredNode {
     /// silent. Requests are served as before.
     #[boxed]
     pub async fn step_aside(&self, process: &ServerProcess) {
-        self.consensus.step_aside(process.ending.left_for(ShutdownStep::StepAside)).await;
+        let within = process.ending.left_for(ShutdownStep::StepAside);
+        let mut releases = Vec::new();
+        for cache in &self.caches {
+            releases.push(cache.release_all(within));
+        }
+        tokio::join!(self.consensus.step_aside(within), join_all(releases));
     }
 
     /// Stops accepting calls, and lets those in progress finish. Returns how serving ended. The
@@ -231,6 +241,21 @@ impl ClusteredNode {
         self.consensus.close(process.ending.left_for(ShutdownStep::Agreement)).await;
         served.context("serve the cluster")?.map_err(Into::into)
     }
+}
+
+/// Lets the stores of a node revoke the read leases of others, and have their own revoked at `address`.
+fn connect_caches(
+    node: &StorageNode,
+    address: &str,
+    revoker: PlaneRevoker,
+) -> Vec<Arc<MetadataCache>> {
+    let caches = node.stores().iter().filter_map(|store| store.engine.metadata_cache());
+    let (caches, revoker) = (caches.cloned().collect::<Vec<_>>(), Arc::new(revoker));
+    for cache in &caches {
+        cache.advertise(address);
+        cache.revoke_with(revoker.clone());
+    }
+    caches
 }
 
 /// Proves that this node has the leader's stores. Also has the leader check the storage of a node

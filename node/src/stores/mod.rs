@@ -6,6 +6,7 @@ mod check;
 mod distribution;
 mod drivers;
 mod identity;
+mod leases;
 mod local;
 mod locked_directory;
 mod metadata;
@@ -143,6 +144,17 @@ pub(crate) async fn rebuild(
 /// the metadata is empty.
 pub(crate) async fn pair(config: &Config, store: &StoreConfig) -> Result<bool, OpenStoreError> {
     remote::pair(config, store)
+        .boxed()
+        .await
+        .map_err(|source| OpenStoreError::new(store.place(), source))
+}
+
+/// Gives a store in a database the oldest format that its content allows, and returns that.
+pub(crate) async fn downgrade(
+    config: &Config,
+    store: &StoreConfig,
+) -> Result<Option<u32>, OpenStoreError> {
+    remote::downgrade(config, store)
         .boxed()
         .await
         .map_err(|source| OpenStoreError::new(store.place(), source))

@@ -14,6 +14,7 @@ use zot_storage::{
     blobs::{BlobStore, CachedBlobs},
     drivers::ImageBucket,
     has_rows,
+    metadata::{MetadataStore, lower_format},
     sessions::UploadSessionStore,
     show_all,
 };
@@ -24,6 +25,7 @@ use super::{
     distribution::open_adoption,
     drivers::{database_driver, open_bucket},
     identity::{self, BucketMetadata},
+    leases,
     locked_directory::{LockedDirectory, needs_disk},
     metadata,
     opened::{OpenedStore, adopted},
@@ -60,8 +62,11 @@ pub(super) async fn open(
     let BucketMetadata { metadata, identity, holder, writer_guard } =
         identity::open(config, store, disk.as_ref(), &bucket, user).boxed().await?;
     let layouts = writer_guard.iter().fold(bucket.image_layouts(), |all, it| it.guard_layouts(all));
+    let cache = store
+        .database()
+        .map(|_| leases::start_cache(config, user, Arc::clone(&metadata), format_check.clone()));
     let shared = SharedStores {
-        metadata,
+        metadata: cache.clone().map_or(metadata, |cache| cache as Arc<dyn MetadataStore>),
         blobs,
         sessions: sessions.clone(),
         layouts,
@@ -71,7 +76,7 @@ pub(super) async fn open(
     };
     let (engine, found) =
         writers::leave_on_error(writer_guard.as_deref(), shared.open(progress).await).await?;
-    let engine = engine.with_writer_guard(writer_guard.clone());
+    let engine = engine.with_writer_guard(writer_guard.clone()).with_metadata_cache(cache);
     let place = store.place();
     adopted(&place, found);
     // A member of a cluster that does not know the uploads of the others cannot tell their bytes
@@ -178,6 +183,18 @@ async fn replace_identity(
     metadata.close().await?;
     release(holder).await;
     paired
+}
+
+/// Lowers the format of a store while no process uses it. Returns the format, if it has metadata.
+pub(super) async fn downgrade(
+    config: &Config,
+    store: &StoreConfig,
+) -> Result<Option<u32>, BoxError> {
+    let Some(database) = database_driver(store) else { return Ok(None) };
+    let Some(metadata) = database.open_existing().await? else { return Ok(None) };
+    let bucket = open_bucket(store).await?;
+    let lowering = async { Ok(lower_format(&*metadata).await?) };
+    writers::exclusively(config, store, &bucket, lowering.boxed()).await
 }
 
 async fn release(holder: Option<Arc<BucketLease>>) {

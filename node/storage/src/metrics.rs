@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use zot_metrics::{Gauges, Histogram, Histograms, SECONDS};
+use zot_metrics::{Counters, Gauges, Histogram, Histograms, SECONDS};
 
 /// Uploads in the memory of this process.
 pub(crate) static OPEN_UPLOADS: Gauges<0> =
@@ -13,6 +13,13 @@ pub(crate) static SECOND_WRITER: Gauges<1> = Gauges::new(
     "zot_store_second_writer",
     "1 while another registry uses only the bucket or only the database of a store, so that deletion is paused; by store.",
     ["store"],
+);
+
+/// Writes that had to end read leases first.
+pub(crate) static LEASE_REVOCATIONS: Counters<1> = Counters::new(
+    "zot_lease_revocations_total",
+    "Writes that ended the read leases on a repository, by result: all holders confirmed, or the write waited until a lease had expired.",
+    ["result"],
 );
 
 static LOCKS: Histograms<2> = Histograms::new(

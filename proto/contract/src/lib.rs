@@ -17,7 +17,8 @@
 //! - **Moved, not absent.** In a cluster, a node that does not have the repository returns
 //!   [`RegistryError::Moved`] to callers with an older view. Callers that send no view, such as
 //!   clients, never get this error.
-//! - **Linearizable.** Every call that starts after a change has returned sees the change.
+//! - **Linearizable.** Every call that starts after a change has returned sees the change,
+//!   unless it [allows stale responses](CallContext::allows_stale).
 //! - **Once.** All attempts at one [`OperationAttempt`] together move tags or delete something at
 //!   most once, and never after one of them has returned. Content may be stored again under its
 //!   digest.
@@ -30,6 +31,7 @@ mod changes;
 mod context;
 mod error;
 mod images;
+mod leases;
 mod manifests;
 #[cfg(any(test, feature = "testing"))]
 mod memory;
@@ -56,6 +58,9 @@ pub use images::{
     DESCRIBED_BYTES_MAX, DESCRIBED_INDEXES_MAX, DESCRIBED_MAX, DESCRIBED_REFERRERS_MAX,
     DESCRIPTIONS_BYTES_MAX, DescribedImage, PAST_TAGS_MAX, PastTag, TaggedImage,
     described_referrer,
+};
+pub use leases::{
+    CACHED_PULLS_MAX, CachedPulls, LeaseGrant, LeaseRenewal, LeaseRevocation, LeaseStep,
 };
 pub use manifests::{
     ManifestCollisionPolicy, ManifestInfo, ManifestOrigin, ManifestPush, OriginalPush,

@@ -40,6 +40,7 @@ impl From<&CallContext> for v1::Context {
             operation,
             client,
             origin,
+            allows_stale: cx.allows_stale,
         }
     }
 }
@@ -63,7 +64,7 @@ impl TryFrom<v1::Context> for CallContext {
             .traced(trace)
             .asked_by(client)
             .wanted_from(wire.origin.as_deref());
-        Ok(Self { routed, claim, operation, ..cx })
+        Ok(Self { routed, claim, operation, allows_stale: wire.allows_stale, ..cx })
     }
 }
 

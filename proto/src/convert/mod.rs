@@ -8,6 +8,7 @@ mod changes;
 mod context;
 mod error;
 mod images;
+mod leases;
 mod manifests;
 mod reason;
 mod uploads;

@@ -86,6 +86,7 @@ fn context() -> v1::Context {
             host: "registry.example:5000".to_owned(),
         }),
         origin: Some("registry.example".to_owned()),
+        allows_stale: true,
     }
 }
 

@@ -4,7 +4,7 @@ use crate::{Counters, Gauges};
 
 static READS: Counters<2> = Counters::new(
     "zot_cache_reads_total",
-    "Cache lookups by result (hit, miss), for the pull-through cache (images) and the blob cache (disk).",
+    "Cache lookups by result (hit, miss), for the pull-through cache (images), the blob cache (disk), and the metadata cache of nodes (metadata) and gateways (responses).",
     ["cache", "result"],
 );
 
@@ -14,6 +14,10 @@ static BYTES: Gauges<1> =
 /// A cache.
 #[derive(Clone, Copy, Debug)]
 pub enum MeasuredCache {
+    /// Rows in the memory of a node.
+    Metadata,
+    /// Manifests and blob sizes in the memory of a gateway.
+    Responses,
     /// The pull-through cache.
     Images,
     /// Content of a remote store that is on the local disk too.
@@ -33,6 +37,8 @@ impl MeasuredCache {
 
     fn name(self) -> &'static str {
         match self {
+            Self::Metadata => "metadata",
+            Self::Responses => "responses",
             Self::Images => "images",
             Self::Disk => "disk",
         }

@@ -1,9 +1,11 @@
 //! The client for administration.
 
 use bytes::Bytes;
-use zot_contract::{Administration, CallContext, Result};
+use zot_contract::{
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, Result,
+};
 use zot_oci::{Digest, RepositoryName};
-use zot_proto::v1;
+use zot_proto::v1::{self, admin_service_client::AdminServiceClient};
 
 use super::RemoteRegistry;
 use crate::legacy_paths::{AdminClient, with_fallback};
@@ -39,5 +41,32 @@ impl Administration for RemoteRegistry {
             client.accept_image(self.request(message.clone())).await
         };
         self.answer(with_fallback(&self.calls, call)).await.map(|v1::AcceptImageResponse {}| ())
+    }
+
+    async fn renew_lease(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        renewal: LeaseRenewal,
+    ) -> Result<Option<LeaseGrant>> {
+        let message = v1::RenewLeaseRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            renewal: Some(renewal.into()),
+        };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        Ok(self.answer(client.renew_lease(self.request(message))).await?.grant.map(Into::into))
+    }
+
+    async fn revoke_lease(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        LeaseRevocation { holder, rows }: LeaseRevocation,
+    ) -> Result<bool> {
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let message = v1::RevokeLeaseRequest { context, repository, holder, rows };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        Ok(self.answer(client.revoke_lease(self.request(message))).await?.is_revoked)
     }
 }

@@ -1,6 +1,7 @@
 //! The server for administration.
 
 use tonic::{Request, Response};
+use zot_contract::LeaseRevocation;
 use zot_proto::{
     convert::{parse, required},
     v1::{self, admin_service_server::AdminService},
@@ -30,5 +31,31 @@ impl AdminService for GrpcRegistry {
         let accepted = self.registry.accept_image(&cx, &repository, &digest).await;
         accepted.map_err(|error| refusal(&error))?;
         Ok(Response::new(v1::AcceptImageResponse {}))
+    }
+
+    async fn renew_lease(
+        &self,
+        request: Request<v1::RenewLeaseRequest>,
+    ) -> Answer<v1::RenewLeaseResponse> {
+        let asked = request.into_inner();
+        let repository = parse("repository", &asked.repository)?;
+        let (cx, renewal) =
+            (required("context", asked.context)?, required("renewal", asked.renewal)?);
+        let renewed = self.registry.renew_lease(&cx, &repository, renewal).await;
+        let grant = renewed.map_err(|error| refusal(&error))?.map(Into::into);
+        Ok(Response::new(v1::RenewLeaseResponse { grant }))
+    }
+
+    async fn revoke_lease(
+        &self,
+        request: Request<v1::RevokeLeaseRequest>,
+    ) -> Answer<v1::RevokeLeaseResponse> {
+        let asked = request.into_inner();
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let revocation = LeaseRevocation { holder: asked.holder, rows: asked.rows };
+        let revoked = self.registry.revoke_lease(&cx, &repository, revocation).await;
+        let is_revoked = revoked.map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::RevokeLeaseResponse { is_revoked }))
     }
 }

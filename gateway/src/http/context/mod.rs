@@ -13,7 +13,10 @@ use axum::http::{HeaderMap, Method, request::Parts};
 use zot_auth::AuthService;
 use zot_contract::{CallContext, Registry};
 
-use super::{access::client_rights::ClientRights, error::HttpRefusal, uri::query::QueryParameters};
+use super::{
+    access::client_rights::ClientRights, error::HttpRefusal, outages::DatabaseOutages,
+    uri::query::QueryParameters,
+};
 use crate::{
     Overlook, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
     zero_copy_queue::ZeroCopyQueue,
@@ -37,6 +40,8 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) signatures: Option<&'a ImageSignatureVerifier>,
     /// Decides which images can be pulled where rules say that.
     pub(crate) pull_rules: &'a PullRuleJudge,
+    /// The repositories whose database is unreachable.
+    pub(crate) outages: &'a DatabaseOutages,
     /// Describes the processes that store images.
     pub(crate) overlook: &'a Overlook,
     /// The gateway's options.

@@ -4,6 +4,7 @@ pub(super) mod base;
 pub(super) mod blobs;
 pub(super) mod catalog;
 pub(super) mod manifests;
+pub(super) mod outage;
 mod paging;
 mod parts;
 pub(super) mod pulls;

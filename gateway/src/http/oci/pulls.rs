@@ -28,9 +28,11 @@ pub(super) async fn get_manifest(
     let Some(rules) = call.permit.access.policy().pull_rules(repository.as_str()) else {
         return Ok(call.registry.get_manifest(call.cx, repository, reference).await?);
     };
+    // A policy is never decided by stale signatures.
+    let current = CallContext { allows_stale: false, ..call.cx.clone() };
     let repository = RuledRepository {
         registry: &**call.registry,
-        cx: call.cx,
+        cx: &current,
         name: repository,
         rules,
         signatures: call.signatures,

@@ -1,7 +1,9 @@
 //! Administration calls. A store is not a replication site and has no upstream.
 
 use bytes::Bytes;
-use zot_contract::{Administration, CallContext, RegistryError, Result};
+use zot_contract::{
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
+};
 use zot_oci::{Digest, RepositoryName};
 
 use super::Engine;
@@ -24,5 +26,23 @@ impl Administration for Engine {
         _: &Digest,
     ) -> Result<()> {
         Err(RegistryError::NameUnknown { repository: repository.clone() })
+    }
+
+    async fn renew_lease(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        renewal: LeaseRenewal,
+    ) -> Result<Option<LeaseGrant>> {
+        Ok(self.renew_gateway_lease(cx, repository, renewal).await)
+    }
+
+    async fn revoke_lease(
+        &self,
+        _: &CallContext,
+        repository: &RepositoryName,
+        revocation: LeaseRevocation,
+    ) -> Result<bool> {
+        Ok(self.revoke_own_lease(repository, revocation).await)
     }
 }

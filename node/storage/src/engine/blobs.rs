@@ -28,20 +28,30 @@ use crate::{
 impl Blobs for Engine {
     async fn stat_blob(
         &self,
-        _cx: &CallContext,
+        cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<BlobInfo> {
+        if let Some(cached) = self.cached(cx, repository) {
+            return cached.stat_blob(cx, repository, digest).await;
+        }
         self.content.in_rows_or_layout(repository, || self.look_up_blob(repository, digest)).await
     }
 
     async fn read_blob(
         &self,
-        _cx: &CallContext,
+        cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
         range: Option<ByteRange>,
     ) -> Result<BlobBody> {
+        if let Some(cached) = self.cached(cx, repository) {
+            match cached.read_blob(cx, repository, digest, range).await {
+                // Lost bytes may have been stored again, at a place that the cached link does not name.
+                Err(RegistryError::Internal(_)) => {}
+                read => return read,
+            }
+        }
         self.content
             .in_rows_or_layout(repository, || self.open_blob(repository, digest, range))
             .await
@@ -53,6 +63,12 @@ impl Blobs for Engine {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<FetchedBlob> {
+        if let Some(cached) = self.cached(cx, repository) {
+            match cached.fetch_blob(cx, repository, digest).await {
+                Err(RegistryError::Internal(_)) => {}
+                fetched => return fetched,
+            }
+        }
         if let Some(valid_for) = self.links_valid_for
             && let Some(link) = self.link(repository, digest).await?
         {

@@ -2,6 +2,7 @@
 
 mod admin;
 mod blobs;
+mod cached;
 mod catalog;
 mod findings;
 mod images;
@@ -23,7 +24,7 @@ use crate::{
     ContentStore, Result, WallClock,
     blobs::{BlobStore, MemoryBlobs},
     error::chain,
-    metadata::{ChangeWatchers, MemoryMetadata, MetadataStore},
+    metadata::{ChangeWatchers, MemoryMetadata, MetadataCache, MetadataStore},
     projection::Projector,
     quota::{QuotaCounters, RepositoryLimit},
     replication::OwnSite,
@@ -57,6 +58,8 @@ pub struct Engine {
     uploads: Arc<OpenUploads>,
     /// How long a client may use a link to a blob; without it, clients get no links.
     links_valid_for: Option<Duration>,
+    /// Serves the reads of clients, if the rows are in a database.
+    metadata_cache: Option<Arc<MetadataCache>>,
     /// Pulls that are not in rows yet.
     pub(crate) pulls: Arc<PullCounts>,
     /// The most repositories that may exist; any number without it.
@@ -80,6 +83,7 @@ impl Engine {
             sessions,
             uploads: Arc::default(),
             links_valid_for: None,
+            metadata_cache: None,
             pulls: Arc::default(),
             repository_limit: None,
             mandatory_annotations: Arc::default(),

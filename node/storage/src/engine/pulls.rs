@@ -169,14 +169,15 @@ impl PullCounts {
 }
 
 impl Engine {
-    /// Counts a pull of a manifest without a subject, for its digest and for the tag that the
+    /// Counts pulls of a manifest without a subject, for its digest and for the tag that the
     /// client used. Signatures under cosign's tags are no images.
-    pub(super) fn count_pull(
+    pub(super) fn count_pulls(
         &self,
         subject: &CallSubject,
         repository: &RepositoryName,
         reference: &ManifestReference,
         StoredManifest { info, bytes }: &StoredManifest,
+        count: u64,
     ) {
         let (tag, digest) = (
             if let ManifestReference::Tag(tag) = reference { Some(tag) } else { None },
@@ -200,7 +201,7 @@ impl Engine {
             CallSubject::User(name) => Some(Arc::clone(name)),
         };
         let last_unix_ms = self.content.wall.unix_ms();
-        let pull = PullStatistics { count: 1, last_unix_ms, last_by, ..PullStatistics::default() };
+        let pull = PullStatistics { count, last_unix_ms, last_by, ..PullStatistics::default() };
         self.pulls.count(first, pulled.map(|reference| (repository.clone(), reference)), &pull);
     }
 

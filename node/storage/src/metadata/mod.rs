@@ -3,6 +3,7 @@
 //! The port knows nothing of images. The engine above it defines what rows mean and which rows
 //! change together.
 
+mod cache;
 pub(crate) mod format;
 mod key;
 mod memory;
@@ -18,6 +19,8 @@ use std::fmt::Debug;
 use bytes::Bytes;
 
 use crate::Result;
+pub(crate) use cache::CachedReads;
+pub use cache::{LEASE_ROWS, LeaseRevoker, MetadataCache, MetadataCacheOptions};
 pub use format::{FormatCheck, lower_format};
 pub(crate) use key::KeyReader;
 pub use key::{RowKey, RowKind, RowRange};

@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use zot_contract::{
-    BlobBody, BlobInfo, CallContext, FetchedBlob, ListPage, ManifestInfo, ManifestPush,
-    PageRequest, PushedManifest, Registry, RegistryCall, RegistryError, RegistryGate, Result,
-    StoredManifest,
+    BlobBody, BlobInfo, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep, ListPage,
+    ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall, RegistryError,
+    RegistryGate, Result, StoredManifest,
 };
 use zot_graph::ManifestNeeds;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
@@ -187,6 +187,19 @@ impl RegistryGate for ReplicatedRegistry {
     ) -> Result<PushedManifest> {
         self.complete(repository, &push).await;
         self.registry.put_manifest(cx, repository, push).await
+    }
+
+    /// A gateway must not reuse responses that depend on another site.
+    async fn renew_lease(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        renewal: LeaseRenewal,
+    ) -> Result<Option<LeaseGrant>> {
+        if self.replicator.asks_sites(repository) && renewal.step != LeaseStep::Release {
+            return Ok(None);
+        }
+        self.registry.renew_lease(cx, repository, renewal).await
     }
 
     async fn answer_site(

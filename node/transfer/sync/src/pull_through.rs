@@ -5,9 +5,9 @@ use std::{fmt, path::Path, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use zot_config::extensions::SyncConfig as Section;
 use zot_contract::{
-    BlobBody, BlobInfo, CallContext, FetchedBlob, ListPage, ManifestInfo, ManifestPush,
-    PageRequest, PushedManifest, Registry, RegistryCall, RegistryError, RegistryGate,
-    RegistryMethod, Result, StoredManifest,
+    BlobBody, BlobInfo, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep, ListPage,
+    ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall, RegistryError,
+    RegistryGate, RegistryMethod, Result, StoredManifest,
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
@@ -395,6 +395,20 @@ impl RegistryGate for PullThrough {
         let warning = is_upstream
             .then(|| format!("{repository} also comes from an upstream: {tags} stays as pushed here, until the tag is deleted here"));
         Ok(PushedManifest { warning: warning.or(pushed.warning), ..pushed })
+    }
+
+    /// A gateway must not reuse responses that depend on an upstream.
+    async fn renew_lease(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        renewal: LeaseRenewal,
+    ) -> Result<Option<LeaseGrant>> {
+        let has_upstream = !self.copies_of(repository).is_empty();
+        if has_upstream && renewal.step != LeaseStep::Release {
+            return Ok(None);
+        }
+        self.registry.renew_lease(cx, repository, renewal).await
     }
 
     async fn accept_image(

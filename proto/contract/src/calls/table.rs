@@ -14,10 +14,10 @@ use super::{
     properties::{CallEffect, CallPermission, CallScope},
 };
 use crate::{
-    BlobBody, BlobInfo, CallContext, DescribedImage, FetchedBlob, FoundUser, ListPage,
-    ManifestCollisionPolicy, ManifestInfo, ManifestPush, PageRequest, PastTag, PushedManifest,
-    Result, StoredManifest, TaggedImage, UploadChunk, UploadId, UploadStatus, UserName, UserRecord,
-    UserRevision,
+    BlobBody, BlobInfo, CallContext, DescribedImage, FetchedBlob, FoundUser, LeaseGrant,
+    LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo, ManifestPush,
+    PageRequest, PastTag, PushedManifest, Result, StoredManifest, TaggedImage, UploadChunk,
+    UploadId, UploadStatus, UserName, UserRecord, UserRevision,
 };
 #[cfg(doc)]
 use crate::{
@@ -348,7 +348,8 @@ declare_calls! {
         ) -> Result<()>;
     }
 
-    /// Manages replication and the pull-through cache. OCI clients do not make these calls.
+    /// Manages replication, the pull-through cache and read leases. OCI clients do not make these
+    /// calls.
     ///
     /// The gates of these features implement the calls. A store only reports that the feature is
     /// off.
@@ -363,6 +364,27 @@ declare_calls! {
             repository: &RepositoryName,
             message: Bytes,
         ) -> Result<Option<Bytes>>;
+
+        /// Begins, extends or ends a gateway's lease on a repository. While it is valid, the gateway
+        /// may reuse the successful responses about manifests and blob sizes that it requested
+        /// under it. Returns nothing if the gateway has no lease: it must release one that it had.
+        #[call(RenewLease, scope = Repository(repository), effect = Change, needs = Read)]
+        async fn renew_lease(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            renewal: LeaseRenewal,
+        ) -> Result<Option<LeaseGrant>>;
+
+        /// Ends this node's lease on a repository, and waits until those of its gateways have ended.
+        /// Returns `false` if the holder is another process.
+        #[call(RevokeLease, scope = Repository(repository), effect = Change, needs = Read)]
+        async fn revoke_lease(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            revocation: LeaseRevocation,
+        ) -> Result<bool>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
         /// the repository.

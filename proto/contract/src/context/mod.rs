@@ -22,6 +22,9 @@ pub struct CallContext {
     /// The gateway's signed claim, which lists the permissions of the call; absent if no other
     /// process needs it.
     pub claim: Option<SealedClaim>,
+    /// Whether a node that cannot reach its database may respond with what it read last. It does not
+    /// wait for the database then.
+    pub allows_stale: bool,
     /// The change that the call attempts; absent if only one node is ever asked for it.
     pub operation: Option<OperationAttempt>,
     /// The client's request, for events about the change; absent if no event is sent.
@@ -46,6 +49,7 @@ impl CallContext {
             trace: None,
             routed: None,
             claim: None,
+            allows_stale: false,
             operation: None,
             client: None,
             origin: None,

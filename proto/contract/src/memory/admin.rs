@@ -4,7 +4,9 @@ use bytes::Bytes;
 use zot_oci::{Digest, RepositoryName};
 
 use super::MemoryRegistry;
-use crate::{Administration, CallContext, RegistryError, Result};
+use crate::{
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
+};
 
 #[async_trait::async_trait]
 impl Administration for MemoryRegistry {
@@ -24,5 +26,23 @@ impl Administration for MemoryRegistry {
         _: &Digest,
     ) -> Result<()> {
         Err(RegistryError::NameUnknown { repository: repository.clone() })
+    }
+
+    async fn renew_lease(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: LeaseRenewal,
+    ) -> Result<Option<LeaseGrant>> {
+        Ok(None)
+    }
+
+    async fn revoke_lease(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: LeaseRevocation,
+    ) -> Result<bool> {
+        Ok(false)
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod driver;
 pub(crate) mod driver_section;
 pub(crate) mod dynamodb;
 pub(crate) mod gcs;
+mod metadata_cache;
 pub(crate) mod places;
 mod postgresql;
 pub(crate) mod quota;
@@ -28,6 +29,7 @@ pub use cache::CacheDriver;
 pub use driver::StorageDriver;
 pub use dynamodb::DynamoDb;
 pub use gcs::GcsConfig;
+pub use metadata_cache::MetadataCacheConfig;
 pub use quota::QuotaConfig;
 pub use retention::{KeepTags, KeepUntagged, RetentionConfig, RetentionPolicyConfig};
 pub use s3::{PART_BYTES, S3Config};
@@ -63,6 +65,8 @@ section! {
         /// Skips zot's walk over the store at startup. It has no effect, because this registry
         /// never walks.
         "fastRestart" => fast_restart: bool = false;
+        /// Cache of metadata in memory, for stores with a database.
+        "metadataCache" => metadata_cache: MetadataCacheConfig = MetadataCacheConfig::default();
         /// Time without progress after which an upload is removed.
         "uploadExpiry" => upload_expiry: Duration = Duration::from_secs(24 * 60 * 60);
         /// Cache of remote blobs on the local disk; none if absent.

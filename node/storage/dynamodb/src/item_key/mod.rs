@@ -8,7 +8,7 @@
 use std::fmt;
 
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::metadata::{RowKey, RowKind, RowRange};
+use zot_storage::metadata::{LEASE_ROWS, RowKey, RowKind, RowRange};
 
 /// The number of partitions for changes that image layouts do not show yet. Every push of a
 /// manifest writes such a row, and the projector removes it.
@@ -139,6 +139,10 @@ impl DynamoItemKey {
             }
             RowKey::Pulls(name, reference) => {
                 (DynamoTable::Repositories, pulls(name), reference.to_string())
+            }
+            // Pushes name the lease row of their repository, so these do not share a partition.
+            RowKey::Progress(lease) if lease.starts_with(LEASE_ROWS) => {
+                (DynamoTable::Repositories, joined(&"progress", lease), lease.clone())
             }
             RowKey::Progress(job) => (DynamoTable::Version, "progress".to_owned(), job.clone()),
             RowKey::Damaged(digest) => (DynamoTable::Blobs, damaged(), digest.to_string()),

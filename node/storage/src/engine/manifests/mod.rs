@@ -45,6 +45,9 @@ impl Manifests for Engine {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<ManifestInfo> {
+        if let Some(cached) = self.cached(cx, repository) {
+            return cached.stat_manifest(cx, repository, reference).await;
+        }
         let (digest, row) = self.find_manifest(repository, reference).await?;
         if row.damaged {
             // So that the client pushes it again.
@@ -63,11 +66,14 @@ impl Manifests for Engine {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<StoredManifest> {
+        if let Some(cached) = self.cached(cx, repository) {
+            return cached.get_manifest(cx, repository, reference).await;
+        }
         let (digest, row) = self.find_manifest(repository, reference).await?;
         let bytes = self.content.manifest_bytes(repository, &digest, &row).await?;
         let stored = StoredManifest { info: row.info(digest)?, bytes };
         if !cx.is_internal && row.subject.is_none() {
-            self.count_pull(&cx.subject, repository, reference, &stored);
+            self.count_pulls(&cx.subject, repository, reference, &stored, 1);
         } else if cx.is_use && row.subject.is_none() {
             self.note_use(repository, &digest);
         }
