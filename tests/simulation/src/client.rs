@@ -16,7 +16,7 @@ use zot_contract::{
     RegistryError,
     suite::content::{self, CONFIG, LAYER, ManifestBuilder, describe},
 };
-use zot_gateway::cluster_registry::ClusterRegistry;
+use zot_gateway::response_cache::CachingRegistry;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
 use crate::{
@@ -77,6 +77,18 @@ impl Client {
         }
     }
 
+    /// Resolves the tags of one repository until the end, so fast that it is served from memory.
+    pub(crate) async fn roll_out(self, gateway: usize) {
+        let repository = content::repository(REPOSITORIES[0]);
+        while !self.ends.load(Ordering::Relaxed) {
+            let tag = TAGS[self.random.place(TAGS.len())];
+            if self.resolve(gateway, &repository, tag).await.is_err() {
+                self.pause().await;
+            }
+            sleep(self.random.milliseconds(1..30)).await;
+        }
+    }
+
     async fn push_one(&self, number: u64) {
         let unique = format!("{}-{number}", self.name);
         let known = self.history.images();
@@ -103,7 +115,7 @@ impl Client {
     async fn push_again(&self, image: &Image, tag: &str) {
         let (repository, from, layer) = (self.repository(), image.repository.clone(), image.layer);
         let (of, is_found) = (repository.clone(), self.random.once_in(2));
-        let ask = async move |registry: ClusterRegistry, cx: CallContext| match is_found {
+        let ask = async move |registry: CachingRegistry, cx: CallContext| match is_found {
             true => registry.stat_blob(&cx, &of, &layer).await.map(|_| true),
             false => registry.mount_blob(&cx, &of, &layer, Some(&from)).await,
         };
@@ -123,7 +135,7 @@ impl Client {
         let digest = manifest.digest;
         self.history.know(digest, image.layer);
         self.history.register(|register| register.begin(tag, digest, self.history.step()));
-        let put = async move |registry: ClusterRegistry, cx: CallContext| {
+        let put = async move |registry: CachingRegistry, cx: CallContext| {
             registry.put_manifest(&cx, &repository, manifest).await
         };
         match self.gateways.ask(self.next_gateway(), &image.repository, put).await {
@@ -165,6 +177,20 @@ impl Client {
         repository: &RepositoryName,
         tag: &str,
     ) -> Result<(), Failure> {
+        let value = self.resolve(gateway, repository, tag).await?;
+        match value.and_then(|digest| Some((digest, self.history.layer(&digest)?))) {
+            Some(image) => self.read_layer(gateway, repository, image).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Reads a tag, and notes the value in its register.
+    async fn resolve(
+        &self,
+        gateway: usize,
+        repository: &RepositoryName,
+        tag: &str,
+    ) -> Result<Option<Digest>, Failure> {
         let began = self.history.step();
         let reference = ManifestReference::Tag(tag.parse::<Tag>().unwrap());
         let value = self.manifest(gateway, repository, reference).await?;
@@ -177,10 +203,7 @@ impl Client {
         if !self.history.register(|register| register.read(&name, value, at)) {
             self.history.violate(format_args!("tag {name} points to what nobody had pushed"));
         }
-        match value.and_then(|digest| Some((digest, self.history.layer(&digest)?))) {
-            Some(image) => self.read_layer(gateway, repository, image).await,
-            None => Ok(()),
-        }
+        Ok(value)
     }
 
     /// Returns the digest of a manifest, or `None` if there is none.
@@ -191,7 +214,7 @@ impl Client {
         reference: ManifestReference,
     ) -> Result<Option<Digest>, Failure> {
         let of = repository.clone();
-        let get = async move |registry: ClusterRegistry, cx: CallContext| {
+        let get = async move |registry: CachingRegistry, cx: CallContext| {
             registry.get_manifest(&cx, &of, &reference).await
         };
         match self.gateways.ask(gateway, repository, get).await {
@@ -239,7 +262,7 @@ impl Client {
         layer: Digest,
     ) -> Result<bool, Failure> {
         let of = repository.clone();
-        let read = async move |registry: ClusterRegistry, cx: CallContext| {
+        let read = async move |registry: CachingRegistry, cx: CallContext| {
             let body = registry.read_blob(&cx, &of, &layer, None).await?;
             body.in_memory().try_collect::<Vec<Bytes>>().await
         };
@@ -273,7 +296,7 @@ impl Client {
         let start = tag_of(repository, "");
         let acknowledged = self.history.register(|register| register.acknowledged());
         let of = repository.clone();
-        let list = async move |registry: ClusterRegistry, cx: CallContext| {
+        let list = async move |registry: CachingRegistry, cx: CallContext| {
             registry.list_tags(&cx, &of, &PageRequest::first(10_000)).await
         };
         let tags: Vec<String> = match self.gateways.ask(gateway, repository, list).await {

@@ -10,13 +10,16 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use zot_cluster::{Claim, ClaimKey, GrantedActions, GrantedRights, HashKey};
 use zot_contract::{CallContext, RegistryError, SealedClaim, suite::content};
-use zot_gateway::cluster_registry::{ClusterOptions, ClusterRegistry};
+use zot_gateway::{
+    cluster_registry::{ClusterOptions, ClusterRegistry},
+    response_cache::{CachingRegistry, LeaseContext},
+};
 use zot_oci::RepositoryName;
 use zot_rpc::NodeDialer;
 use zot_runtime::tasks::BackgroundTasks;
 use zot_storage::WallClock;
 
-use crate::{network::End, node::HASH_KEY};
+use crate::{caches::lease_context, network::End, node::HASH_KEY};
 use zot_services::SeededRandom;
 
 /// How long a client waits for an answer.
@@ -26,7 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(15);
 #[derive(Clone)]
 struct Gateway {
     handle: Handle,
-    registry: ClusterRegistry,
+    cluster: ClusterRegistry,
+    registry: CachingRegistry,
     wall: WallClock,
 }
 
@@ -86,8 +90,12 @@ impl Gateways {
             memory: None,
             correction: |_| String::new(),
         };
-        let registry = ClusterRegistry::start(options, &BackgroundTasks::new());
-        self.running.lock()[gateway] = Some(Gateway { handle: handle.clone(), registry, wall });
+        let (tasks, key, clock) = (BackgroundTasks::new(), ClaimKey::new(&HASH_KEY), wall.clone());
+        let cluster = ClusterRegistry::start(options, &tasks);
+        let context: LeaseContext = Box::new(move |name| lease_context(&key, &clock, name));
+        let registry = CachingRegistry::new(cluster.clone(), 1 << 20, context, tasks);
+        self.running.lock()[gateway] =
+            Some(Gateway { handle: handle.clone(), cluster, registry, wall });
     }
 
     /// Stops a gateway.
@@ -96,7 +104,7 @@ impl Gateways {
     }
 
     pub(crate) fn registry(&self, gateway: usize) -> Option<ClusterRegistry> {
-        self.running.lock()[gateway].as_ref().map(|gateway| gateway.registry.clone())
+        self.running.lock()[gateway].as_ref().map(|gateway| gateway.cluster.clone())
     }
 
     /// Makes a client's call in the process of a gateway.
@@ -104,7 +112,7 @@ impl Gateways {
         &self,
         gateway: usize,
         repository: &RepositoryName,
-        call: impl FnOnce(ClusterRegistry, CallContext) -> F,
+        call: impl FnOnce(CachingRegistry, CallContext) -> F,
     ) -> Result<T, Failure>
     where
         T: Send + 'static,

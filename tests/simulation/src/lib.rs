@@ -12,6 +12,7 @@
 //! seed repeats only the faults, the identities of nodes and the plans of clients.
 #![cfg(test)]
 
+mod caches;
 mod client;
 mod gateway;
 mod history;
@@ -104,4 +105,20 @@ fn bytes_that_are_spoken_of_although_they_were_condemned_are_noticed() {
 #[test]
 fn a_second_writer_without_the_guard_is_noticed() {
     assert!(is_noticed(Broken::WriterGuard));
+}
+
+/// Returns whether one of a few seeds finds a tag that is no register.
+fn finds_stale_read(broken: Broken) -> bool {
+    let is_stale = |violation: &String| violation.contains("is no register");
+    (1..=8).any(|seed| process::run(seed, broken).violations.iter().any(is_stale))
+}
+
+#[test]
+fn stale_reads_are_found_if_writers_revoke_no_leases() {
+    assert!(finds_stale_read(Broken::Revocation));
+}
+
+#[test]
+fn stale_reads_are_found_if_nodes_revoke_no_leases_of_gateways() {
+    assert!(finds_stale_read(Broken::GatewayRevocation));
 }

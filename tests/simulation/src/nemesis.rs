@@ -30,6 +30,7 @@ enum Remedy {
     StartAgain(usize),
     GoOn(usize),
     StartGateway(usize),
+    ContinueGateway(usize),
     Reach(usize),
     Heal,
 }
@@ -62,7 +63,7 @@ impl Nemesis {
     fn harm(&mut self, simulation: &mut Simulation) {
         let node = self.random.place(simulation.nodes.len());
         let is_well = simulation.nodes[node].host.is_some() && !simulation.nodes[node].stopped;
-        match self.random.within(0..12) {
+        match self.random.within(0..13) {
             0 | 1 if is_well => self.crash(node, simulation),
             2 if is_well => {
                 simulation.history.note(format_args!("{HARM}n{node} stops"));
@@ -102,6 +103,12 @@ impl Nemesis {
                 simulation.stores.empty_sessions();
             }
             10 | 11 if simulation.is_formed() => self.change_members(node, is_well, simulation),
+            12 => {
+                let gateway = self.random.place(GATEWAYS);
+                simulation.history.note(format_args!("{HARM}g{gateway} stops"));
+                simulation.fronts[gateway].stopped = true;
+                self.later(simulation.now, 300..4000, Remedy::ContinueGateway(gateway));
+            }
             _ => {}
         }
     }
@@ -184,6 +191,7 @@ fn apply(remedy: Remedy, simulation: &mut Simulation) {
         Remedy::StartNode(_) | Remedy::StartAgain(_) => {}
         Remedy::GoOn(node) => simulation.nodes[node].stopped = false,
         Remedy::StartGateway(gateway) => simulation.start_gateway(gateway),
+        Remedy::ContinueGateway(gateway) => simulation.fronts[gateway].stopped = false,
         Remedy::Reach(node) => simulation.nodes[node].way.set_cut(false),
         Remedy::Heal => simulation.network.heal(),
     }

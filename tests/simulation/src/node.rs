@@ -15,12 +15,13 @@ use zot_consensus::{ClusterParticipation, Consensus, ConsensusOptions, JobLease}
 use zot_contract::BoxError;
 use zot_node::{AuthorizedRegistry, ConsensusPlane, OwnedRegistry};
 use zot_oci::RepositoryName;
-use zot_rpc::{PlaneServices, serve_connections, updates};
+use zot_rpc::{NodeDialer, PlaneServices, serve_connections, updates};
 use zot_storage::{GarbageCollector, RetentionRules, UntaggedRules, WallClock};
 
 use crate::{
+    caches::{ForgetfulNode, Revoker},
     network::End,
-    stores::{KEPT_FOR, Stores, Way},
+    stores::{Broken, KEPT_FOR, Stores, Way},
 };
 
 /// The key that decides which node owns a repository.
@@ -85,6 +86,11 @@ pub(crate) async fn run(
 ) -> Result<(), BoxError> {
     let Means { end, way, stores, wall } = means;
     let engine = stores.guarded(stores.engine(&way, wall.clone()), &way).await?;
+    let key = ClaimKey::new(&HASH_KEY);
+    let cache = engine.metadata_cache().unwrap();
+    let (dialer, nodes) = (NodeDialer::over(Arc::new(end.clone())), Mutex::default());
+    cache.advertise(&end.address);
+    cache.revoke_with(Arc::new(Revoker { dialer, key: key.clone(), wall: wall.clone(), nodes }));
     let consensus = Consensus::open(options, Arc::new(end.clone())).await?;
     inside.lock().consensus = Some(consensus.clone());
     let nobody = ClusterView {
@@ -95,8 +101,11 @@ pub(crate) async fn run(
     };
     let placement =
         watch::Sender::new(Arc::new(RepositoryPlacement::new(nobody, HashKey::new(HASH_KEY))));
-    let owned = OwnedRegistry::new(Arc::new(engine.clone()), consensus.id(), placement.subscribe());
-    let key = ClaimKey::new(&HASH_KEY);
+    let registry = match stores.broken {
+        Broken::GatewayRevocation => ForgetfulNode::around(engine.clone()),
+        _ => Arc::new(engine.clone()),
+    };
+    let owned = OwnedRegistry::new(registry, consensus.id(), placement.subscribe());
     let vouched = AuthorizedRegistry::new(Arc::new(owned), key.clone()).with_wall_clock(wall);
     let owners = placement.subscribe();
     tokio::spawn(place(consensus.clone(), placement));

@@ -64,6 +64,8 @@ pub(crate) struct Machine {
 /// A process that is a gateway.
 pub(crate) struct Front {
     pub(crate) host: Option<Host>,
+    /// Whether it is stopped, as by SIGSTOP.
+    pub(crate) stopped: bool,
     pub(crate) wall: Wall,
     speed: f64,
     runs: u64,
@@ -139,7 +141,13 @@ impl Simulation {
             network: Network::new(random.fork()),
             nodes: (0..=NODES).map(machine).collect(),
             fronts: (0..GATEWAYS)
-                .map(|_| Front { host: None, wall: Wall::new(&random), speed: speed(), runs: 0 })
+                .map(|_| Front {
+                    host: None,
+                    stopped: false,
+                    wall: Wall::new(&random),
+                    speed: speed(),
+                    runs: 0,
+                })
                 .collect(),
             stores: Stores::new(broken, history.collects()),
             gateways: Gateways::new(GATEWAYS, random.fork()),
@@ -161,7 +169,11 @@ impl Simulation {
             (0..READERS).map(|number| self.client(format!("r{number}"), ends)).collect();
         let handle = self.clients.handle();
         let pushing = pushers.into_iter().map(|client| handle.spawn(client.push()));
-        pushing.chain(readers.into_iter().map(|client| handle.spawn(client.read()))).collect()
+        let reading = readers.into_iter().map(|client| handle.spawn(client.read()));
+        let rolling_out = (0..GATEWAYS).map(|gateway| {
+            handle.spawn(self.client(format!("o{gateway}"), ends).roll_out(gateway))
+        });
+        pushing.chain(reading).chain(rolling_out).collect()
     }
 
     fn start_staging(&self) {
@@ -296,6 +308,7 @@ impl Simulation {
     pub(crate) fn crash_gateway(&mut self, gateway: usize) {
         self.gateways.end(gateway);
         self.fronts[gateway].host = None;
+        self.fronts[gateway].stopped = false;
     }
 
     /// Lets time pass.
@@ -338,6 +351,10 @@ impl Simulation {
         self.leases.check(&held, &self.history);
         for (number, front) in self.fronts.iter_mut().enumerate() {
             let Some(host) = &mut front.host else { continue };
+            if front.stopped {
+                host.miss();
+                continue;
+            }
             host.run(self.now, || ());
             if let Some(view) = self.gateways.registry(number).and_then(|registry| registry.view())
             {

@@ -19,8 +19,8 @@ use zot_storage::{
     BlobAddress, BlobKey, Engine, Error, Result, WallClock,
     blobs::{BlobStore, MemoryBlobs, Opened, Pieces, StagedBytes, StagingProperties},
     metadata::{
-        CommitOutcome, MemoryMetadata, MetadataStore, Row, RowChange, RowCondition, RowCursor,
-        RowKey, RowKind, RowRange, RowWrite, Transaction,
+        CommitOutcome, MemoryMetadata, MetadataCache, MetadataCacheOptions, MetadataStore, Row,
+        RowChange, RowCondition, RowCursor, RowKey, RowKind, RowRange, RowWrite, Transaction,
     },
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
     writers::{HeartbeatBucket, HeartbeatStores, MemoryHeartbeats, WriterConflict, WriterGuard},
@@ -49,11 +49,22 @@ pub(crate) enum Broken {
     Condemnations,
     /// Processes delete bytes without looking for a second writer.
     WriterGuard,
+    /// Writers revoke no read leases.
+    Revocation,
+    /// Nodes do not revoke the read leases of gateways.
+    GatewayRevocation,
 }
 
 impl Broken {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Nothing, Self::Rows, Self::Sessions, Self::Condemnations, Self::WriterGuard];
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Nothing,
+        Self::Rows,
+        Self::Sessions,
+        Self::Condemnations,
+        Self::WriterGuard,
+        Self::Revocation,
+        Self::GatewayRevocation,
+    ];
 }
 
 /// The stores.
@@ -67,7 +78,7 @@ pub(crate) struct Stores {
     /// the memory of one node alone, which is said to go on nevertheless.
     pub(crate) unsaved: Arc<AtomicU64>,
     collects: bool,
-    broken: Broken,
+    pub(crate) broken: Broken,
 }
 
 /// How long unneeded content is kept. The clocks of nodes differ by far more, so that it is often
@@ -115,8 +126,19 @@ impl Stores {
 
     /// An engine that reaches them by a way, in a process whose clock shows some time of day.
     pub(crate) fn engine(&self, way: &Way, wall: WallClock) -> Engine {
-        let far = |way: &Way| Far { stores: self.clone(), way: way.clone() };
-        let engine = Engine::new(Arc::new(far(way)), Arc::new(far(way)), Arc::new(far(way)), true)
+        let far = Arc::new(Far { stores: self.clone(), way: way.clone() });
+        let options = MetadataCacheOptions {
+            holds_leases: true,
+            bytes_max: 1 << 20,
+            stale_for: Duration::ZERO,
+            stale_tags: false,
+            format_check: None,
+        };
+        let cache = MetadataCache::start(far.clone(), options);
+        let rows: Arc<dyn MetadataStore> =
+            if self.broken == Broken::Revocation { far.clone() } else { cache.clone() };
+        let engine = Engine::new(rows, far.clone(), far, true)
+            .with_metadata_cache(Some(cache))
             .with_wall_clock(wall);
         if self.collects { engine.with_collection(KEPT_FOR) } else { engine }
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use zot_contract::{Blobs as _, CallContext, RegistryError, UploadChunk, UploadId, Uploads as _};
-use zot_gateway::cluster_registry::ClusterRegistry;
+use zot_gateway::response_cache::CachingRegistry;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
 use crate::{
@@ -45,7 +45,7 @@ impl Client {
     pub(crate) async fn upload(&self, repository: &RepositoryName, bytes: &Bytes) -> bool {
         let unsaved = self.unsaved.load(Ordering::Relaxed);
         let of = repository.clone();
-        let open = async move |registry: ClusterRegistry, cx: CallContext| {
+        let open = async move |registry: CachingRegistry, cx: CallContext| {
             registry.open_upload(&cx, &of, DigestAlgorithm::Sha256).await
         };
         let Ok(id) = self.gateways.ask(self.next_gateway(), repository, open).await else {
@@ -105,7 +105,7 @@ impl Upload<'_> {
         let to = (from + self.bytes.len().div_ceil(CHUNKS)).min(self.bytes.len());
         self.sent = self.sent.max(to);
         let chunk = UploadChunk::of(self.bytes.slice(from..to)).at(from as u64);
-        let append = async move |registry: ClusterRegistry, cx: CallContext| {
+        let append = async move |registry: CachingRegistry, cx: CallContext| {
             registry.append_upload(&cx, &of, id, chunk).await
         };
         let status =
@@ -124,7 +124,7 @@ impl Upload<'_> {
         let (id, of, digest) = (self.id, self.repository.clone(), Digest::sha256(self.bytes));
         let chunk = UploadChunk::empty().at(self.acknowledged as u64);
         self.finishing = true;
-        let finish = async move |registry: ClusterRegistry, cx: CallContext| {
+        let finish = async move |registry: CachingRegistry, cx: CallContext| {
             registry.finish_upload(&cx, &of, id, chunk, &digest).await
         };
         self.client.gateways.ask(self.client.next_gateway(), self.repository, finish).await?;
@@ -134,7 +134,7 @@ impl Upload<'_> {
     /// Asks for the offset.
     async fn ask(&mut self) -> Step {
         let (id, of) = (self.id, self.repository.clone());
-        let status = async move |registry: ClusterRegistry, cx: CallContext| {
+        let status = async move |registry: CachingRegistry, cx: CallContext| {
             registry.upload_status(&cx, &of, id).await
         };
         match self.client.gateways.ask(self.client.next_gateway(), self.repository, status).await {
@@ -169,7 +169,7 @@ impl Upload<'_> {
             ));
         }
         let (of, digest) = (self.repository.clone(), Digest::sha256(self.bytes));
-        let stat = async move |registry: ClusterRegistry, cx: CallContext| {
+        let stat = async move |registry: CachingRegistry, cx: CallContext| {
             registry.stat_blob(&cx, &of, &digest).await
         };
         match self.client.gateways.ask(self.client.next_gateway(), self.repository, stat).await {

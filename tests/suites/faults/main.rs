@@ -8,6 +8,7 @@ mod cache_disk_full;
 mod cluster;
 mod damage;
 mod database_disk_full;
+mod database_outage;
 mod disk;
 mod disk_fails;
 mod disk_full;

@@ -2,6 +2,7 @@
 //! acknowledged change is lost, and the cluster continues to work.
 
 mod campaign;
+mod leases;
 mod nemesis;
 mod partition;
 mod probes;

@@ -1,0 +1,93 @@
+//! Pulls while the metadata database is down.
+
+use futures::future::join_all;
+use serde_json::json;
+use zot_services::Postgres;
+use zot_tests::{
+    Client, Cluster, Image, Reply, Sandbox,
+    cluster::{Builder, Endpoints, Services},
+    content::bytes,
+    digest_of,
+    sandbox::OUTAGE,
+    skip::skip,
+    wait,
+};
+
+async fn database(test: &str) -> Option<(Postgres, Endpoints)> {
+    let available = Services::available().and_then(|()| Postgres::available());
+    available.inspect_err(|reason| skip(&format!("database_outage::{test}"), reason)).ok()?;
+    let (server, shared) = (Postgres::start().await, Services::shared().await.endpoints());
+    let endpoints = Endpoints { postgresql: Some(server.url("postgres")), ..shared };
+    Some((server, endpoints))
+}
+
+/// Returns the responses for a manifest and its blobs, after checking their content.
+async fn pull(client: &Client, repository: &str, reference: &str, image: &Image) -> Vec<Reply> {
+    let manifest = client.get_manifest(repository, reference).await.expect(200);
+    assert!(manifest.body == image.manifest.bytes);
+    let head = client.head(&format!("/v2/{repository}/manifests/{reference}")).await.expect(200);
+    let mut replies = vec![manifest, head];
+    for blob in image.blobs() {
+        let reply = client.get_blob(repository, &digest_of(blob)).await.expect(200);
+        assert!(reply.body == blob);
+        replies.push(reply);
+    }
+    replies
+}
+
+fn is_stale(reply: &Reply) -> bool {
+    reply.header("warning").starts_with("299 - \"the registry's database is unreachable")
+}
+
+async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_stale_tags: bool) {
+    let [pulled, unpulled, deleted] =
+        [1, 2, 3].map(|seed| Image::with_layers(seed, vec![bytes(seed, 100_000)]));
+    for (tag, image) in [("pulled", &pulled), ("unpulled", &unpulled), ("deleted", &deleted)] {
+        client.patient().push_image("app", tag, image).await;
+    }
+    assert!(!pull(client, "app", "pulled", &pulled).await.iter().any(is_stale));
+    pull(client, "app", "deleted", &deleted).await;
+    client.delete(&format!("/v2/app/manifests/{}", deleted.digest())).await.expect(202);
+
+    server.kill();
+    let replies = pull(client, "app", &pulled.digest(), &pulled).await;
+    assert!(replies.iter().all(|it| is_stale(it) && it.header("cache-control") == "no-store"));
+    let mut refused = vec![unpulled.digest(), deleted.digest(), "deleted".into(), "unknown".into()];
+    if has_stale_tags {
+        assert!(pull(client, "app", "pulled", &pulled).await.iter().all(is_stale));
+    } else {
+        refused.push("pulled".to_owned());
+    }
+    let refusals = refused.iter().map(|it| async move { client.get_manifest("app", it).await });
+    for reply in join_all(refusals).await {
+        reply.expect_error(503, "UNAVAILABLE");
+    }
+
+    server.restart().await;
+    wait::until("responses are current again", async || {
+        let reply = client.get_manifest("app", &pulled.digest()).await;
+        reply.status == 200 && !is_stale(&reply)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_serves_recent_content_by_digest() {
+    let test = "a_cluster_serves_recent_content_by_digest";
+    let Some((mut server, endpoints)) = database(test).await else { return };
+    let builder = Cluster::builder().sized(1, 3).shared(&endpoints);
+    let cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).start().await;
+    cluster.all_nodes_up().await;
+    recent_content_is_served(&cluster.gateways()[0].client(), &mut server, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_process_serves_recent_tags_if_they_may_be_stale() {
+    let test = "one_process_serves_recent_tags_if_they_may_be_stale";
+    let Some((mut server, endpoints)) = database(test).await else { return };
+    let builder = Sandbox::builder().shared(&endpoints);
+    let mut registry =
+        builder.set("/storage/metadataCache", json!({"staleTags": true})).start().await;
+    OUTAGE.iter().for_each(|error| registry.tolerate_errors(error));
+    recent_content_is_served(&registry.client(), &mut server, true).await;
+}
