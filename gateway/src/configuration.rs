@@ -57,6 +57,7 @@ impl GatewayOptions {
             page_entries_max: http.limits.page_entries_max,
             body_progress: limit(http.read_timeout),
             trusted_proxies: http.trusted_proxies.clone(),
+            external_url: http.external_url.clone(),
             metrics: config.extensions.metrics.clone().filter(|metrics| metrics.enable),
             management: management(http),
             pages: PageSettings::configured(config),

@@ -63,6 +63,9 @@ struct Options {
     /// Seconds of load per case and round
     #[arg(long)]
     seconds: Option<f64>,
+    /// Size of the model in the scenario `model`, in MiB
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 24))]
+    model_mib: Option<u64>,
     /// Runs one of the two servers only
     #[arg(long)]
     only: Option<ComparedSide>,
@@ -106,6 +109,7 @@ impl Options {
         plan.rounds = self.rounds.unwrap_or(plan.rounds);
         let seconds = self.seconds.map(|seconds| Duration::from_secs_f64(seconds.max(0.01)));
         plan.window = seconds.unwrap_or(plan.window);
+        plan.model_bytes = self.model_mib.map_or(plan.model_bytes, |mib| mib << 20);
         (name, plan)
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct Plan {
     /// The size of each of the 16 concurrent transfers, and of the single huge push.
     pub(crate) transfer_bytes: u64,
     pub(crate) huge_bytes: Option<u64>,
+    /// The size of the model.
+    pub(crate) model_bytes: u64,
     /// The numbers of tags with which pushes are measured for each database, and how long it gets
     /// more and more.
     pub(crate) database_tags: Vec<u64>,
@@ -75,6 +77,7 @@ impl Plan {
             scheduled_images: 200,
             transfer_bytes: 256 * MIB,
             huge_bytes: None,
+            model_bytes: 2 * GIB,
             database_tags: vec![1_000, 3_000, 10_000, 30_000, 100_000, 300_000, 1_000_000],
             database_time: Duration::from_secs(60),
             fsync_operations: 64,
@@ -121,6 +124,7 @@ impl Plan {
             scheduled_images: 20,
             transfer_bytes: 8 * MIB,
             huge_bytes: None,
+            model_bytes: 20 * MIB,
             database_tags: vec![100],
             database_time: Duration::from_secs(60),
             fsync_operations: 4,

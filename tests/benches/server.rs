@@ -298,6 +298,12 @@ impl Server {
         ResourceUsage::of(self.processes.iter().map(Process::pid))
     }
 
+    /// Returns the peak memory of each of its processes in bytes, those with storage first.
+    pub(crate) fn peaks(&self) -> anyhow::Result<Vec<u64>> {
+        let peak = |process: &Process| Ok(ResourceUsage::of([process.pid()].into_iter())?.peak);
+        self.processes.iter().map(peak).collect()
+    }
+
     /// Returns how often it has made each call to its database, if it has one.
     pub(crate) fn database_calls(&self) -> anyhow::Result<Option<DatabaseCalls>> {
         let Some(Value::String(name)) = self.side.settings.pointer("/storage/cacheDriver/name")

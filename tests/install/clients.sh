@@ -14,6 +14,7 @@ REGCTL=github.com/regclient/regclient/cmd/regctl@v0.11.7
 ZLI=zotregistry.dev/zot/v2@v2.1.23
 ZLI_GO=go1.27.3
 HELM=4.2.0
+OLLAMA=0.24.0
 KUBERNETES_VALIDATE=1.37.0
 
 has() { command -v "$1" >/dev/null; }
@@ -94,9 +95,15 @@ install_helm() {
   [ -d "$cache/python" ] || python3 -m pip install --quiet --target "$cache/python" "kubernetes-validate==$KUBERNETES_VALIDATE"
 }
 
+# The build without GPU libraries.
+install_ollama() {
+  [ -x "$cache/bin/ollama" ] || ! has micromamba && return
+  micromamba create -y -q -p "$cache/ollama" -c conda-forge "ollama=$OLLAMA=cpu*" && ln -sf ../ollama/bin/ollama "$cache/bin/ollama"
+}
+
 install_packages >"$cache/log/apt" 2>"$cache/log/errors"
 build_with_go >"$cache/log/go" 2>&1 &
-install_helm >"$cache/log/helm" 2>&1 &
+{ install_helm >"$cache/log/helm" 2>&1; install_ollama >"$cache/log/ollama" 2>&1; } &
 unpack_newer >"$cache/log/newer" 2>>"$cache/log/errors"
 wait
 export PATH="$cache/bin:$PATH"
@@ -104,4 +111,5 @@ for program in skopeo umoci buildah podman curl dockerd docker docker-compose ct
 for program in oras crane docker-compose-v2 cosign cosign-3 notation; do has $program || left_out $program newer; done
 for program in regctl zli; do has $program || left_out $program go; done
 has helm && [ -d "$cache/python" ] || left_out "helm or kubernetes-validate" helm
+has ollama || left_out ollama ollama
 exit 0

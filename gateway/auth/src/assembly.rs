@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use zot_config::{
     Config, ConfigProblem, KeyPath,
+    extensions::PrivateUpstreams,
     http::{HttpConfig, auth::LoginWay},
 };
 use zot_macros::boxed;
@@ -11,7 +12,7 @@ use zot_runtime::{file_watch::RELOAD_POLL, tasks::BackgroundTasks};
 
 use crate::{
     accounts::{GroupRecorder, HtpasswdAccounts, UserRecordStore},
-    api_keys::{ApiKeyFilter, ApiKeys},
+    api_keys::{ApiKeyFilter, ApiKeys, PublicKeyLogins},
     auth_dependencies::AuthDependencies,
     auth_open_error::AuthOpenError,
     auth_service::AuthService,
@@ -25,7 +26,7 @@ use crate::{
     authz::AccessPolicy,
     browser::{self, BrowserAuthentication},
     challenge::LoginChallenges,
-    identity::PasswordSource,
+    identity::{PasswordSource, TokenSource},
     own_key::own_key,
 };
 
@@ -112,9 +113,12 @@ impl AuthService {
                 .map_err(|problems| AuthOpenError::Rules { problems })?,
             None => AccessPolicy::without_rules(http.has_logins()),
         };
+        let private = config.extensions.sync.as_ref().map(PrivateUpstreams::new).transpose()?;
+        let policy = policy.with_private_upstreams(private.unwrap_or_default());
         let has_passwords = !passwords.sources.is_empty();
         let realm = TokenRealm::of(http, has_passwords || policy.admits_anonymous());
-        let for_docker = if has_passwords && policy.admits_anonymous() {
+        let takes_passwords = has_passwords || !policy.private_upstreams().is_empty();
+        let for_docker = if takes_passwords && policy.admits_anonymous() {
             TokenRealm::for_docker(http)
         } else {
             None
@@ -123,9 +127,14 @@ impl AuthService {
         let bearer = BearerTokens::open(http, own, &surroundings.tasks).await?;
         let browser =
             BrowserAuthentication::open(config, surroundings, &accounts, passwords.users_of_file)?;
+        let public_keys = passwords.api_keys.clone().filter(|_| !http.external_url.is_empty());
+        let public_keys = public_keys.map(|keys| {
+            PublicKeyLogins::new(keys, password_tokens(config, surroundings), &http.external_url)
+        });
+        let key_tokens = public_keys.clone().map(|keys| Box::new(keys) as Box<dyn TokenSource>);
         let authenticators = Authenticators {
             passwords: passwords.sources,
-            tokens: bearer.sources,
+            tokens: key_tokens.into_iter().chain(bearer.sources).collect(),
             certificates: certificates(http)?,
             sessions: browser.sessions,
             password_tokens: matches!(own, Some(TokenRealm::Own { .. }))
@@ -141,6 +150,7 @@ impl AuthService {
         Ok(access
             .with_token_endpoint(bearer.endpoint)
             .with_api_keys(passwords.api_keys)
+            .with_public_keys(public_keys)
             .with_logins(logins))
     }
 }

@@ -29,6 +29,9 @@ pub enum AuthOpenError {
         /// Each problem.
         problems: Vec<ConfigProblem>,
     },
+    /// A pattern of repositories in `extensions.sync` is malformed.
+    #[error("use extensions.sync")]
+    Sync(#[from] zot_config::extensions::InvalidPrefix),
     /// The session store cannot be opened.
     #[error("open the session store")]
     Sessions(#[source] BoxError),

@@ -4,12 +4,16 @@
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, HeaderValue};
+use zot_config::Secret;
 use zot_contract::UserName;
 use zot_macros::boxed;
 
 use crate::{
-    api_keys::ApiKeys,
-    authn::{Authenticators, IssuedToken, LoginRejection, PasswordLogin, bearer::TokenEndpoint},
+    api_keys::{ApiKeys, PublicKeyLogins, has_key_format},
+    authn::{
+        Authenticators, Credentials, ForeignLogins, IssuedToken, LoginRejection, PasswordLogin,
+        bearer::TokenEndpoint, identity_of,
+    },
     authz::AccessPolicy,
     challenge::LoginChallenges,
     identity::{AuthRequestParts, CredentialKind, Identity},
@@ -25,6 +29,8 @@ pub struct AuthService {
     challenges: LoginChallenges,
     token_endpoint: Option<TokenEndpoint>,
     api_keys: Option<ApiKeys>,
+    public_keys: Option<PublicKeyLogins>,
+    foreign: ForeignLogins,
     logins: Option<ProviderLogins>,
     fail_delay: Duration,
 }
@@ -55,6 +61,8 @@ impl AuthService {
             challenges: LoginChallenges::default(),
             token_endpoint: None,
             api_keys: None,
+            public_keys: None,
+            foreign: ForeignLogins::default(),
             logins: None,
             fail_delay: Duration::ZERO,
         }
@@ -109,6 +117,67 @@ impl AuthService {
             .map_err(|source| LoginRejection::Unavailable { what: "the token cipher", source })
     }
 
+    /// Whether the registry has users with passwords.
+    pub fn has_passwords(&self) -> bool {
+        !self.authenticators.passwords.is_empty()
+    }
+
+    /// Whether a login was [remembered](Self::remember_foreign) as that of another registry.
+    pub fn is_foreign(&self, login: &PasswordLogin) -> bool {
+        self.foreign.contains(login, self.authenticators.passwords_version())
+    }
+
+    /// Remembers for some minutes that a login is not one of this registry.
+    pub fn remember_foreign(&self, login: &PasswordLogin) {
+        self.foreign.insert(login, self.authenticators.passwords_version());
+    }
+
+    /// A token for an anonymous client, which carries its `foreign` login for private upstreams.
+    pub fn anonymous_token(&self, foreign: Option<&PasswordLogin>) -> Option<IssuedToken> {
+        let tokens = self.authenticators.password_tokens.as_ref()?;
+        tokens.issue_with(None, foreign, SystemTime::now()).ok()
+    }
+
+    /// The credentials in a request that a private upstream may get. Those of this registry's own
+    /// users never leave it, nor does an API key that has been revoked.
+    pub fn foreign_login(&self, who: &Identity, headers: &HeaderMap) -> Option<PasswordLogin> {
+        if !matches!(who.method, CredentialKind::Anonymous | CredentialKind::Certificate) {
+            return None;
+        }
+        let login = match Credentials::of(headers).ok()?? {
+            Credentials::Basic { user, password } => PasswordLogin { user, password },
+            Credentials::Bearer(token) => {
+                self.authenticators.password_tokens.as_ref()?.foreign(&token, SystemTime::now())?
+            }
+        };
+        (self.api_keys.is_none() || !has_key_format(&login.password)).then_some(login)
+    }
+
+    /// Adds logins with public keys.
+    #[must_use]
+    pub fn with_public_keys(self, public_keys: Option<PublicKeyLogins>) -> Self {
+        Self { public_keys, ..self }
+    }
+
+    /// The logins with public keys, if there are API keys and the registry knows its URL.
+    pub fn public_keys(&self) -> Option<&PublicKeyLogins> {
+        self.public_keys.as_ref()
+    }
+
+    /// Finds out for whom the download of the blob at `path` was signed.
+    ///
+    /// # Errors
+    /// The signature or its key is not valid, or cannot be checked at the moment.
+    #[boxed]
+    pub async fn identify_download(
+        &self,
+        signature: &Secret,
+        path: &str,
+    ) -> Result<Identity, LoginRejection> {
+        let keys = self.public_keys.as_ref().ok_or(LoginRejection::Wrong)?;
+        identity_of(keys.check_download(signature, path).await).map(|who| self.with_groups(who))
+    }
+
     /// Adds logins at other providers.
     #[must_use]
     pub fn with_logins(self, logins: Option<ProviderLogins>) -> Self {
@@ -157,17 +226,22 @@ impl AuthService {
         &self,
         asked: &AuthRequestParts<'_>,
     ) -> Result<IdentifiedSender, LoginRejection> {
-        let mut identity = self.authenticators.identify(asked).await?;
+        let identity = self.authenticators.identify(asked).await?;
         // Sessions do not store the groups of the configuration, because those may change before
         // the session ends.
         let cookies = self.cookies(asked.headers, &identity).await;
+        Ok(IdentifiedSender { identity: self.with_groups(identity), cookies })
+    }
+
+    /// Adds the user's groups of the configuration.
+    fn with_groups(&self, mut identity: Identity) -> Identity {
         let configured = identity.user().map_or(&[][..], |user| self.policy.groups_of(user));
         if !configured.is_empty() {
             identity.groups.extend(configured.iter().cloned());
             identity.groups.sort();
             identity.groups.dedup();
         }
-        Ok(IdentifiedSender { identity, cookies })
+        identity
     }
 
     /// Starts a login at a provider; see [`ProviderLogins::begin`].

@@ -184,10 +184,12 @@ for (const form of all("form[data-key]")) {
     event.preventDefault();
     const scopes = form.scopes.value.split(/\s+/).filter(Boolean);
     const expirationDate = form.expires.value ? `${form.expires.value}T23:59:59Z` : "";
-    const response = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate }));
+    const publicKey = form.publicKey.value.trim() || undefined;
+    const response = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate, publicKey }));
     if (!response.ok) return showError(form, await reason(response));
     showError(form, "");
     const { apiKey } = await response.json();
+    if (!apiKey) return location.reload();
     const shown = form.querySelector(".secret");
     shown.querySelector("code").textContent = apiKey;
     const copy = shown.querySelector("button");

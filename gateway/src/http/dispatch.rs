@@ -10,7 +10,7 @@ use super::{
     health::{self, Health},
     home, metrics,
     oci::{
-        base, blobs, catalog, manifests,
+        base, blobs, catalog, last_modified, manifests, ollama,
         outage::{self, PulledContent},
         referrers, sites, tags, uploads,
     },
@@ -87,21 +87,25 @@ async fn answer(
             manifests::accept(call, repository, digest).await?
         }
 
-        (Route::Blob { repository, digest }, &Method::GET | &Method::HEAD) => {
+        (Route::Blob { repository, digest }, &Method::GET) => {
             outage::pull(call, repository, PulledContent::Blob(digest)).await?
+        }
+        (Route::Blob { repository, digest }, &Method::HEAD) => {
+            let response = outage::pull(call, repository, PulledContent::Blob(digest)).await?;
+            last_modified::describe_blob(call, repository, digest, response).await
         }
         (Route::Blob { repository, digest }, &Method::DELETE) => {
             blobs::delete(call, repository, digest).await?
         }
 
         (Route::Uploads { repository }, &Method::POST) => {
-            uploads::open(call, repository, body).await?
+            ollama::locate_upload(call, uploads::open(call, repository, body).await?)
         }
         (Route::Upload { repository, upload }, &Method::GET | &Method::HEAD) => {
             uploads::status(call, repository, *upload).await?
         }
         (Route::Upload { repository, upload }, &Method::PATCH) => {
-            uploads::append(call, repository, *upload, body).await?
+            ollama::locate_upload(call, uploads::append(call, repository, *upload, body).await?)
         }
         (Route::Upload { repository, upload }, &Method::PUT) => {
             uploads::finish(call, repository, *upload, body).await?

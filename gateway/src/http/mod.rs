@@ -59,6 +59,8 @@ use self::{
     access::{
         client_rights::{ClientChallenge, ClientRights},
         fail_delay::FailDelay,
+        private_upstream::{self, PrivateRead, UpstreamAccessCache},
+        sender::UnidentifiedRequest,
         vouch,
     },
     context::HandlerContext,
@@ -94,6 +96,7 @@ pub struct Gateway {
     early: EarlyRequests,
     fail_delay: FailDelay,
     outages: outages::DatabaseOutages,
+    upstream_access: UpstreamAccessCache,
     options: ArcSwap<GatewayOptions>,
     health: Health,
     records: Arc<RequestRecords>,
@@ -111,6 +114,7 @@ impl Gateway {
             early: EarlyRequests::within(options.early_requests_wait),
             fail_delay: FailDelay::new(),
             outages: outages::DatabaseOutages::default(),
+            upstream_access: UpstreamAccessCache::new(),
             options: ArcSwap::from_pointee(options),
             health,
             records: Arc::new(RequestRecords { logs, meter }),
@@ -223,10 +227,10 @@ impl Gateway {
         response.map(|body| LoggedBody::new(body, report))
     }
 
-    /// Identifies the client, checks its permissions, and runs the endpoint's handler.
+    /// Routes a request, and serves it once the gateway is open and the rate limits admit it.
     async fn answer(
         &self,
-        ClientConnection { peer, outlet }: ClientConnection<'_>,
+        connection: ClientConnection<'_>,
         cx: CallContext,
         head: &Arc<Parts>,
         body: RequestBody,
@@ -244,9 +248,21 @@ impl Gateway {
             return of_process.ok_or_else(HttpRefusal::starting);
         };
         if let Some(rate) = opened.rate.as_ref().filter(|_| !is_of_process(&route)) {
-            rate.admit(peer.address.ip(), &head.method).await?;
+            rate.admit(connection.peer.address.ip(), &head.method).await?;
         }
-        let mut route = route.map_err(|reason| HttpRefusal::unroutable(reason, &head.method))?;
+        let route = route.map_err(|reason| HttpRefusal::unroutable(reason, &head.method))?;
+        self.serve(opened, connection, cx, (route, head, body), report).await
+    }
+
+    /// Identifies the client, checks its permissions, and runs the endpoint's handler.
+    async fn serve(
+        &self,
+        opened: &GatewayServices,
+        ClientConnection { peer, outlet }: ClientConnection<'_>,
+        cx: CallContext,
+        (mut route, head, body): (Route, &Arc<Parts>, RequestBody),
+        report: &mut RequestLogger,
+    ) -> Result<Response, HttpRefusal> {
         let options = self.options.load_full();
         let namespace = namespace::resolve(&mut route, head, &options.namespaces);
         report.is_about(&route);
@@ -262,20 +278,22 @@ impl Gateway {
             headers: &headers,
             host: host(head),
             scope: requirement.scope(),
+            ollama_realm: oci::ollama::realm(head, peer, &access, &options),
         };
-        let identified = match requirement {
-            AccessRequirement::Nothing => Ok(IdentifiedSender::anonymous()),
-            _ => access.identify(&asked).await,
+        let request = UnidentifiedRequest {
+            access: &access,
+            asked: &asked,
+            head,
+            route: &route,
+            requirement: &requirement,
         };
-        let IdentifiedSender { identity, cookies } = match identified {
-            Ok(identified) => identified,
-            Err(rejected) => {
-                self.fail_delay.hold(access.delay_of(&rejected), &self.health).await;
-                return Err(challenge.rejecting(rejected));
-            }
-        };
+        let identified = request.identify(&self.fail_delay, &self.health).await;
+        let IdentifiedSender { identity, cookies } =
+            identified.map_err(|rejected| challenge.rejecting(rejected))?;
         report.asked_by(&identity.subject);
-        let permit = ClientRights { access: &access, who: &identity, asked, challenge };
+        let checked_upstream = private_upstream::read_repository(&route, &requirement);
+        let permit =
+            ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
         if let Err(refusal) = permit.require(&requirement, &route) {
             return auth::with_cookies(Err(refusal), cookies);
         }
@@ -283,9 +301,13 @@ impl Gateway {
             .claims
             .as_ref()
             .and_then(|sealer| vouch::claim(sealer, &permit, &route, &requirement, head));
-        let cx = CallContext { subject: identity.subject.clone(), claim, ..cx }
+        let mut cx = CallContext { subject: identity.subject.clone(), claim, ..cx }
             .asked_by((options.has_events && !head.method.is_safe()).then(|| described(peer, head)))
             .wanted_from(namespace.as_deref());
+        if let Some(read) = PrivateRead::of(&permit, &route, head) {
+            let (cache, delay) = (&self.upstream_access, (&self.fail_delay, &self.health));
+            cx = Box::pin(cache.authorize(read, &opened.registry, (&permit, cx), delay)).await?;
+        }
         let call = HandlerContext {
             registry: &opened.registry,
             access: &access,

@@ -41,6 +41,7 @@ mod piece;
 pub mod suite;
 mod upload_id;
 mod uploads;
+mod upstream_access;
 mod user_name;
 mod users;
 
@@ -75,6 +76,7 @@ pub use piece::{
 };
 pub use upload_id::UploadId;
 pub use uploads::{UploadChunk, UploadStatus};
+pub use upstream_access::{UpstreamAccess, UpstreamLogin, UpstreamProbe};
 pub use user_name::{InvalidUserName, USER_NAME_BYTES_MAX, UserName};
 pub use users::{
     ApiKey, FoundUser, GatewayValue, SessionMark, TrustedKey, UserRecord, UserRevision,

@@ -115,6 +115,9 @@ pub struct ManifestInfo {
     pub media_type: MediaType,
     /// Its size in bytes.
     pub size: u64,
+    /// When it was stored here; for a tag, when the tag was pointed to it. In milliseconds since
+    /// the Unix epoch, if known. A manifest that is not stored yet has the upstream's time.
+    pub modified_unix_ms: Option<u64>,
     /// Whether a client pushed it here, as far as known; for a tag, whether a client pointed it
     /// here. It was not copied from an upstream then.
     pub is_pushed: bool,

@@ -32,6 +32,12 @@ impl UserName {
         Self(format!("{GATEWAY_VALUES} {purpose} {part:03x})").into())
     }
 
+    /// The name of a record with the owners of some public keys. Unlike the records of
+    /// [`Self::of_gateway_values`], backups include it.
+    pub fn of_public_keys(part: u16) -> Self {
+        Self(format!("(public keys {part:03x})").into())
+    }
+
     /// Whether this is the name of a record with values that gateways share.
     pub fn is_of_gateway_values(&self) -> bool {
         self.0.starts_with(GATEWAY_VALUES)

@@ -3,7 +3,7 @@
 
 use zot_contract::{
     CallContext, CallRouting, CallSubject, ClientRequest, OperationAttempt, OperationId, RequestId,
-    SealedClaim,
+    SealedClaim, UpstreamLogin,
 };
 
 use super::MalformedMessage;
@@ -38,6 +38,7 @@ impl From<&CallContext> for v1::Context {
             routed,
             claim,
             operation,
+            upstream_login: cx.upstream_login.as_ref().map(Into::into),
             client,
             origin,
             allows_stale: cx.allows_stale,
@@ -64,7 +65,28 @@ impl TryFrom<v1::Context> for CallContext {
             .traced(trace)
             .asked_by(client)
             .wanted_from(wire.origin.as_deref());
-        Ok(Self { routed, claim, operation, allows_stale: wire.allows_stale, ..cx })
+        let upstream_login = wire.upstream_login.map(Into::into);
+        Ok(Self { routed, claim, operation, upstream_login, allows_stale: wire.allows_stale, ..cx })
+    }
+}
+
+impl From<&UpstreamLogin> for v1::UpstreamLogin {
+    fn from(login: &UpstreamLogin) -> Self {
+        match login {
+            UpstreamLogin::Anonymous => Self::default(),
+            UpstreamLogin::Password { user, password } => {
+                Self { user: Some(user.to_string()), password: password.to_string() }
+            }
+        }
+    }
+}
+
+impl From<v1::UpstreamLogin> for UpstreamLogin {
+    fn from(v1::UpstreamLogin { user, password }: v1::UpstreamLogin) -> Self {
+        match user {
+            Some(user) => Self::Password { user: user.into(), password: password.into() },
+            None => Self::Anonymous,
+        }
     }
 }
 

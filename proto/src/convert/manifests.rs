@@ -81,12 +81,21 @@ impl TryFrom<v1::PushedManifest> for PushedManifest {
 
 impl From<ManifestInfo> for v1::ManifestInfo {
     fn from(info: ManifestInfo) -> Self {
-        let ManifestInfo { digest, media_type, size, is_pushed, listed_by, warning } = info;
+        let ManifestInfo {
+            digest,
+            media_type,
+            size,
+            modified_unix_ms,
+            is_pushed,
+            listed_by,
+            warning,
+        } = info;
         let listed_by = listed_by.map(|index| index.to_string());
         Self {
             digest: digest.to_string(),
             media_type: media_type.to_string(),
             size,
+            modified_unix_ms,
             is_pushed,
             listed_by,
             warning,
@@ -98,12 +107,21 @@ impl TryFrom<v1::ManifestInfo> for ManifestInfo {
     type Error = MalformedMessage;
 
     fn try_from(wire: v1::ManifestInfo) -> Result<Self, MalformedMessage> {
-        let v1::ManifestInfo { digest, media_type, size, is_pushed, listed_by, warning } = wire;
+        let v1::ManifestInfo {
+            digest,
+            media_type,
+            size,
+            modified_unix_ms,
+            is_pushed,
+            listed_by,
+            warning,
+        } = wire;
         let listed_by = parse_optional("index", listed_by.as_deref())?;
         Ok(Self {
             digest: parse("digest", &digest)?,
             media_type: parse("media type", &media_type)?,
             size,
+            modified_unix_ms,
             is_pushed,
             listed_by,
             warning,

@@ -73,6 +73,10 @@ fn id() -> String {
 
 fn context() -> v1::Context {
     v1::Context {
+        upstream_login: Some(v1::UpstreamLogin {
+            user: Some("bob".to_owned()),
+            password: "secret".to_owned(),
+        }),
         user: Some("alice".to_owned()),
         request: id(),
         trace: Some("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".to_owned()),
@@ -109,6 +113,7 @@ fn stored_manifest() -> v1::StoredManifest {
             digest: digest(),
             media_type: "a/b".to_owned(),
             size: 2,
+            modified_unix_ms: Some(1),
             is_pushed: true,
             listed_by: Some(digest()),
             warning: Some("it is old".to_owned()),

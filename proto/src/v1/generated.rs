@@ -20,6 +20,9 @@ pub struct Context {
     /// Absent where nobody else is ever asked for the change that the call makes.
     #[prost(message, optional, tag = "6")]
     pub operation: ::core::option::Option<Operation>,
+    /// Absent unless the repository's upstream gets the client's own credentials.
+    #[prost(message, optional, tag = "12")]
+    pub upstream_login: ::core::option::Option<UpstreamLogin>,
     /// The client's request; absent if no event is sent about it.
     #[prost(message, optional, tag = "7")]
     pub client: ::core::option::Option<ClientRequest>,
@@ -45,6 +48,15 @@ pub struct ClientRequest {
     /// The host, with its port, to which the client sent the request; empty if unknown.
     #[prost(string, tag = "4")]
     pub host: ::prost::alloc::string::String,
+}
+/// A client's own credentials for an upstream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpstreamLogin {
+    /// Absent for a client without credentials.
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub password: ::prost::alloc::string::String,
 }
 /// A change that other members may have been asked for, or may yet be. It is made once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -83,6 +95,28 @@ pub struct SiteAnswer {
     /// Absent if the node replicates nothing.
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub answer: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// Without `manifest` and `blob`, the upstream is asked for the tag list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckUpstreamAccessRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(string, tag = "2")]
+    pub repository: ::prost::alloc::string::String,
+    /// A tag or a digest.
+    #[prost(string, optional, tag = "3")]
+    pub manifest: ::core::option::Option<::prost::alloc::string::String>,
+    /// A digest.
+    #[prost(string, optional, tag = "4")]
+    pub blob: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Access is denied unless a field is set.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckUpstreamAccessResponse {
+    #[prost(bool, tag = "1")]
+    pub is_granted: bool,
+    #[prost(bool, tag = "2")]
+    pub is_not_found: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcceptImageRequest {
@@ -307,6 +341,30 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("zot.v1.AdminService", "AnswerSite"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn check_upstream_access(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckUpstreamAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckUpstreamAccessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.AdminService/CheckUpstreamAccess",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.AdminService", "CheckUpstreamAccess"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn accept_image(
             &mut self,
             request: impl tonic::IntoRequest<super::AcceptImageRequest>,
@@ -398,6 +456,13 @@ pub mod admin_service_server {
             &self,
             request: tonic::Request<super::SiteMessage>,
         ) -> std::result::Result<tonic::Response<super::SiteAnswer>, tonic::Status>;
+        async fn check_upstream_access(
+            &self,
+            request: tonic::Request<super::CheckUpstreamAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckUpstreamAccessResponse>,
+            tonic::Status,
+        >;
         async fn accept_image(
             &self,
             request: tonic::Request<super::AcceptImageRequest>,
@@ -525,6 +590,52 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AnswerSiteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.AdminService/CheckUpstreamAccess" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckUpstreamAccessSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::CheckUpstreamAccessRequest>
+                    for CheckUpstreamAccessSvc<T> {
+                        type Response = super::CheckUpstreamAccessResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckUpstreamAccessRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::check_upstream_access(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckUpstreamAccessSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4187,6 +4298,9 @@ pub struct ManifestInfo {
     /// In bytes.
     #[prost(uint64, tag = "3")]
     pub size: u64,
+    /// When it was stored, or the tag was pointed to it; absent if unknown.
+    #[prost(uint64, optional, tag = "9")]
+    pub modified_unix_ms: ::core::option::Option<u64>,
     /// Whether a client pushed it, as far as known. Otherwise it may be a copy from an upstream.
     #[prost(bool, tag = "4")]
     pub is_pushed: bool,

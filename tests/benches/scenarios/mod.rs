@@ -10,6 +10,7 @@ pub(crate) mod garbage;
 pub(crate) mod guests;
 mod lists;
 mod mixed;
+mod model;
 mod pulls;
 mod pushes;
 pub(crate) mod reference;
@@ -54,6 +55,7 @@ scenarios! {
     "export", "`zot export` beside a plain copy of the same bytes, and `zot import`", export::run;
     "adoption", "Distribution's storage on a disk: the time until it is served, and memory", adoption::run;
     "large", "16 large transfers in flight, and with --full one huge push: memory", pushes::large;
+    "model", "one huge blob through a cluster, pushed and pulled in ranges: rates and memory", model::run;
     "cache",
     "both as caches of a third registry: blobs that are new, a manifest that is known",
     cache::run;

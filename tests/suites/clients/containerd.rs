@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A containerd that stores images as plain files.
-struct Containerd {
+pub(crate) struct Containerd {
     ctr: Program,
     socket: String,
     _daemon: Daemon,
@@ -26,7 +26,7 @@ struct Containerd {
 }
 
 impl Containerd {
-    async fn start() -> Option<Self> {
+    pub(crate) async fn start() -> Option<Self> {
         Program::find("zstd")?;
         let (ctr, containerd, unshare) =
             (Program::find("ctr")?, Program::find("containerd")?, Program::find("unshare")?);
@@ -60,7 +60,7 @@ impl Containerd {
         Ok(Self { ctr, socket, _daemon: daemon, _home: unshare })
     }
 
-    async fn images(&self, line: &str) -> String {
+    pub(crate) async fn images(&self, line: &str) -> String {
         self.ctr.run(&format!("-a {} images {line}", self.socket)).await
     }
 }

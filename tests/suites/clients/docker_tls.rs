@@ -85,7 +85,7 @@ fn settings(home: &Path) -> PathBuf {
 }
 
 /// Forwards connections to `target`, which is in the network of this process.
-async fn lead(listener: TcpListener, target: SocketAddr) {
+pub(crate) async fn lead(listener: TcpListener, target: SocketAddr) {
     let mut connections = JoinSet::new();
     while let Ok((mut client, _)) = listener.accept().await {
         connections.spawn(async move {

@@ -18,6 +18,8 @@ mod helm;
 mod large;
 mod layout;
 mod layouts;
+mod mirror_logins;
+mod ollama;
 mod oras;
 mod pages;
 mod passwords;

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, Result,
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, Result, UpstreamAccess,
+    UpstreamProbe,
 };
 use zot_oci::{Digest, RepositoryName};
 use zot_proto::v1::{self, admin_service_client::AdminServiceClient};
@@ -24,6 +25,30 @@ impl Administration for RemoteRegistry {
             client.answer_site(self.request(message.clone())).await
         };
         Ok(self.answer(with_fallback(&self.calls, call)).await?.answer)
+    }
+
+    async fn check_upstream_access(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        probe: &UpstreamProbe,
+    ) -> Result<UpstreamAccess> {
+        let (manifest, blob) = match probe {
+            UpstreamProbe::Manifest(reference) => (Some(reference.to_string()), None),
+            UpstreamProbe::Blob(digest) => (None, Some(digest.to_string())),
+            UpstreamProbe::Tags => (None, None),
+        };
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let message = &v1::CheckUpstreamAccessRequest { context, repository, manifest, blob };
+        let call = |mut client: AdminClient| async move {
+            client.check_upstream_access(self.request(message.clone())).await
+        };
+        let response = self.answer(with_fallback(&self.calls, call)).await?;
+        Ok(match (response.is_granted, response.is_not_found) {
+            (true, _) => UpstreamAccess::Granted,
+            (false, true) => UpstreamAccess::NotFound,
+            (false, false) => UpstreamAccess::Denied,
+        })
     }
 
     async fn accept_image(

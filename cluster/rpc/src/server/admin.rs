@@ -1,7 +1,7 @@
 //! The server for administration.
 
 use tonic::{Request, Response};
-use zot_contract::LeaseRevocation;
+use zot_contract::{LeaseRevocation, UpstreamAccess, UpstreamProbe};
 use zot_proto::{
     convert::{parse, required},
     v1::{self, admin_service_server::AdminService},
@@ -18,6 +18,26 @@ impl AdminService for GrpcRegistry {
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
         let answer = self.registry.answer_site(&cx, &repository, asked.message).await;
         Ok(Response::new(v1::SiteAnswer { answer: answer.map_err(|error| refusal(&error))? }))
+    }
+
+    async fn check_upstream_access(
+        &self,
+        request: Request<v1::CheckUpstreamAccessRequest>,
+    ) -> Answer<v1::CheckUpstreamAccessResponse> {
+        let asked = request.into_inner();
+        let probe = match (&asked.manifest, &asked.blob) {
+            (Some(reference), _) => UpstreamProbe::Manifest(parse("reference", reference)?),
+            (None, Some(digest)) => UpstreamProbe::Blob(parse("digest", digest)?),
+            (None, None) => UpstreamProbe::Tags,
+        };
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let access = self.registry.check_upstream_access(&cx, &repository, &probe).await;
+        let access = access.map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::CheckUpstreamAccessResponse {
+            is_granted: access == UpstreamAccess::Granted,
+            is_not_found: access == UpstreamAccess::NotFound,
+        }))
     }
 
     async fn accept_image(

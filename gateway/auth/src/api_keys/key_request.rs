@@ -9,6 +9,7 @@ use zot_contract::ApiKey;
 
 use super::{
     date,
+    public_key::{InvalidPublicKey, SshPublicKey},
     scope::{self, InvalidScope},
 };
 
@@ -21,6 +22,8 @@ pub struct ApiKeyRequest {
     pub scopes: Vec<String>,
     /// The time at which it expires, in milliseconds since the Unix epoch.
     pub expires_unix_ms: Option<u64>,
+    /// The public key of a client, which then needs no secret.
+    pub public_key: Option<SshPublicKey>,
 }
 
 /// The request is invalid.
@@ -38,10 +41,13 @@ pub enum InvalidApiKeyRequest {
     /// A scope is malformed.
     #[error(transparent)]
     Scope(#[from] InvalidScope),
+    /// The public key is malformed.
+    #[error(transparent)]
+    PublicKey(#[from] InvalidPublicKey),
 }
 
 /// The fields of a request.
-const FIELDS: &[&str] = &["label", "scopes", "expirationDate"];
+const FIELDS: &[&str] = &["label", "scopes", "expirationDate", "publicKey"];
 
 /// The body of a request. Field names match in any letter case, as in Go. An unknown or repeated
 /// field is an error, because ignoring it could create a key with fewer limits than intended.
@@ -50,6 +56,7 @@ struct ApiKeyRequestBody {
     label: Option<String>,
     scopes: Option<Vec<String>>,
     expiration_date: Option<String>,
+    public_key: Option<String>,
 }
 
 struct BodyVisitor;
@@ -78,6 +85,7 @@ impl<'de> Visitor<'de> for BodyVisitor {
                 Some("label") => body.label = map.next_value()?,
                 Some("scopes") => body.scopes = map.next_value()?,
                 Some("expirationDate") => body.expiration_date = map.next_value()?,
+                Some("publicKey") => body.public_key = map.next_value()?,
                 _ => return Err(M::Error::unknown_field(&name, FIELDS)),
             }
             seen.push(field);
@@ -95,14 +103,15 @@ impl ApiKeyRequest {
         let written: ApiKeyRequestBody =
             serde_json::from_slice(body).map_err(InvalidApiKeyRequest::Json)?;
         let scopes = written.scopes.unwrap_or_default();
-        scopes.iter().try_for_each(|text| scope::parse(text).map(drop))?;
+        scopes.iter().try_for_each(|text| scope::validate(text))?;
         let expires = written.expiration_date.filter(|text| !text.is_empty());
         let expires_unix_ms =
             expires.map(|text| date::parse(&text).ok_or(InvalidApiKeyRequest::Date)).transpose()?;
         if expires_unix_ms.is_some_and(|expires| expires <= now_unix_ms) {
             return Err(InvalidApiKeyRequest::Past);
         }
-        Ok(Self { label: written.label.unwrap_or_default(), scopes, expires_unix_ms })
+        let public_key = written.public_key.map(|text| text.parse()).transpose()?;
+        Ok(Self { label: written.label.unwrap_or_default(), scopes, expires_unix_ms, public_key })
     }
 }
 

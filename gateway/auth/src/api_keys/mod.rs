@@ -6,8 +6,11 @@
 mod canonical_names;
 mod date;
 mod key_filter;
+mod key_owners;
 mod key_request;
 mod last_uses;
+mod public_key;
+mod public_key_logins;
 mod scope;
 mod secret;
 
@@ -32,7 +35,10 @@ use crate::{
 
 pub use key_filter::ApiKeyFilter;
 pub use key_request::{ApiKeyRequest, InvalidApiKeyRequest, KeyDescription};
+pub use public_key::{InvalidPublicKey, InvalidSignedRequest, SignedTokenRequest, SshPublicKey};
+pub use public_key_logins::PublicKeyLogins;
 pub use scope::InvalidScope;
+pub(crate) use secret::has_key_format;
 
 pub use crate::identity::CanonicalNameLookup;
 
@@ -109,7 +115,17 @@ impl ApiKeys {
         wish: ApiKeyRequest,
         user_agent: &str,
     ) -> Result<(ApiKey, Secret)> {
-        let (secret, secret_sha256) = secret::random();
+        let (secret, hash) = secret::random();
+        Ok((self.store(user, wish, KeyHash(hash), user_agent).await?, secret))
+    }
+
+    async fn store(
+        &self,
+        user: &UserName,
+        wish: ApiKeyRequest,
+        KeyHash(secret_sha256): KeyHash,
+        user_agent: &str,
+    ) -> Result<ApiKey> {
         let user_agent = user_agent
             .get(..user_agent.floor_char_boundary(USER_AGENT_BYTES_MAX))
             .unwrap_or_default();
@@ -135,7 +151,7 @@ impl ApiKeys {
             Some(())
         };
         self.accounts.change(user, add).await?;
-        Ok((key, secret))
+        Ok(key)
     }
 
     /// The keys of a user.
@@ -162,15 +178,21 @@ impl ApiKeys {
     pub async fn revoke(&self, user: &UserName, id: &str) -> Result<bool> {
         // A malformed ID belongs to no key.
         let Ok(id) = id.parse::<Uuid>() else { return Ok(false) };
-        let mut found = false;
+        let mut found = None;
         let remove = |record: &mut UserRecord| {
-            let before = record.api_keys.len();
-            record.api_keys.retain(|key| key.id != id);
+            let key = record.api_keys.iter().find(|key| key.id == id);
             // An attempt whose response was lost may have removed it.
-            found |= record.api_keys.len() < before;
-            found.then_some(())
+            found = key.map(|key| KeyHash(key.secret_sha256)).or(found);
+            record.api_keys.retain(|key| key.id != id);
+            // A public key may have been added again after it expired.
+            found.map(|hash| (hash, hash.find(&record.api_keys).is_none()))
         };
-        Ok(self.accounts.change(user, remove).await?.is_some())
+        let removed = self.accounts.change(user, remove).await?;
+        if let Some((hash, true)) = removed {
+            // An entry without its key does no harm.
+            key_owners::release(&self.accounts, hash, user).await.ok();
+        }
+        Ok(removed.is_some())
     }
 
     fn rights(&self, key: &ApiKey) -> CredentialRights {
@@ -209,18 +231,26 @@ impl ApiKeys {
         }
     }
 
+    /// The key with this hash, unless it has expired or its owner was removed.
+    fn valid_key<'a>(
+        &self,
+        user: &UserName,
+        record: &'a UserRecord,
+        hash: KeyHash,
+    ) -> Option<&'a ApiKey> {
+        let key = hash.find(&record.api_keys)?;
+        let is_owned = self.htpasswd.as_ref().is_none_or(|file| file.accepts_keys(user, record));
+        (is_owned && !key_request::is_expired(key, now_unix_ms())).then_some(key)
+    }
+
     fn proof(
         &self,
         user: &UserName,
         record: &UserRecord,
         hash: KeyHash,
     ) -> Option<AuthenticatedUser> {
-        let (key, now) = (hash.find(&record.api_keys)?, now_unix_ms());
-        let is_owned = self.htpasswd.as_ref().is_none_or(|file| file.accepts_keys(user, record));
-        if key_request::is_expired(key, now) || !is_owned {
-            return None;
-        }
-        self.uses.note(user, key, now);
+        let key = self.valid_key(user, record, hash)?;
+        self.uses.note(user, key, now_unix_ms());
         let groups = record.groups.iter().map(|group| group.as_str().into()).collect();
         Some(AuthenticatedUser {
             groups,

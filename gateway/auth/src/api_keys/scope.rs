@@ -17,6 +17,14 @@ pub enum InvalidScope {
         /// The scope.
         scope: String,
     },
+    /// It has a placeholder of access control.
+    #[error(
+        "scope `{scope}` has a placeholder, which only `http.accessControl` expands: write the name of the user or group"
+    )]
+    Placeholder {
+        /// The scope.
+        scope: String,
+    },
     /// It names an unknown action.
     #[error(
         "scope `{scope}` names `{action}`, valid actions are: read, create, update, delete, pull, push, *"
@@ -27,6 +35,14 @@ pub enum InvalidScope {
         /// The action.
         action: String,
     },
+}
+
+/// Checks the scope of a new key. A placeholder would be read as braces, and match nothing.
+pub(super) fn validate(text: &str) -> Result<(), InvalidScope> {
+    if text.contains("${") {
+        return Err(InvalidScope::Placeholder { scope: text.to_owned() });
+    }
+    parse(text).map(drop)
 }
 
 /// Parses a scope. Without actions, it grants all actions on content.
@@ -110,6 +126,14 @@ mod tests {
         ] {
             assert_eq!(granted(scope, repository), expected, "{scope} on {repository}");
         }
+    }
+
+    #[test]
+    fn a_placeholder_is_refused_with_advice() {
+        for text in ["home/${username}/**", "${group}/*:read"] {
+            assert!(validate(text).unwrap_err().to_string().contains("write the name"), "{text}");
+        }
+        assert_eq!(validate("home/{alice,bob}/**"), Ok(()));
     }
 
     #[test]

@@ -14,10 +14,10 @@ const DIGITS: usize = 32;
 
 /// The hash of the part of a key after its prefix, as zot computes it.
 #[derive(Clone, Copy)]
-pub(super) struct KeyHash([u8; 32]);
+pub(super) struct KeyHash(pub(super) [u8; 32]);
 
 /// Whether a password looks like a key. Then no other source sees it.
-pub(super) fn has_key_format(password: &Secret) -> bool {
+pub(crate) fn has_key_format(password: &Secret) -> bool {
     password.reveal().starts_with(PREFIX)
 }
 
@@ -35,6 +35,13 @@ impl KeyHash {
         let is_key = digits.len() == DIGITS
             && digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         is_key.then(|| Self(hash(digits)))
+    }
+
+    /// The hash under which a public key is stored. No secret has it, because a secret is only
+    /// hexadecimal digits. So releases without public keys preserve the key, and accept nothing for
+    /// it.
+    pub(super) fn of_public_key(key: &[u8; 32]) -> Self {
+        Self(hash(&format!("ssh-ed25519 {}", hex::encode(key))))
     }
 
     /// The key with this hash. The search takes the same time whether or not there is one.

@@ -4,6 +4,7 @@ pub mod bearer;
 mod certificate;
 mod check_limit;
 mod credentials;
+mod foreign_logins;
 mod hashing;
 pub mod htpasswd;
 pub mod ldap;
@@ -30,6 +31,8 @@ pub use self::{
     password_tokens::{IssuedToken, PasswordLogin, PasswordTokens, SharedKeys},
     source_chain::PasswordSourceChain,
 };
+
+pub(crate) use self::foreign_logins::ForeignLogins;
 
 pub use crate::identity::{
     AuthRequestParts, AuthenticatedUser, CredentialVerdict, PasswordSource, TokenSource,
@@ -100,7 +103,11 @@ impl Authenticators {
                     None => self.by_password(&user, &password).await,
                 }
             }
-            Some(Credentials::Bearer(token)) => self.by_token(&token).await,
+            Some(Credentials::Bearer(token)) => match self.by_token(&token).await? {
+                // docker gets an anonymous token even if it has a certificate.
+                nobody if nobody.is_anonymous() => self.by_certificate(asked).unwrap_or(Ok(nobody)),
+                identity => Ok(identity),
+            },
             None => self.by_connection(asked).await,
         }
     }
@@ -164,10 +171,19 @@ impl Authenticators {
         &self,
         asked: &AuthRequestParts<'_>,
     ) -> Option<Result<Identity, LoginRejection>> {
-        let verdict = self.certificates.as_ref()?.check(asked)?;
-        let mut verdicts = NegativeVerdicts::default();
-        Some(verdicts.take(verdict).ok_or_else(|| verdicts.rejected()))
+        self.certificates.as_ref()?.check(asked).map(identity_of)
     }
+
+    /// Grows when users or passwords change.
+    pub(crate) fn passwords_version(&self) -> u64 {
+        self.passwords.iter().map(|source| source.version()).sum()
+    }
+}
+
+/// The result of a login that only one source can check.
+pub(crate) fn identity_of(verdict: CredentialVerdict) -> Result<Identity, LoginRejection> {
+    let mut verdicts = NegativeVerdicts::default();
+    verdicts.take(verdict).ok_or_else(|| verdicts.rejected())
 }
 
 /// The verdicts of the sources so far, none of which accepted the credentials.

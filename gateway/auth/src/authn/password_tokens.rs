@@ -50,6 +50,7 @@ pub struct IssuedToken {
 }
 
 /// Issues and opens tokens for passwords.
+#[derive(Clone)]
 pub struct PasswordTokens(SharedKeys);
 
 /// A name and a password of a client.
@@ -65,7 +66,20 @@ pub struct PasswordLogin {
 struct PasswordTokenContent {
     /// The name and the password; absent for an anonymous client.
     login: Option<(String, String)>,
+    /// The name and the password of an anonymous client at a private upstream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    foreign: Option<(String, String)>,
     issued_at_seconds: u64,
+}
+
+impl PasswordLogin {
+    fn to_pair(&self) -> (String, String) {
+        (self.user.clone(), self.password.reveal().to_owned())
+    }
+
+    fn of_pair((user, password): (String, String)) -> Self {
+        Self { user, password: Secret::new(password) }
+    }
 }
 
 impl PasswordTokens {
@@ -84,47 +98,67 @@ impl PasswordTokens {
         (self.0)(PURPOSE).iter().map(AeadCipher::of_key).collect()
     }
 
-    /// A token for a login, or for an anonymous client.
-    pub(crate) fn issue(
-        &self,
-        login: Option<&PasswordLogin>,
-        now: SystemTime,
-    ) -> Result<IssuedToken, BoxError> {
-        let login = login.map(|login| (login.user.clone(), login.password.reveal().to_owned()));
-        let content = serde_json::to_vec(&PasswordTokenContent {
-            login,
-            issued_at_seconds: now.duration_since(UNIX_EPOCH)?.as_secs(),
-        })?;
-        let parts = self
-            .seals()?
-            .into_iter()
-            .map(|seal| Ok(URL_SAFE_NO_PAD.encode(seal.seal(&[], &content)?)));
-        let token = parts.collect::<Result<Vec<_>, BoxError>>()?.join(&SEPARATOR.to_string());
-        Ok(IssuedToken {
-            token: Secret::new(token),
-            expires_in_seconds: LIFE.as_secs(),
-            issued_at: now,
-        })
+    /// Encrypts `content`. It opens only with the same `context`, which is empty for passwords.
+    pub(crate) fn seal(&self, context: &[u8], content: &[u8]) -> Result<Secret, BoxError> {
+        let seals = self.seals()?.into_iter();
+        let parts = seals.map(|seal| Ok(URL_SAFE_NO_PAD.encode(seal.seal(context, content)?)));
+        let parts = parts.collect::<Result<Vec<_>, BoxError>>()?;
+        Ok(Secret::new(parts.join(&SEPARATOR.to_string())))
     }
 
-    /// The login in a token; an inner `None` means an anonymous client. The outer `None` means that
-    /// this is no valid token.
-    pub(super) fn open(&self, token: &Secret, now: SystemTime) -> Option<Option<PasswordLogin>> {
+    /// The content of a token that was sealed with this `context`.
+    pub(crate) fn unseal(&self, context: &[u8], token: &Secret) -> Option<Vec<u8>> {
         let seals = self.seals().ok()?;
         let mut parts = token
             .reveal()
             .split(SEPARATOR)
             .take(PARTS_MAX)
             .filter_map(|part| URL_SAFE_NO_PAD.decode(part).ok());
-        let content = parts.find_map(|part| seals.iter().find_map(|seal| seal.open(&[], &part)))?;
-        let content: PasswordTokenContent = serde_json::from_slice(&content).ok()?;
+        parts.find_map(|part| seals.iter().find_map(|seal| seal.open(context, &part)))
+    }
+
+    /// A token for a login, or for an anonymous client.
+    pub(crate) fn issue(
+        &self,
+        login: Option<&PasswordLogin>,
+        now: SystemTime,
+    ) -> Result<IssuedToken, BoxError> {
+        self.issue_with(login, None, now)
+    }
+
+    /// The same, with a `foreign` login that is only passed on to private upstreams.
+    pub(crate) fn issue_with(
+        &self,
+        login: Option<&PasswordLogin>,
+        foreign: Option<&PasswordLogin>,
+        now: SystemTime,
+    ) -> Result<IssuedToken, BoxError> {
+        let content = serde_json::to_vec(&PasswordTokenContent {
+            login: login.map(PasswordLogin::to_pair),
+            foreign: foreign.map(PasswordLogin::to_pair),
+            issued_at_seconds: now.duration_since(UNIX_EPOCH)?.as_secs(),
+        })?;
+        let token = self.seal(&[], &content)?;
+        Ok(IssuedToken { token, expires_in_seconds: LIFE.as_secs(), issued_at: now })
+    }
+
+    /// The login in a token; an inner `None` means an anonymous client. The outer `None` means that
+    /// this is no valid token.
+    pub(super) fn open(&self, token: &Secret, now: SystemTime) -> Option<Option<PasswordLogin>> {
+        Some(self.content(token, now)?.login.map(PasswordLogin::of_pair))
+    }
+
+    /// The foreign login in a token, if it is valid and has one.
+    pub(crate) fn foreign(&self, token: &Secret, now: SystemTime) -> Option<PasswordLogin> {
+        self.content(token, now)?.foreign.map(PasswordLogin::of_pair)
+    }
+
+    fn content(&self, token: &Secret, now: SystemTime) -> Option<PasswordTokenContent> {
+        let content: PasswordTokenContent =
+            serde_json::from_slice(&self.unseal(&[], token)?).ok()?;
         let end =
             UNIX_EPOCH + Duration::from_secs(content.issued_at_seconds) + LIFE + CLOCK_SKEW_MAX;
-        (now < end).then(|| {
-            content
-                .login
-                .map(|(user, password)| PasswordLogin { user, password: Secret::new(password) })
-        })
+        (now < end).then_some(content)
     }
 }
 

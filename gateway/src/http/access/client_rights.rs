@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use zot_auth::{
-    AuthService, CredentialRights, Identity, LoginChallenges, TokenError,
+    AuthService, BearerChallenge, CredentialRights, Identity, LoginChallenges, TokenError,
     authn::{AuthRequestParts, Credentials, LoginRejection},
     authz::{AccessDecision, RepositoryAction, RequestedAction},
 };
@@ -13,9 +13,8 @@ use crate::http::{
     error::HttpRefusal,
     header::{API_VERSION, DOCKER_API_VERSION, ZOT_API_CLIENT, ZOT_UI},
     route::{AccessRequirement, Route},
+    uri::host::forwarded_host,
 };
-
-const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// The reason for refusing the metrics to a user.
 const NO_METRICS: &str = "reading metrics requires a user listed in `http.accessControl.metrics.users`, and is not possible with a scoped API key";
@@ -30,6 +29,9 @@ pub(crate) struct ClientRights<'a> {
     pub(crate) who: &'a Identity,
     pub(crate) asked: AuthRequestParts<'a>,
     pub(crate) challenge: ClientChallenge<'a>,
+    /// The repository that the request reads. If its upstream is private, the gateway asks that
+    /// before it runs the handler, so only the rules decide here.
+    pub(crate) checked_upstream: Option<&'a RepositoryName>,
 }
 
 /// The challenges for a client that has to log in.
@@ -40,6 +42,8 @@ pub(crate) struct ClientChallenge<'a> {
     pub(crate) host: Option<&'a str>,
     /// The scope that a token needs for the request.
     pub(crate) scope: String,
+    /// The token endpoint for Ollama, if the client is Ollama. It reads only one challenge.
+    pub(crate) ollama_realm: Option<String>,
 }
 
 impl ClientChallenge<'_> {
@@ -67,6 +71,9 @@ impl ClientChallenge<'_> {
     fn values(&self, error: Option<TokenError>) -> Vec<HeaderValue> {
         if self.headers.get(ZOT_API_CLIENT).is_some_and(|client| *client == ZOT_UI) {
             Vec::new()
+        } else if let Some(realm) = self.ollama_realm.clone() {
+            let bearer = Some(BearerChallenge { realm, service: None });
+            LoginChallenges { bearer, ..LoginChallenges::default() }.values(&self.scope, error)
         } else if logs_in_after_401(self.headers) || is_renovate(self.headers) {
             self.for_docker().values(&self.scope, error)
         } else {
@@ -87,12 +94,7 @@ impl ClientChallenge<'_> {
 
     /// The host that the client named. A proxy may replace it, and say which one it was.
     fn named_host(&self) -> Option<&str> {
-        let named = self
-            .headers
-            .get(FORWARDED_HOST)
-            .and_then(|hosts| hosts.to_str().ok()?.split(',').next())
-            .map(str::trim);
-        named.or(self.host)
+        forwarded_host(self.headers).or(self.host)
     }
 }
 
@@ -175,7 +177,11 @@ impl ClientRights<'_> {
             repository: repository.as_str(),
             reference: reference.as_deref(),
         };
-        self.access.policy().decide(self.who, &self.asked, &wish)
+        if self.checked_upstream == Some(repository) {
+            self.access.policy().decide_by_rules(self.who, &self.asked, &wish)
+        } else {
+            self.access.policy().decide(self.who, &self.asked, &wish)
+        }
     }
 
     /// Whether an action is granted.
@@ -216,7 +222,8 @@ impl ClientRights<'_> {
     /// Whether the client's catalog has all repositories.
     pub(crate) fn lists_everything(&self) -> bool {
         let policy = self.access.policy();
-        policy.lists_everything(self.who) || policy.reads_everything(self.who)
+        policy.reads_everything(self.who)
+            || policy.lists_everything(self.who) && policy.private_upstreams().is_empty()
     }
 
     /// Whether the client's catalog has a repository.
@@ -343,7 +350,9 @@ impl ClientRights<'_> {
     }
 
     fn could_log_in(&self) -> bool {
-        self.access.policy().distinguishes_users() && self.access.challenges().are_any()
+        let policy = self.access.policy();
+        policy.distinguishes_users() && self.access.challenges().are_any()
+            || !policy.private_upstreams().is_empty()
     }
 }
 

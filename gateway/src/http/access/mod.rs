@@ -2,4 +2,6 @@
 
 pub(super) mod client_rights;
 pub(super) mod fail_delay;
+pub(super) mod private_upstream;
+pub(super) mod sender;
 pub(super) mod vouch;

@@ -13,7 +13,7 @@ use zot_auth::{
 use zot_contract::UserName;
 use zot_oci::ErrorCode;
 
-use super::person::user_in_person;
+use super::{person::user_in_person, public_keys::public_key_logins};
 use crate::http::{
     context::HandlerContext,
     error::HttpRefusal,
@@ -34,7 +34,7 @@ struct ApiKeyList {
     api_keys: Vec<KeyDescription>,
 }
 
-/// `POST /zot/auth/apikey`: the only response with the key itself.
+/// `POST /zot/auth/apikey`: the only response with the key itself. A public key has no secret.
 pub(crate) async fn make(
     call: &HandlerContext<'_>,
     body: RequestBody,
@@ -48,6 +48,16 @@ pub(crate) async fn make(
         .get(header::USER_AGENT)
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default();
+    if let Some(public_key) = wish.public_key {
+        let logins = public_key_logins(call, StatusCode::BAD_REQUEST)?;
+        let key = logins.register(&user, public_key, wish, user_agent).await?.ok_or_else(|| {
+            HttpRefusal::new(StatusCode::CONFLICT, ErrorCode::Denied).detail(
+                "reason",
+                "this public key is already registered: its owner must revoke it first",
+            )
+        })?;
+        return Ok(json_response(StatusCode::CREATED, &KeyDescription::of(&key, now_unix_ms())));
+    }
     let (key, secret) = keys.make(&user, wish, user_agent).await?;
     Ok(json_response(
         StatusCode::CREATED,

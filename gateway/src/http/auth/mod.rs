@@ -7,6 +7,7 @@ pub(super) mod login;
 pub(super) mod logout;
 mod page;
 mod person;
+mod public_keys;
 pub(super) mod sessions;
 pub(super) mod token;
 

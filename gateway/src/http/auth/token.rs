@@ -3,7 +3,8 @@
 //!
 //! A client sends an identity token, or a name and a password. An identity token is returned as it
 //! is. Users of this registry get a token that contains their password, encrypted. The token
-//! service behind this registry, if there is one, handles everything else.
+//! service behind this registry, if there is one, handles everything else. A pull with the login
+//! for another registry gets an anonymous token, and Ollama gets a token for its public key.
 
 use axum::{
     body::Body,
@@ -11,6 +12,7 @@ use axum::{
     response::Response,
 };
 use serde::Serialize;
+use zot_auth::api_keys::SignedTokenRequest;
 use zot_auth::authn::{
     Credentials, IssuedToken, LoginRejection, PasswordLogin,
     bearer::{FormOrOther, IdentityTokenLookup, TokenEndpoint, UpstreamTokenService},
@@ -18,7 +20,9 @@ use zot_auth::authn::{
 use zot_config::Secret;
 use zot_oci::ErrorCode;
 
+use super::public_keys;
 use crate::http::{
+    access::sender::{ForeignLoginUse, count_foreign_login},
     context::HandlerContext,
     error::HttpRefusal,
     header::{JSON, value},
@@ -47,13 +51,24 @@ struct TokenRequestCredentials {
     login: Option<PasswordLogin>,
     /// Values that may be identity tokens, in the order in which they are tried.
     candidates: Vec<Secret>,
+    /// The scopes in the form.
+    scopes: Vec<String>,
 }
+
+/// Marks a response with an anonymous token for a login that was just found wrong.
+#[derive(Clone, Copy)]
+struct WrongLoginTolerated;
 
 /// Handles a token request.
 pub(crate) async fn exchange(
     call: &HandlerContext<'_>,
     body: RequestBody,
 ) -> Result<Response, HttpRefusal> {
+    if let Some(signed) = SignedTokenRequest::of(call.headers())
+        && (call.access.public_keys().is_some() || call.access.challenges().bearer.is_none())
+    {
+        return Ok(token_response(&public_keys::token(call, &signed).await?));
+    }
     let endpoint = call
         .permit
         .access
@@ -69,8 +84,11 @@ pub(crate) async fn exchange(
 /// Whether the request had credentials that were refused.
 pub(crate) fn was_wrong(head: &Parts, answered: &Result<Response, HttpRefusal>) -> bool {
     let status = answered.as_ref().map_or_else(HttpRefusal::status, Response::status);
-    status == StatusCode::UNAUTHORIZED
-        && (head.headers.contains_key(header::AUTHORIZATION) || head.method == Method::POST)
+    let is_tolerated =
+        |response: &Response| response.extensions().get::<WrongLoginTolerated>().is_some();
+    answered.as_ref().is_ok_and(is_tolerated)
+        || status == StatusCode::UNAUTHORIZED
+            && (head.headers.contains_key(header::AUTHORIZATION) || head.method == Method::POST)
 }
 
 async fn answer(
@@ -86,8 +104,68 @@ async fn answer(
         IdentityTokenLookup::Unavailable(source) => {
             Err(HttpRefusal::authentication_unavailable("the identity provider", source))
         }
-        IdentityTokenLookup::Foreign => for_login(call, endpoint, shown.login.as_ref(), body).await,
+        IdentityTokenLookup::Foreign => {
+            match shown.login.as_ref().zip(foreign_login_use(call, endpoint, &shown)) {
+                Some((login, purpose)) => for_any_login(call, endpoint, login, purpose, body).await,
+                None => for_login(call, endpoint, shown.login.as_ref(), body).await,
+            }
+        }
     }
+}
+
+/// Returns the use of a wrong login, if the request is for a pull that anonymous clients may make.
+/// `docker login` names no scope, and so it still fails.
+fn foreign_login_use(
+    call: &HandlerContext<'_>,
+    endpoint: &TokenEndpoint,
+    shown: &TokenRequestCredentials,
+) -> Option<ForeignLoginUse> {
+    let access = call.permit.access;
+    let has_users = access.has_passwords() || endpoint.upstream().is_some();
+    if !has_users && !access.policy().private_upstreams().is_empty() {
+        return Some(ForeignLoginUse::Forwarded);
+    }
+    let query = call.query().ok()?;
+    let mut purpose: Option<ForeignLoginUse> = None;
+    // containerd names a mirrored repository by both its upstream and its local name.
+    for scopes in query.all("scope").chain(shown.scopes.iter().map(String::as_str)) {
+        for scope in scopes.split([' ', '+']) {
+            let repository = scope.strip_prefix("repository:")?.strip_suffix(":pull")?;
+            purpose =
+                purpose.max(ForeignLoginUse::of(access, &call.permit.asked, repository, None));
+        }
+    }
+    purpose
+}
+
+/// Makes a token for a name and a password, or an anonymous one if they are not of this registry.
+async fn for_any_login(
+    call: &HandlerContext<'_>,
+    endpoint: &TokenEndpoint,
+    login: &PasswordLogin,
+    purpose: ForeignLoginUse,
+    body: FormOrOther,
+) -> Result<Response, HttpRefusal> {
+    let anonymous = || {
+        let forwarded = (purpose == ForeignLoginUse::Forwarded).then_some(login);
+        let issued = call.access.anonymous_token(forwarded)?;
+        count_foreign_login();
+        Some(token_response(&issued))
+    };
+    if let Some(response) = call.access.is_foreign(login).then(anonymous).flatten() {
+        return Ok(response);
+    }
+    let checked = for_login(call, endpoint, Some(login), body).await;
+    let status = checked.as_ref().map_or_else(HttpRefusal::status, Response::status);
+    let is_wrong = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    // A password that could not be checked may be one of this registry, so it is never forwarded.
+    let is_tolerated = is_wrong || status.is_server_error() && purpose == ForeignLoginUse::Ignored;
+    let Some(mut response) = is_tolerated.then(anonymous).flatten() else { return checked };
+    if is_wrong {
+        call.access.remember_foreign(login);
+        response.extensions_mut().insert(WrongLoginTolerated);
+    }
+    Ok(response)
 }
 
 /// Makes a token for a name and a password, or for an anonymous client. Asks the token service
@@ -187,6 +265,7 @@ impl TokenRequestCredentials {
                 password: Secret::new(password),
             });
             shown.login = shown.login.or(named);
+            shown.scopes = form.all("scope").map(str::to_owned).collect();
             for field in FIELDS {
                 shown
                     .candidates

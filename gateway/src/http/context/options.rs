@@ -36,6 +36,8 @@ pub struct GatewayOptions {
     pub early_requests_wait: Duration,
     /// The proxies whose `X-Forwarded-For` counts (`http.trustedProxies`).
     pub trusted_proxies: Vec<IpNetwork>,
+    /// `http.externalUrl`; empty if it is not set.
+    pub external_url: String,
     /// The upstreams whose content is here.
     pub namespaces: UpstreamNamespaces,
     /// The metrics, if requests are measured.
@@ -62,6 +64,7 @@ impl Default for GatewayOptions {
             body_progress: Duration::from_secs(60),
             early_requests_wait: Duration::from_secs(3),
             trusted_proxies: Vec::new(),
+            external_url: String::new(),
             namespaces: UpstreamNamespaces::default(),
             metrics: None,
             management: String::new(),

@@ -10,7 +10,7 @@ use zot_contract::{
 };
 use zot_oci::{Digest, ErrorCode, ManifestReference, MediaType, RepositoryName, Tag, media_types};
 
-use super::{pulls, runtimes};
+use super::{last_modified, pulls, runtimes};
 use crate::http::{
     context::HandlerContext,
     error::HttpRefusal,
@@ -72,6 +72,7 @@ async fn stat(
 fn described(info: &ManifestInfo, bytes: Bytes) -> Response {
     let mut response = json(headers::media_type(&info.media_type), bytes);
     identify(response.headers_mut(), &info.digest);
+    last_modified::describe(response.headers_mut(), info);
     let is_pushed = if info.is_pushed { "true" } else { "false" };
     response.headers_mut().insert(PUSHED, HeaderValue::from_static(is_pushed));
     if let Some(text) = &info.warning {

@@ -3,7 +3,9 @@
 pub(super) mod base;
 pub(super) mod blobs;
 pub(super) mod catalog;
+pub(super) mod last_modified;
 pub(super) mod manifests;
+pub(super) mod ollama;
 pub(super) mod outage;
 mod paging;
 mod parts;

@@ -8,7 +8,7 @@ use zot_contract::{CallContext, OutOfReach, RegistryError};
 use zot_metrics::Counters;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 
-use super::{blobs, manifests};
+use super::{blobs, manifests, ollama};
 use crate::http::{context::HandlerContext, error::HttpRefusal};
 
 static STALE_RESPONSES: Counters<0> = Counters::new(
@@ -74,6 +74,9 @@ async fn serve(
     match (content, call.method() == Method::HEAD) {
         (PulledContent::Manifest(name), false) => manifests::get(call, repository, name).await,
         (PulledContent::Manifest(name), true) => manifests::head(call, repository, name).await,
+        (PulledContent::Blob(digest), false) if ollama::wants_location(call.headers()) => {
+            ollama::get_blob(call, repository, digest).await
+        }
         (PulledContent::Blob(digest), false) => blobs::get(call, repository, digest).await,
         (PulledContent::Blob(digest), true) => blobs::head(call, repository, digest).await,
     }

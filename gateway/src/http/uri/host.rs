@@ -1,6 +1,7 @@
 //! The host to which a client sent its request.
 
-use axum::http::{header, request::Parts};
+use axum::http::{HeaderMap, header, request::Parts, uri::Authority};
+use url::Url;
 
 /// The longest host name with a port, in bytes.
 const HOST_BYTES_MAX: usize = 260;
@@ -25,4 +26,29 @@ pub(crate) fn address(head: &Parts, is_tls: bool) -> String {
         name if is_tls => format!("{name}:443"),
         name => format!("{name}:80"),
     }
+}
+
+/// The host that the client named, if a proxy has replaced it and says so.
+pub(crate) fn forwarded_host(headers: &HeaderMap) -> Option<&str> {
+    first_value(headers, "x-forwarded-host")
+}
+
+/// The scheme, host and port by which the client reaches the registry. It comes from the client's
+/// headers, so it is only good for URLs in the response to that client.
+pub(crate) fn origin(head: &Parts, is_tls: bool, external_url: &str) -> Option<String> {
+    let named: Authority = forwarded_host(&head.headers).or_else(|| host(head))?.parse().ok()?;
+    // Proxies often drop the port, and few say that the client used TLS.
+    let is_external = |url: &Url| {
+        url.host_str().is_some_and(|host| host.eq_ignore_ascii_case(named.host()))
+            && named.port_u16().is_none_or(|port| url.port_or_known_default() == Some(port))
+    };
+    if let Some(external) = Url::parse(external_url).ok().filter(is_external) {
+        return Some(external.origin().ascii_serialization());
+    }
+    let is_https = is_tls || first_value(&head.headers, "x-forwarded-proto") == Some("https");
+    Some(format!("{}://{named}", if is_https { "https" } else { "http" }))
+}
+
+fn first_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()?.split(',').next().map(str::trim)
 }

@@ -40,7 +40,11 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use crate::{ContentStore, Engine, engine::PullCounts};
+use crate::{
+    ContentStore, Engine,
+    engine::{PullCounts, UploadActivity},
+    sessions::UploadSessionStore,
+};
 
 /// The target of log lines about removals, which the audit log gets too:
 /// `zot_runtime::telemetry::AUDITED`.
@@ -68,6 +72,9 @@ pub struct GarbageCollector {
     content: ContentStore,
     /// The pulls that this process has counted. They may keep an image that looks unused.
     pulls: Arc<PullCounts>,
+    /// The uploads in progress, which keep the earlier blobs of their pushes.
+    activity: Arc<UploadActivity>,
+    sessions: Arc<dyn UploadSessionStore>,
     /// Whether copies of upstream images must not restore what clients deleted.
     remembers_deletions: Arc<AtomicBool>,
     /// Whether use keeps cached images that have no tag. It does not in a plan of their removal.
@@ -83,6 +90,8 @@ impl Engine {
         GarbageCollector {
             content: self.content.clone(),
             pulls: Arc::clone(&self.pulls),
+            activity: Arc::clone(&self.activity),
+            sessions: Arc::clone(&self.sessions),
             remembers_deletions: Arc::default(),
             keeps_used_copies: true,
             are_scanned: false,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use zot_contract::{
     Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
+    UpstreamAccess, UpstreamProbe,
 };
 use zot_oci::{Digest, RepositoryName};
 
@@ -17,6 +18,15 @@ impl Administration for Engine {
         _: Bytes,
     ) -> Result<Option<Bytes>> {
         Ok(None)
+    }
+
+    async fn check_upstream_access(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: &UpstreamProbe,
+    ) -> Result<UpstreamAccess> {
+        Ok(UpstreamAccess::Denied)
     }
 
     async fn accept_image(

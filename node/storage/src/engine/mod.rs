@@ -37,8 +37,8 @@ pub(crate) use manifests::PushRows;
 pub use manifests::{ReceivedChange, ReceivedOutcome, RestoredTags};
 pub(crate) use pulls::PullCounts;
 pub use pulls::PullStatistics;
-pub(crate) use uploads::remove_unsaved;
 use uploads::{OpenUploads, save_all};
+pub(crate) use uploads::{UploadActivity, remove_unsaved};
 
 /// How long a stop waits for stores that may be unreachable, to delete its heartbeat.
 const HEARTBEAT_DELETED_WITHIN: Duration = Duration::from_secs(2);
@@ -56,6 +56,7 @@ pub struct Engine {
     pub content: ContentStore,
     pub(crate) sessions: Arc<dyn UploadSessionStore>,
     uploads: Arc<OpenUploads>,
+    pub(crate) activity: Arc<UploadActivity>,
     /// How long a client may use a link to a blob; without it, clients get no links.
     links_valid_for: Option<Duration>,
     /// Serves the reads of clients, if the rows are in a database.
@@ -82,6 +83,7 @@ impl Engine {
             content: ContentStore::new(metadata, blobs, dedupe),
             sessions,
             uploads: Arc::default(),
+            activity: Arc::default(),
             links_valid_for: None,
             metadata_cache: None,
             pulls: Arc::default(),

@@ -13,6 +13,7 @@ mod history;
 mod interrupted;
 mod layouts;
 mod links;
+mod long_pushes;
 mod manifests;
 mod older;
 mod operations;

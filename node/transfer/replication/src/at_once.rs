@@ -203,6 +203,7 @@ impl Replicator {
             digest,
             media_type,
             size,
+            modified_unix_ms: None,
             is_pushed: true,
             listed_by: None,
             warning: None,

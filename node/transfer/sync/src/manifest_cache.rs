@@ -104,6 +104,7 @@ mod tests {
             digest: Digest::sha256(&bytes),
             media_type: OCI_MANIFEST,
             size: size as u64,
+            modified_unix_ms: None,
             is_pushed: false,
             listed_by: None,
             warning: None,

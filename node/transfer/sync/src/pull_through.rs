@@ -7,7 +7,7 @@ use zot_config::extensions::SyncConfig as Section;
 use zot_contract::{
     BlobBody, BlobInfo, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep, ListPage,
     ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall, RegistryError,
-    RegistryGate, RegistryMethod, Result, StoredManifest,
+    RegistryGate, RegistryMethod, Result, StoredManifest, UpstreamAccess, UpstreamProbe,
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
@@ -23,7 +23,7 @@ use crate::{
     referrers::merged,
     tag_lists::UpstreamTagLists,
     traffic::{TrafficTotals, UpstreamTraffic},
-    upstream::{CacheChain, Sources, UpstreamDeadlines, UpstreamRegistry},
+    upstream::{CacheChain, Sources, UpstreamDeadlines, UpstreamRegistry, check_access},
     upstream_set::{OpenPullThroughError, UpstreamSet},
 };
 
@@ -167,8 +167,9 @@ impl PullThrough {
         let wanted = upstreams
             .on_demand(repository)
             .filter(|upstream| upstream.is_wanted(cx.origin.as_deref()));
-        let sources: Sources =
-            wanted.filter_map(|upstream| upstream.source(repository, &trail)).collect();
+        let sources: Sources = wanted
+            .filter_map(|upstream| upstream.source(repository, &trail)?.for_call(cx))
+            .collect();
         (!sources.is_empty()).then_some(sources)
     }
 
@@ -409,6 +410,15 @@ impl RegistryGate for PullThrough {
             return Ok(None);
         }
         self.registry.renew_lease(cx, repository, renewal).await
+    }
+
+    async fn check_upstream_access(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        probe: &UpstreamProbe,
+    ) -> Result<UpstreamAccess> {
+        check_access(self.sources(cx, repository), repository, probe).await
     }
 
     async fn accept_image(

@@ -17,7 +17,7 @@ use crate::{
     BlobBody, BlobInfo, CallContext, DescribedImage, FetchedBlob, FoundUser, LeaseGrant,
     LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo, ManifestPush,
     PageRequest, PastTag, PushedManifest, Result, StoredManifest, TaggedImage, UploadChunk,
-    UploadId, UploadStatus, UserName, UserRecord, UserRevision,
+    UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision,
 };
 #[cfg(doc)]
 use crate::{
@@ -385,6 +385,17 @@ declare_calls! {
             repository: &RepositoryName,
             revocation: LeaseRevocation,
         ) -> Result<bool>;
+
+        /// Requests `probe` from the upstream of a repository with
+        /// [`CallContext::upstream_login`]. The result never comes from a cache, and an upstream
+        /// that fails is an error. Without a pull-through cache, access is denied.
+        #[call(CheckUpstreamAccess, scope = Repository(repository), effect = Read, needs = Read)]
+        async fn check_upstream_access(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            probe: &UpstreamProbe,
+        ) -> Result<UpstreamAccess>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
         /// the repository.

@@ -5,6 +5,8 @@ mod trace;
 
 use std::{fmt, sync::Arc};
 
+use crate::UpstreamLogin;
+
 pub use operation::{LastUploadWrite, OperationAttempt, OperationId};
 pub use trace::{InvalidTraceParent, TraceParent};
 
@@ -27,6 +29,9 @@ pub struct CallContext {
     pub allows_stale: bool,
     /// The change that the call attempts; absent if only one node is ever asked for it.
     pub operation: Option<OperationAttempt>,
+    /// The client's own credentials for the upstream; absent unless the repository comes from an
+    /// upstream with `clientCredentials`.
+    pub upstream_login: Option<UpstreamLogin>,
     /// The client's request, for events about the change; absent if no event is sent.
     pub client: Option<Arc<ClientRequest>>,
     /// The upstream whose content the client wants, as the configuration names it; absent if the
@@ -51,6 +56,7 @@ impl CallContext {
             claim: None,
             allows_stale: false,
             operation: None,
+            upstream_login: None,
             client: None,
             origin: None,
             is_internal: false,

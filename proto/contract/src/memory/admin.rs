@@ -6,6 +6,7 @@ use zot_oci::{Digest, RepositoryName};
 use super::MemoryRegistry;
 use crate::{
     Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
+    UpstreamAccess, UpstreamProbe,
 };
 
 #[async_trait::async_trait]
@@ -17,6 +18,15 @@ impl Administration for MemoryRegistry {
         _: Bytes,
     ) -> Result<Option<Bytes>> {
         Ok(None)
+    }
+
+    async fn check_upstream_access(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: &UpstreamProbe,
+    ) -> Result<UpstreamAccess> {
+        Ok(UpstreamAccess::Denied)
     }
 
     async fn accept_image(

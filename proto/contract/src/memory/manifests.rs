@@ -179,6 +179,7 @@ impl MemoryManifest {
                 digest,
                 media_type: self.media_type.clone(),
                 size: self.bytes.len() as u64,
+                modified_unix_ms: None,
                 is_pushed: self.is_pushed,
                 listed_by: None,
                 warning: None,

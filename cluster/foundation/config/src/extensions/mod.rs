@@ -23,8 +23,8 @@ pub use search::{
 };
 pub use sync::{
     CooldownException, CooldownNewTags, CooldownTrusted, CredentialHelper, DOCKER_HUB, HostPattern,
-    InvalidPrefix, OAuth2CredentialHelper, RepositoryNames, SyncConfig, SyncContent, SyncRegistry,
-    SyncTags, UpstreamNamespaces,
+    InvalidPrefix, OAuth2CredentialHelper, PrivateUpstream, PrivateUpstreams, RepositoryNames,
+    SyncConfig, SyncContent, SyncRegistry, SyncTags, UpstreamNamespaces,
 };
 pub use traces::{TraceCollector, TracesConfig, TracesProtocol};
 

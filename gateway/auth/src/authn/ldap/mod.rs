@@ -21,7 +21,7 @@ use zot_contract::BoxError;
 use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chain, tls::TlsError};
 
 use self::{connector::LdapConnector, directory::LdapDirectory, query::LdapUserQuery};
-use super::check_limit::PasswordCheckLimit;
+use super::{check_limit::PasswordCheckLimit, foreign_logins::is_docker_hub_token};
 use crate::identity::{
     AuthenticatedUser, CanonicalNameLookup, CredentialKind, CredentialVerdict, PasswordSource,
 };
@@ -184,6 +184,9 @@ fn directory(
 #[async_trait::async_trait]
 impl PasswordSource for Arc<LdapUsers> {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
+        if is_docker_hub_token(password) {
+            return CredentialVerdict::Wrong;
+        }
         let login = tokio::time::timeout(LOGIN_TIMEOUT, self.login(user, password)).await;
         login.unwrap_or_else(|_| CredentialVerdict::Unavailable {
             what: WHAT,

@@ -5,11 +5,15 @@
 //! first in bytewise order counts. A user has all actions that these rules grant to the user, to
 //! the user's groups, and to everyone who is logged in. Administrators also have the actions of
 //! `adminPolicy`, in every repository. No action includes another.
+//!
+//! Repositories of [private upstreams](PrivateUpstreams) are readable for nobody here. The gateway
+//! asks the upstream, and only then uses [`AccessPolicy::decide_by_rules`].
 
 use std::sync::Arc;
 
 use zot_config::{
     ConfigProblem, KeyPath,
+    extensions::PrivateUpstreams,
     http::{AccessControl, pull_rules::PullRules},
 };
 
@@ -25,6 +29,7 @@ use crate::identity::{AccessScope, AuthRequestParts, CredentialRights, Identity,
 #[derive(Debug, Default)]
 pub struct AccessPolicy {
     basis: AccessPolicyMode,
+    private: PrivateUpstreams,
 }
 
 #[derive(Debug, Default)]
@@ -58,7 +63,8 @@ impl AccessDecision {
 impl AccessPolicy {
     /// The policy of a configuration without rules.
     pub fn without_rules(has_logins: bool) -> Self {
-        Self { basis: if has_logins { AccessPolicyMode::LoggedIn } else { AccessPolicyMode::Open } }
+        let basis = if has_logins { AccessPolicyMode::LoggedIn } else { AccessPolicyMode::Open };
+        Self { basis, ..Self::default() }
     }
 
     /// Compiles `http.accessControl`.
@@ -67,11 +73,40 @@ impl AccessPolicy {
     /// All parts that cannot be compiled.
     pub fn compile(written: &AccessControl) -> Result<Self, Vec<ConfigProblem>> {
         let rules = AccessRules::compile(written, &KeyPath::of("http.accessControl"))?;
-        Ok(Self { basis: AccessPolicyMode::Rules(Box::new(rules)) })
+        Ok(Self { basis: AccessPolicyMode::Rules(Box::new(rules)), ..Self::default() })
+    }
+
+    /// Adds the upstreams that decide who may read their repositories.
+    #[must_use]
+    pub fn with_private_upstreams(self, private: PrivateUpstreams) -> Self {
+        Self { private, ..self }
+    }
+
+    /// The upstreams that decide who may read their repositories.
+    pub fn private_upstreams(&self) -> &PrivateUpstreams {
+        &self.private
+    }
+
+    /// Whether an upstream decides who may read a repository.
+    pub fn is_private_upstream(&self, repository: &str) -> bool {
+        self.private.of(repository).is_some()
     }
 
     /// Decides on a wish of `who`, whose request is `asked`.
     pub fn decide(
+        &self,
+        who: &Identity,
+        asked: &AuthRequestParts<'_>,
+        wish: &RequestedAction<'_>,
+    ) -> AccessDecision {
+        if wish.action == RepositoryAction::Read && self.is_private_upstream(wish.repository) {
+            return AccessDecision::Denied(None);
+        }
+        self.decide_by_rules(who, asked, wish)
+    }
+
+    /// Decides like [`Self::decide`], for a caller that asks a private upstream itself.
+    pub fn decide_by_rules(
         &self,
         who: &Identity,
         asked: &AuthRequestParts<'_>,
@@ -155,12 +190,16 @@ impl AccessPolicy {
 
     /// Whether the list of repositories has one for `who`.
     pub fn lists(&self, who: &Identity, repository: &str) -> bool {
-        self.lists_everything(who) || self.shows(who, repository)
+        self.shows(who, repository)
+            || self.lists_everything(who) && !self.is_private_upstream(repository)
     }
 
     /// Whether searches show the images of a repository to `who`. Conditions count as true, because
     /// they may depend on the later request.
     pub fn shows(&self, who: &Identity, repository: &str) -> bool {
+        if self.is_private_upstream(repository) {
+            return false;
+        }
         let wish = RequestedAction { action: RepositoryAction::Read, repository, reference: None };
         match self.by_proof(who, &wish) {
             Some(decision) => decision.is_granted(),
@@ -204,6 +243,7 @@ impl AccessPolicy {
     /// Whether `who` may read every repository, whatever the conditions say.
     pub fn reads_everything(&self, who: &Identity) -> bool {
         match (&who.rights, &self.basis) {
+            _ if !self.private.is_empty() => false,
             (CredentialRights::Narrowed(_) | CredentialRights::Granted(_), _) => false,
             (CredentialRights::OfUser, AccessPolicyMode::Open) => true,
             (CredentialRights::OfUser, AccessPolicyMode::LoggedIn) => !who.is_anonymous(),

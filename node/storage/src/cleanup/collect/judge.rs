@@ -219,6 +219,7 @@ impl GarbageCollector {
         };
         let due =
             self.due(candidate, link.touched_unix_ms, self.content.kept_for.unwrap_or_default());
+        let due = due.max(self.pushed_until(facts.name, candidate, link));
         Ok(Some(RemovalDecision { due: due.max(unneeded), reason: RemovalReason::Unused }))
     }
 

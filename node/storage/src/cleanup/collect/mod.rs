@@ -9,7 +9,7 @@
 //! |---|---|
 //! | manifest | no tag points to it, no index lists it, and the rules for its repository allow it (`storage.retention`) |
 //! | deleted manifest | it is old enough: until then, users can restore it |
-//! | blob | no manifest needs it, not even a deleted one |
+//! | blob | no manifest needs it, not even a deleted one, and no push that it may belong to is in progress |
 //! | shared bytes | no repository has the blob |
 //!
 //! The content that a removed manifest referred to becomes a candidate in the same transaction,
@@ -28,6 +28,7 @@
 mod bytes;
 mod freed;
 mod judge;
+mod long_pushes;
 mod plan;
 mod removals;
 mod remove;
@@ -105,6 +106,7 @@ impl GarbageCollector {
         // A use that is only in memory may keep a cached image. On a full disk this fails, and the
         // collection has to go on.
         self.pulls.save(self.content.metadata.as_ref()).await.ok();
+        self.find_saved_uploads(kept_for).await;
         let (mut after, mut failed) = (None, None);
         let has_kept_untagged = self.has_kept_untagged().await?;
         loop {

@@ -113,6 +113,11 @@ impl GarbageCollector {
                         let (digest, bytes) = (&candidate.digest, link.size);
                         tracing::info!(target: AUDITED_ONLY, module = "gc", repository = %name, %digest, bytes, decision = "delete", "removed blob");
                     }
+                } else if settled.later.is_some()
+                    && self.pushed_until(name, candidate, &link) > self.content.wall.unix_ms()
+                {
+                    // With a later time, it would look like the layer of a removed image.
+                    settled.later = settled.later.min(Some(link.touched_unix_ms));
                 }
             }
             // Another repository may have removed it at the same time, and left the bytes to this

@@ -252,7 +252,7 @@ impl Engine {
         }
     }
 
-    /// Returns the manifest that a tag points to, with the provenance of the tag.
+    /// Returns the manifest that a tag points to, with the provenance and push time of the tag.
     async fn tagged(
         &self,
         repository: &RepositoryName,
@@ -264,10 +264,10 @@ impl Engine {
             let Some(row) = self.content.metadata.get(&key).await? else {
                 return Ok(None);
             };
-            let TagRow { digest, provenance, .. } = row.read(&key)?;
+            let TagRow { digest, provenance, pushed_unix_ms, .. } = row.read(&key)?;
             let digest = Digest::try_from(&digest)?;
             if let Some((manifest, _)) = self.content.manifest_row(repository, &digest).await? {
-                return Ok(Some((digest, ManifestRow { provenance, ..manifest })));
+                return Ok(Some((digest, ManifestRow { provenance, pushed_unix_ms, ..manifest })));
             }
             // A client may have moved the tag after it was read, and then deleted this manifest.
             if seen.replace(row.version) == Some(row.version) {

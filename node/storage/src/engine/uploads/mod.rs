@@ -4,6 +4,7 @@
 //! | file | does |
 //! |---|---|
 //! | `open.rs` | holds the uploads in memory, up to a limit |
+//! | `activity.rs` | tells garbage collection which repositories receive uploads |
 //! | `left.rs` | tracks the uploads that were evicted from memory |
 //! | `expiry.rs` | expires abandoned uploads |
 //! | `handover.rs` | saves and resumes sessions, so that another process can continue |
@@ -12,6 +13,7 @@
 //! | `publish.rs` | turns the bytes into a blob |
 //! | `quota.rs` | counts the bytes against quotas while the upload is open |
 
+mod activity;
 mod body;
 mod content;
 mod expiry;
@@ -33,6 +35,7 @@ use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
 use super::Engine;
 use crate::metadata::CommitOutcome;
+pub(crate) use activity::UploadActivity;
 use body::UploadBody;
 pub(super) use content::UploadBytes;
 use content::{TakeError, UploadCheckpoint, UploadContent};
@@ -97,6 +100,8 @@ impl Uploads for Engine {
         chunk: UploadChunk,
     ) -> Result<UploadStatus> {
         let FoundUpload { upload, doubt } = self.upload(cx, repository, upload).await?;
+        let _running =
+            (!cx.is_internal).then(|| self.activity.begin(repository, &self.content.wall));
         let engine = self.clone();
         let (body, _wanted) = UploadBody::of(cx.operation, chunk);
         detached(async move { doubted(engine.append(&upload, body).await, doubt) }).await
@@ -114,6 +119,8 @@ impl Uploads for Engine {
             Ok(found) => found,
             Err(error) => return self.refuse(cx, error).await,
         };
+        let _running =
+            (!cx.is_internal).then(|| self.activity.begin(repository, &self.content.wall));
         let (engine, cx, digest) = (self.clone(), cx.clone(), *digest);
         let (body, _wanted) = UploadBody::of(cx.operation, chunk);
         detached(async move {

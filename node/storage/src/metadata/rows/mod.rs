@@ -459,6 +459,7 @@ impl ManifestRow {
             digest,
             media_type,
             size: self.size,
+            modified_unix_ms: Some(self.pushed_unix_ms).filter(|time| *time > 0),
             is_pushed: self.provenance() == ImageOrigin::Pushed,
             listed_by: None,
             warning: None,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zot_contract::RequestId;
+use zot_contract::{RequestId, UpstreamLogin};
 
 use super::UpstreamDeadlines;
 
@@ -67,6 +67,8 @@ fn random() -> u32 {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CacheChain {
     caches: Arc<str>,
+    /// The credentials of the client at the start of the chain, if they replace the cache's own.
+    login: Option<UpstreamLogin>,
     is_for_copies: bool,
     /// Whether the client at the start of the chain runs the image.
     is_use: bool,
@@ -89,6 +91,7 @@ impl CacheChain {
         }
         Some(Self {
             caches: format!("{START}{}{AND}{}", processes.join(AND), *OURS).into(),
+            login: None,
             is_for_copies: false,
             is_use: false,
         })
@@ -96,13 +99,33 @@ impl CacheChain {
 
     /// Returns the trail of requests for copies, which no client waits for.
     pub(crate) fn of_copies() -> Self {
-        Self { caches: format!("{START}{}", *OURS).into(), is_for_copies: true, is_use: false }
+        Self {
+            caches: format!("{START}{}", *OURS).into(),
+            login: None,
+            is_for_copies: true,
+            is_use: false,
+        }
     }
 
     /// Returns the trail of requests to another site, which responds to them without asking further
     /// sites.
     pub(crate) fn of_sites() -> Self {
-        Self { caches: format!("{OF_SITE}{}", *OURS).into(), is_for_copies: false, is_use: false }
+        Self {
+            caches: format!("{OF_SITE}{}", *OURS).into(),
+            login: None,
+            is_for_copies: false,
+            is_use: false,
+        }
+    }
+
+    /// Returns the trail of requests that use a client's credentials.
+    pub(super) fn with_login(&self, login: &UpstreamLogin) -> Self {
+        Self { login: Some(login.clone()), ..self.clone() }
+    }
+
+    /// The client's credentials, if they replace the cache's own.
+    pub(super) fn login(&self) -> Option<&UpstreamLogin> {
+        self.login.as_ref()
     }
 
     /// Whether no client waits for the response.

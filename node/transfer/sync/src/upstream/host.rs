@@ -136,8 +136,7 @@ impl UpstreamHost {
         let answer = timeout_at(question.patience.until, self.follow(question))
             .await
             .unwrap_or_else(|_| late());
-        self.traffic.count_upstream_request();
-        metrics::answered(&self.label, answer.as_ref().ok().map(Response::status));
+        self.count(answer.as_ref().ok());
         if let Ok(answer) = &answer {
             self.learn(question, answer);
         }
@@ -154,6 +153,12 @@ impl UpstreamHost {
         }
     }
 
+    /// Counts a request by its response, if it got one.
+    pub(super) fn count(&self, response: Option<&Response>) {
+        self.traffic.count_upstream_request();
+        metrics::answered(&self.label, response.map(Response::status));
+    }
+
     /// Starts the pause that `trouble` calls for. Logs only the first failure in a row.
     pub(super) fn failed(
         &self,
@@ -163,7 +168,13 @@ impl UpstreamHost {
         let UpstreamFailure::Unavailable { source, .. } = trouble.failure else {
             return trouble.failure;
         };
-        let (host, part) = (self.name(), BackoffScope::of(question, trouble.extent));
+        // One client's rate limit or revoked password must not hold up all repositories.
+        let is_of_client = question.trail.login().is_some();
+        let extent = match trouble.extent {
+            HostFailureScope::Kind if is_of_client => HostFailureScope::Repository,
+            extent => extent,
+        };
+        let (host, part) = (self.name(), BackoffScope::of(question, extent));
         let what = part.to_string();
         let pause = self.rests.begin(part, trouble.pause);
         if pause.is_first {
@@ -269,7 +280,10 @@ impl UpstreamHost {
 
     /// Follows redirects and returns the final response. Registries redirect requests for blobs to
     /// a store, and all requests if they have moved.
-    async fn follow(&self, question: &UpstreamRequest<'_>) -> Result<Response, HostFailure> {
+    pub(super) async fn follow(
+        &self,
+        question: &UpstreamRequest<'_>,
+    ) -> Result<Response, HostFailure> {
         if let Some(pace) = self.pace.as_ref().filter(|_| !question.trail.is_for_copies()) {
             pace.admit_client().await;
         }
@@ -294,7 +308,9 @@ impl UpstreamHost {
         question: &UpstreamRequest<'_>,
         url: &Url,
     ) -> Result<Response, HostFailure> {
-        let login = self.logins.at(url);
+        // A mirror never gets a client's credentials.
+        let client = question.trail.login().filter(|_| !self.is_mirror());
+        let login = self.logins.for_client(url, client);
         let repository = repository_at(url).unwrap_or(question.repository);
         let mut shown = login.show(&self.client, repository).await?;
         let mut answer = self.send(question, url, shown.as_ref()).await?;
@@ -339,7 +355,7 @@ impl UpstreamHost {
         )
     }
 
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         host_and_port(&self.url)
     }
 }

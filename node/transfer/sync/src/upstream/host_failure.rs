@@ -19,6 +19,14 @@ pub(super) struct HostFailure {
     pub(super) failure: UpstreamFailure,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{service} refuses the credentials of {user}: {status}")]
+struct RefusedCredentials {
+    service: String,
+    user: String,
+    status: StatusCode,
+}
+
 /// The requests that would fail for the same reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HostFailureScope {
@@ -44,10 +52,15 @@ impl HostFailure {
         } else {
             HostFailureScope::Repository
         };
-        let failure = UpstreamFailure::unavailable(format!(
-            "{service} refuses the credentials of {user}: {status}"
-        ));
+        let failure =
+            RefusedCredentials { service: service.to_owned(), user: user.to_owned(), status };
+        let failure = UpstreamFailure::unavailable(failure);
         Self { extent, pause: Some(REFUSED_PAUSE), failure }
+    }
+
+    /// Whether the host or its token service refused the credentials.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(&self.failure, UpstreamFailure::Unavailable { source, .. } if source.is::<RefusedCredentials>())
     }
 
     /// Creates the trouble of a host that responded with an error, maybe with `Retry-After`.

@@ -1,5 +1,6 @@
 //! An upstream registry and its hosts.
 
+mod access_check;
 mod backoff;
 mod bandwidth;
 mod budget;
@@ -32,6 +33,11 @@ use zot_config::{
 };
 use zot_oci::RepositoryName;
 
+pub(crate) use self::{
+    access_check::check_access,
+    cache_chain::CacheChain,
+    repository::{BlobSender, Sources, UpstreamRepository},
+};
 use self::{
     bandwidth::BandwidthLimit,
     client::host_and_port,
@@ -48,10 +54,6 @@ pub use self::{
         OutgoingBlob, PeerError, SiteClient, SiteDownloads, SiteLink, SourceBlob, SourceClient,
         SourceManifest, TargetClient, TargetState,
     },
-};
-pub(crate) use self::{
-    cache_chain::CacheChain,
-    repository::{BlobSender, Sources, UpstreamRepository},
 };
 use crate::{
     cooldown::CooldownRules, failure::UpstreamFailure, tags::TagCacheTtl, traffic::UpstreamTraffic,
@@ -88,6 +90,8 @@ pub(crate) struct UpstreamRegistry {
     pub(crate) names: RepositoryNames,
     /// How long new images wait, by entry of `content`.
     pub(crate) cooldowns: CooldownRules,
+    /// Whether clients pull with their own credentials.
+    pub(crate) is_private: bool,
     /// Whether only signed images are used.
     pub(crate) only_signed: bool,
     /// Whether this is Docker Hub. Its names of one component are below `library/`.
@@ -216,6 +220,7 @@ impl UpstreamRegistry {
         Ok(Self {
             name: registry,
             namespace: config.namespace().unwrap_or_default().to_ascii_lowercase(),
+            is_private: config.client_credentials,
             only_signed: config.only_signed,
             hosts,
             names: RepositoryNames::new(&config.content)?,

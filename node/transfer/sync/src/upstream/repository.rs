@@ -1,12 +1,16 @@
 //! A repository of an upstream: its manifests and blobs.
 
-use std::{str::FromStr, sync::Arc, time::Duration};
+use std::{
+    str::FromStr,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use http::{
     HeaderMap, HeaderName, StatusCode,
-    header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE},
+    header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, LAST_MODIFIED},
 };
 use reqwest::Response;
 use tokio::{sync::SemaphorePermit, time::timeout_at};
@@ -232,6 +236,9 @@ pub(super) async fn read_manifest(
         ManifestReference::Digest(digest) => Some(*digest),
         ManifestReference::Tag(_) => header(answer.headers(), &DIGEST),
     };
+    let modified_unix_ms = header::<httpdate::HttpDate>(answer.headers(), &LAST_MODIFIED)
+        .and_then(|date| SystemTime::from(date).duration_since(UNIX_EPOCH).ok())
+        .map(|since| since.as_secs() * 1000);
     let bytes = read_body(answer, MANIFEST_BYTES_MAX).await?;
     let mut hasher =
         DigestHasher::new(promised.map_or(DigestAlgorithm::Sha256, |digest| digest.algorithm()));
@@ -247,6 +254,7 @@ pub(super) async fn read_manifest(
             digest,
             media_type,
             size: bytes.len() as u64,
+            modified_unix_ms,
             is_pushed: false,
             listed_by: None,
             warning: None,

@@ -5,6 +5,7 @@ mod hosts;
 mod names;
 mod namespaces;
 mod oauth2;
+mod private;
 mod registry;
 
 use std::path::PathBuf;
@@ -14,6 +15,7 @@ pub use hosts::{DOCKER_HUB, HostPattern};
 pub use names::{InvalidPrefix, RepositoryNames};
 pub use namespaces::UpstreamNamespaces;
 pub use oauth2::OAuth2CredentialHelper;
+pub use private::{PrivateUpstream, PrivateUpstreams};
 pub use registry::{CredentialHelper, SyncContent, SyncRegistry, SyncTags};
 
 use crate::key_path::KeyPath;
@@ -46,6 +48,7 @@ impl SyncConfig {
         }
         if self.enable {
             self.warn_of_shared_names(&path.key("registries"), report);
+            self.check_client_credentials(&path.key("registries"), report);
         }
     }
 

@@ -100,7 +100,8 @@ impl RepositoryNames {
             .collect()
     }
 
-    fn destination_of(&self, here: &str) -> Option<&str> {
+    /// Returns the `destination` of the rule that covers a repository here.
+    pub(super) fn destination_of(&self, here: &str) -> Option<&str> {
         if self.0.is_empty() {
             Some("")
         } else {

@@ -39,6 +39,11 @@ section! {
         /// Directory with CA certificates (`*.crt`) and the client certificate (`*.cert` with
         /// `*.key`).
         "certDir" => cert_dir: Option<PathBuf> = None;
+        /// Whether clients pull with their own credentials for the upstream, which then decides who
+        /// may read the cached images.
+        "clientCredentials" => client_credentials: bool = false;
+        /// How long the upstream's permission for a client's credentials is cached.
+        "clientCredentialsCache" => client_credentials_cache: Duration = Duration::from_secs(60);
         /// Hosts of token services on other domains that may receive the upstream's credentials:
         /// `host` or `host:port`.
         "trustedTokenHosts" => trusted_token_hosts: Vec<String> = Vec::new();

@@ -9,6 +9,7 @@ use std::{
 
 use serde::Deserialize;
 use zot_config::{Secret, plain_json};
+use zot_contract::UpstreamLogin;
 use zot_runtime::telemetry::chain;
 
 use super::{UpstreamCredentialHelper, account::UpstreamAccount};
@@ -35,6 +36,8 @@ pub(in crate::upstream) enum UpstreamCredentials {
     },
     /// Those that a helper gets.
     Issued(UpstreamCredentialHelper),
+    /// Those of a client (`clientCredentials`).
+    OfClient(UpstreamLogin),
 }
 
 #[derive(Deserialize)]
@@ -58,6 +61,11 @@ impl UpstreamCredentials {
                 Ok(Some(UpstreamAccount { name: name.clone(), password: password.clone() }))
             }
             Self::Issued(helper) => helper.account().await.map(Some),
+            Self::OfClient(UpstreamLogin::Anonymous) => Ok(None),
+            Self::OfClient(UpstreamLogin::Password { user, password }) => {
+                let (name, password) = (user.to_string(), Secret::new(&**password));
+                Ok(Some(UpstreamAccount { name, password }))
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use http::{HeaderMap, StatusCode};
 use lru::LruCache;
 use parking_lot::Mutex;
 use url::Url;
+use zot_contract::UpstreamLogin;
 
 #[cfg(any(test, fuzzing))]
 pub(super) use self::token::RegistryTokenResponse;
@@ -34,6 +35,10 @@ const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
 /// The most hosts, besides the registry itself, whose tokens are kept.
 const HOSTS_MAX: NonZeroUsize = NonZeroUsize::new(32).unwrap();
 
+/// The most clients whose logins are kept for each host, and the most tokens of each.
+const CLIENTS_MAX: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
+const CLIENT_TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(16).unwrap();
+
 /// The logins at a registry and at the hosts that it redirects to. Each host gets only its own
 /// credentials.
 #[derive(Debug)]
@@ -42,6 +47,8 @@ pub(super) struct UpstreamLogins {
     /// By origin. These logins are anonymous: with credentials, a registry could make this process
     /// fetch private content from another host.
     others: Mutex<LruCache<String, Arc<HostLogin>>>,
+    /// The logins at the registry with the credentials of clients. They share no tokens.
+    clients: Mutex<LruCache<UpstreamLogin, Arc<HostLogin>>>,
 }
 
 /// The login at one host.
@@ -72,7 +79,26 @@ impl UpstreamLogins {
         Self {
             registry: Arc::new(HostLogin { actions, ..login }),
             others: Mutex::new(LruCache::new(HOSTS_MAX)),
+            clients: Mutex::new(LruCache::sparse(CLIENTS_MAX)),
         }
+    }
+
+    /// Returns the login at the host of a URL. The registry itself gets a client's credentials, if
+    /// there are any, instead of the cache's own.
+    pub(super) fn for_client(&self, url: &Url, client: Option<&UpstreamLogin>) -> Arc<HostLogin> {
+        let registry = &self.registry;
+        let Some(client) = client.filter(|_| url.origin() == registry.host.origin()) else {
+            return self.at(url);
+        };
+        let login = || {
+            let credentials = Some(UpstreamCredentials::OfClient(client.clone()));
+            Arc::new(HostLogin {
+                accepted: Mutex::new(LruCache::sparse(CLIENT_TOKENS_MAX)),
+                warned: Mutex::new(LruCache::sparse(CLIENT_TOKENS_MAX)),
+                ..HostLogin::new(registry.host.clone(), credentials, registry.trusted.clone())
+            })
+        };
+        Arc::clone(self.clients.lock().get_or_insert(client.clone(), login))
     }
 
     /// Returns the login at the host of a URL.
@@ -209,6 +235,8 @@ impl HostLogin {
         let host = host_and_port(&self.host);
         match shown.map(|shown| (shown.is_password, shown.user.as_deref())) {
             Some((true, Some(user))) => return Err(HostFailure::refused(&host, user, status)),
+            // A client without access is no problem of this registry.
+            _ if self.is_of_client() => {}
             Some((false, Some(user))) => self.warn_once(repository, || {
                 tracing::warn!(host, "{host} accepts the credentials of {user}, but has no {repository} that this user may pull");
             }),
@@ -244,6 +272,10 @@ impl HostLogin {
         };
         self.accepted.lock().put(repository.to_owned(), shown.to_keep());
         Ok(Some(shown))
+    }
+
+    fn is_of_client(&self) -> bool {
+        matches!(self.credentials, Some(UpstreamCredentials::OfClient(_)))
     }
 
     async fn account(&self) -> Result<Option<account::UpstreamAccount>, UpstreamFailure> {

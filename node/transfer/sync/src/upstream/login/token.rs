@@ -152,7 +152,7 @@ impl HostLogin {
                 HostFailure::refused(&format!("the token service {service}"), user, status)
             }
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, user) => {
-                if let Some(user) = user {
+                if let Some(user) = user.filter(|_| !self.is_of_client()) {
                     self.warn_once(repository, || {
                         tracing::warn!(
                             service,

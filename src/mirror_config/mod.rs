@@ -1,6 +1,8 @@
 //! `zot mirror-config`: prints the configuration that makes a container runtime use this registry
 //! as its mirror.
 
+mod embedded;
+
 use std::{
     fmt::Write as _,
     fs, io,
@@ -16,6 +18,9 @@ use zot_config::{
     extensions::{DOCKER_HUB, RepositoryNames, SyncRegistry},
 };
 use zot_process::output;
+
+/// The host of an entry for all other upstreams, as k3s and Talos write it.
+const ANY_HOST: &str = "*";
 
 /// The arguments.
 #[derive(Debug, Args)]
@@ -47,6 +52,16 @@ enum MirrorClient {
     Podman,
     /// Docker. It uses mirrors for Docker Hub only.
     Docker,
+    /// k3s and k3d.
+    K3s,
+    /// RKE2.
+    Rke2,
+    /// Talos Linux: a patch for the machine configuration.
+    Talos,
+    /// kind: a cluster configuration, and the files that it mounts.
+    Kind,
+    /// BuildKit, including `docker buildx`.
+    Buildkit,
 }
 
 /// A file for a machine.
@@ -60,8 +75,26 @@ struct MachineFile {
 struct MirroredRegistry {
     /// Its host in the names of images.
     host: String,
+    /// Whether its URL has `http://`. Clients go there if the mirror fails.
+    is_plain: bool,
     /// The beginnings of its repositories' names, and those of their names here.
     names: Vec<Option<(String, String)>>,
+}
+
+impl MirroredRegistry {
+    /// The URL of the upstream itself.
+    fn url(&self) -> String {
+        let host = if self.host == DOCKER_HUB[0] { DOCKER_HUB[2] } else { &self.host };
+        format!("{}://{host}", if self.is_plain { "http" } else { "https" })
+    }
+}
+
+/// Returns the first entry for each host.
+fn by_host(mirrored: &[MirroredRegistry]) -> impl Iterator<Item = &MirroredRegistry> {
+    let is_first = move |(number, one): &(usize, &MirroredRegistry)| {
+        mirrored[..*number].iter().all(|other| other.host != one.host)
+    };
+    mirrored.iter().enumerate().filter(is_first).map(|(_, registry)| registry)
 }
 
 /// Runs the command.
@@ -76,9 +109,18 @@ pub(crate) fn run(arguments: &MirrorArguments) -> ExitCode {
 }
 
 fn print(arguments: &MirrorArguments, config: &Config) -> anyhow::Result<()> {
-    let mirrored = mirrored(config)?;
-    // containerd names the registry that it wants, which decides.
-    let others = (!matches!(arguments.program, MirrorClient::Containerd)).then_some(&mirrored);
+    let mut mirrored = mirrored(config)?;
+    add_wildcards(&mut mirrored, config, arguments.program);
+    anyhow::ensure!(
+        !mirrored.is_empty(),
+        "no registry in `extensions.sync` has `onDemand` or `pollInterval`, so there is nothing to pull through this one"
+    );
+    // containerd, and all that embed it, name the registry that they want, which decides.
+    let others = matches!(
+        arguments.program,
+        MirrorClient::Crio | MirrorClient::Podman | MirrorClient::Docker
+    )
+    .then_some(&mirrored);
     if let Some((one, other)) = others.and_then(|mirrored| with_the_same_names(mirrored)) {
         anyhow::bail!(
             "repositories of {one} and {other} have the same names here, so images of one could come from the other: give one of them a `destination` of its own in `content`"
@@ -92,7 +134,7 @@ fn print(arguments: &MirrorArguments, config: &Config) -> anyhow::Result<()> {
     );
     let (files, remarks) = match arguments.program {
         MirrorClient::Containerd => (
-            containerd(&mirrored, cache),
+            containerd(&mirrored, cache, "/etc/containerd/certs.d"),
             vec![
                 "containerd reads these files if its config.toml has `config_path = \"/etc/containerd/certs.d\"` in the section of the CRI plugin's registry",
             ],
@@ -101,6 +143,11 @@ fn print(arguments: &MirrorArguments, config: &Config) -> anyhow::Result<()> {
             (vec![registries_conf(&mirrored, cache)], Vec::new())
         }
         MirrorClient::Docker => docker(&mirrored, cache)?,
+        MirrorClient::K3s => embedded::rancher(&mirrored, cache, "k3s"),
+        MirrorClient::Rke2 => embedded::rancher(&mirrored, cache, "rke2"),
+        MirrorClient::Talos => embedded::talos(&mirrored, cache),
+        MirrorClient::Kind => embedded::kind(&mirrored, cache),
+        MirrorClient::Buildkit => embedded::buildkit(&mirrored, cache),
     };
     let mut text = String::new();
     for MachineFile { path, text: content } in &files {
@@ -136,14 +183,33 @@ fn mirrored(config: &Config) -> anyhow::Result<Vec<MirroredRegistry>> {
     let used = registries.map(|(_, registry)| registry).filter(SyncRegistry::is_used);
     let mirrored = |registry: SyncRegistry| {
         let host = registry.namespace().context("find the host of an upstream")?.to_owned();
-        Ok(MirroredRegistry { host, names: RepositoryNames::new(&registry.content)?.beginnings() })
+        let is_plain = registry.urls.first().is_some_and(|url| url.reveal().starts_with("http://"));
+        let names = RepositoryNames::new(&registry.content)?.beginnings();
+        Ok(MirroredRegistry { host, is_plain, names })
     };
-    let all = used.map(mirrored).collect::<anyhow::Result<Vec<_>>>()?;
-    anyhow::ensure!(
-        !all.is_empty(),
-        "no registry in `extensions.sync` has `onDemand` or `pollInterval`, so there is nothing to pull through this one"
-    );
-    Ok(all)
+    used.map(mirrored).collect()
+}
+
+/// Sends all other registries to the mirror if `hosts` has wildcards, which clients lack.
+fn add_wildcards(mirrored: &mut Vec<MirroredRegistry>, config: &Config, client: MirrorClient) {
+    use MirrorClient::{Containerd, K3s, Kind, Rke2, Talos};
+    let mut sections = config.extensions.sync.iter().filter(|sync| sync.enable);
+    if !sections.any(|sync| sync.wildcards().next().is_some()) {
+        return;
+    }
+    // The name of an image from an unlisted registry is looked up as it is.
+    let mut names = mirrored.iter().flat_map(|registry| &registry.names);
+    let left_out = "the hosts that match a wildcard in `hosts` are left out";
+    if !matches!(client, Containerd | K3s | Rke2 | Talos | Kind) {
+        output::print_stderr(format_args!("{left_out}, because this client needs each by name"));
+    } else if names.any(|names| names.as_ref().is_none_or(|(there, here)| there == here)) {
+        output::print_stderr(format_args!(
+            "{left_out}: first give every entry with `urls` a `destination`"
+        ));
+    } else {
+        let host = ANY_HOST.to_owned();
+        mirrored.push(MirroredRegistry { host, is_plain: false, names: Vec::new() });
+    }
 }
 
 /// Returns the hosts of two registries whose repositories have the same names there and here.
@@ -178,20 +244,20 @@ fn own_url(config: &Config) -> String {
     format!("{scheme}://{host}:{}", http.port)
 }
 
-/// A file for each registry. containerd names the registry in its requests (`?ns=`).
-fn containerd(mirrored: &[MirroredRegistry], cache: &str) -> Vec<MachineFile> {
-    let mut files: Vec<MachineFile> = Vec::new();
-    for MirroredRegistry { host, .. } in mirrored {
-        let path = format!("/etc/containerd/certs.d/{host}/hosts.toml");
-        if files.iter().all(|file| file.path != path) {
-            let server = if *host == DOCKER_HUB[0] { DOCKER_HUB[2] } else { host };
-            let text = format!(
-                "server = \"https://{server}\"\n\n[host.\"{cache}\"]\n  capabilities = [\"pull\", \"resolve\"]\n"
-            );
-            files.push(MachineFile { path, text });
-        }
-    }
-    files
+/// A file for each registry below `directory`. containerd names the registry in its requests
+/// (`?ns=`). Without `dial_timeout`, it waits 30 seconds for a mirror whose machine is down.
+fn containerd(mirrored: &[MirroredRegistry], cache: &str, directory: &str) -> Vec<MachineFile> {
+    let file = |registry: &MirroredRegistry| {
+        let (name, server) = match registry.host.as_str() {
+            ANY_HOST => ("_default", String::new()),
+            host => (host, format!("server = \"{}\"\n\n", registry.url())),
+        };
+        let text = format!(
+            "{server}[host.\"{cache}\"]\n  capabilities = [\"pull\", \"resolve\"]\n  dial_timeout = \"5s\"\n"
+        );
+        MachineFile { path: format!("{directory}/{name}/hosts.toml"), text }
+    };
+    by_host(mirrored).map(file).collect()
 }
 
 /// The file of CRI-O, Podman, Buildah and Skopeo. They replace the beginning of a name by that of
@@ -200,7 +266,8 @@ fn registries_conf(mirrored: &[MirroredRegistry], cache: &str) -> MachineFile {
     let (is_plain, place) =
         (cache.starts_with("http://"), cache.split_once("://").map_or(cache, |(_, place)| place));
     let mut text = String::new();
-    for MirroredRegistry { host, names } in mirrored {
+    for MirroredRegistry { host, names, is_plain: is_upstream_plain } in mirrored {
+        let insecure = if *is_upstream_plain { "insecure = true\n" } else { "" };
         for name in names {
             let Some((there, here)) = name else {
                 text += "# One entry of `content` changes a part of a component of names, which a mirror cannot.\n\n";
@@ -213,7 +280,7 @@ fn registries_conf(mirrored: &[MirroredRegistry], cache: &str) -> MachineFile {
             // Writing to a string cannot fail.
             write!(
                 text,
-                "[[registry]]\nprefix = \"{original}\"\nlocation = \"{original}\"\n\n[[registry.mirror]]\nlocation = \"{mirror}\"\n"
+                "[[registry]]\nprefix = \"{original}\"\nlocation = \"{original}\"\n{insecure}\n[[registry.mirror]]\nlocation = \"{mirror}\"\n"
             )
             .ok();
             text += if is_plain { "insecure = true\n\n" } else { "\n" };
@@ -256,9 +323,14 @@ mod tests {
     fn mirrored() -> Vec<MirroredRegistry> {
         let names = |there: &str, here: &str| Some((there.to_owned(), here.to_owned()));
         vec![
-            MirroredRegistry { host: "docker.io".to_owned(), names: vec![names("", "docker.io")] },
+            MirroredRegistry {
+                host: "docker.io".to_owned(),
+                is_plain: false,
+                names: vec![names("", "docker.io")],
+            },
             MirroredRegistry {
                 host: "quay.example:5000".to_owned(),
+                is_plain: false,
                 names: vec![names("team", "quay"), None],
             },
         ]
@@ -266,8 +338,8 @@ mod tests {
 
     #[test]
     fn containerd_has_a_file_for_each_registry() {
-        let files = containerd(&mirrored(), "http://cache:8080");
-        let expected = "server = \"https://registry-1.docker.io\"\n\n[host.\"http://cache:8080\"]\n  capabilities = [\"pull\", \"resolve\"]\n";
+        let files = containerd(&mirrored(), "http://cache:8080", "/etc/containerd/certs.d");
+        let expected = "server = \"https://registry-1.docker.io\"\n\n[host.\"http://cache:8080\"]\n  capabilities = [\"pull\", \"resolve\"]\n  dial_timeout = \"5s\"\n";
         assert_eq!(
             (files[0].path.as_str(), files[0].text.as_str()),
             ("/etc/containerd/certs.d/docker.io/hosts.toml", expected)

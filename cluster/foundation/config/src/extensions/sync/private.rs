@@ -1,0 +1,162 @@
+//! The repositories that only clients with access to their upstream may read (`clientCredentials`).
+
+use std::time::Duration;
+
+use super::{DOCKER_HUB, InvalidPrefix, RepositoryNames, SyncConfig};
+use crate::key_path::KeyPath;
+use crate::report::ConfigReport;
+
+/// The maximum of `clientCredentialsCache`.
+const CACHED_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// An upstream with `clientCredentials`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PrivateUpstream {
+    /// Its host as clients name it in `?ns=`, in lower case.
+    pub namespace: String,
+    /// How long its permission for a client is cached.
+    pub cached_for: Duration,
+}
+
+/// Finds the upstream that decides who may read a repository.
+#[derive(Debug, Clone, Default)]
+pub struct PrivateUpstreams {
+    /// The local names of every upstream, private or not; empty if none is private.
+    upstreams: Vec<(RepositoryNames, Option<PrivateUpstream>)>,
+}
+
+impl PrivateUpstream {
+    /// Whether a client's `?ns=` names this upstream.
+    pub fn is_named(&self, registry: &str) -> bool {
+        let is_docker_hub = DOCKER_HUB.iter().any(|name| name.eq_ignore_ascii_case(registry));
+        self.namespace.eq_ignore_ascii_case(if is_docker_hub { DOCKER_HUB[0] } else { registry })
+    }
+}
+
+impl PrivateUpstreams {
+    /// Reads the upstreams of a configuration. One that is switched off stays private, because its
+    /// images are still stored.
+    pub fn new(sync: &SyncConfig) -> Result<Self, InvalidPrefix> {
+        let mut upstreams = Vec::new();
+        if sync.registries.iter().any(|registry| registry.client_credentials) {
+            for (_, registry) in sync.upstreams() {
+                let Some(namespace) = registry.namespace() else { continue };
+                let private = registry.client_credentials.then(|| PrivateUpstream {
+                    namespace: namespace.to_ascii_lowercase(),
+                    cached_for: registry.client_credentials_cache,
+                });
+                upstreams.push((RepositoryNames::new(&registry.content)?, private));
+            }
+        }
+        Ok(Self { upstreams })
+    }
+
+    /// Whether no upstream is private.
+    pub fn is_empty(&self) -> bool {
+        self.upstreams.is_empty()
+    }
+
+    /// Returns the upstream that guards a local repository. If several have the name, the longest
+    /// `destination` decides, and among equal ones the first private upstream.
+    pub fn of(&self, repository: &str) -> Option<&PrivateUpstream> {
+        let covering = self.upstreams.iter().rev().filter_map(|(names, private)| {
+            Some((names.destination_of(repository)?.len(), private.as_ref()))
+        });
+        covering.max_by_key(|(length, private)| (*length, private.is_some()))?.1
+    }
+}
+
+impl SyncConfig {
+    pub(super) fn check_client_credentials(&self, path: &KeyPath, report: &ConfigReport) {
+        let upstreams: Vec<_> = self.upstreams().collect();
+        for (index, registry) in self.registries.iter().enumerate() {
+            if !registry.client_credentials {
+                continue;
+            }
+            let (at, key) = (path.index(index), path.index(index).key("clientCredentials"));
+            if registry.client_credentials_cache > CACHED_MAX {
+                let message = "must be at most 24h, because revoked credentials work that long";
+                report.problem(&at.key("clientCredentialsCache"), message);
+            }
+            if !registry.on_demand {
+                report.problem(&key, "needs `onDemand`");
+            }
+            if registry.has_cooldown()
+                && self.credentials_file.is_none()
+                && registry.credential_helper.is_none()
+                && registry.username.is_none()
+            {
+                let message = "a `cooldown` polls the upstream when no client is there: set \
+                               `credentialsFile` or `credentialHelper` too";
+                report.problem(&key, message);
+            }
+            let Some(host) = registry.namespace() else {
+                report.problem(&key, "cannot be combined with `hosts`: give each private upstream an entry with `urls`");
+                continue;
+            };
+            // Patterns that cannot be read are reported elsewhere.
+            let Ok(names) = RepositoryNames::new(&registry.content) else { continue };
+            let shared = upstreams.iter().find_map(|(_, other)| {
+                let other_host = other.namespace().filter(|it| !it.eq_ignore_ascii_case(host))?;
+                let others = RepositoryNames::new(&other.content).ok()?;
+                Some((other_host, names.shared_with(&others)?))
+            });
+            if let Some((other, example)) = shared {
+                let message = format!(
+                    "repositories of {host} and {other} have the same names here, such as \
+                     `{example}`, so one upstream would decide about the images of the other. Give \
+                     each a `destination` of its own in `content`"
+                );
+                report.problem(&key, message);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::Config;
+
+    fn upstream(url: &str, prefix: &str, destination: &str, is_private: bool) -> Value {
+        let content = [json!({"prefix": prefix, "destination": destination})];
+        json!({"urls": [url], "onDemand": true, "clientCredentials": is_private, "content": content})
+    }
+
+    fn parse(registries: &[Value]) -> Result<PrivateUpstreams, String> {
+        let sync = json!({"registries": registries});
+        let file = json!({"storage": {"rootDirectory": "/d"}, "extensions": {"sync": sync}});
+        let loaded = Config::parse("c.json".as_ref(), &file.to_string());
+        let config = loaded.map_err(|error| format!("{error:?}"))?.config;
+        Ok(PrivateUpstreams::new(&config.extensions.sync.unwrap()).unwrap())
+    }
+
+    #[test]
+    fn the_longest_destination_decides_and_a_private_upstream_wins_a_tie() {
+        let private = parse(&[
+            upstream("https://index.docker.io", "**", "/", true),
+            upstream("https://ghcr.io", "**", "/ghcr.io", false),
+            upstream("https://ghcr.io", "acme/**", "/ghcr.io", true),
+        ])
+        .unwrap();
+        let guard = |name| private.of(name).map(|upstream| upstream.namespace.as_str());
+        assert_eq!(guard("acme/app"), Some("docker.io"));
+        assert_eq!(guard("ghcr.io/acme/app"), Some("ghcr.io"));
+        assert_eq!(guard("ghcr.io/other/app"), None);
+        let hub = private.of("acme/app").unwrap();
+        assert!(hub.is_named("Registry-1.docker.io") && !hub.is_named("quay.io"));
+        assert!(parse(&[upstream("https://ghcr.io", "**", "/", false)]).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_private_upstream_shares_no_names_with_another_host() {
+        let both =
+            [upstream("a.example", "**", "/x", true), upstream("b.example", "**", "/x", false)];
+        assert!(parse(&both).unwrap_err().contains("would decide about the images of the other"));
+        let mut delayed = upstream("a.example", "**", "/x", true);
+        delayed["content"][0]["cooldown"] = "1h".into();
+        assert!(parse(&[delayed]).unwrap_err().contains("polls the upstream"));
+    }
+}

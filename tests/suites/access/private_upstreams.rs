@@ -1,0 +1,142 @@
+//! Cached images that only clients with access to their upstream may read (`clientCredentials`).
+
+use std::fs;
+
+use serde_json::{Value, json};
+use zot_services::token_service::{READER, TokenService};
+use zot_tests::{
+    Client, Image, PASSWORDS, Sandbox, digest_of, in_each_shape,
+    shapes::{Settings, Shape},
+    wait,
+};
+
+/// A password file with carol, whose password is `pw-alice`.
+const CAROL: &str = "carol:$2y$04$4QX9o67odHjqIMEQDgiXM.9tgvuk5ZVS/m.qkaBHMQlF3jdl.4e5.\n";
+
+/// Starts an upstream with `team/app:v1`, which only alice may read.
+async fn upstream(image: &Image) -> Sandbox {
+    let alice = json!([{"users": ["alice"], "actions": ["read"]}]);
+    let rules = json!({"repositories": {"**": {"anonymousPolicy": ["create"], "policies": alice}}});
+    let builder = Sandbox::builder().set("/http/auth/htpasswd/path", PASSWORDS);
+    let upstream = builder.set("/http/accessControl", rules).start().await;
+    upstream.client().push_image("team/app", "v1", image).await;
+    upstream
+}
+
+fn sync(upstream: &Sandbox, cached_for: &str) -> Value {
+    json!({"registries": [{
+        "urls": [upstream.url()], "onDemand": true, "content": [{"prefix": "team/**"}],
+        "clientCredentials": true, "clientCredentialsCache": cached_for,
+    }]})
+}
+
+/// The number of requests to the upstream whose log line has this text.
+fn requests(upstream: &Sandbox, text: &str) -> usize {
+    let lines = upstream.logs().with_message("HTTP API");
+    lines.iter().filter(|line| line.to_string().contains(text)).count()
+}
+
+async fn search(client: &Client) -> String {
+    let query = json!({"query": "{GlobalSearch(query: \":v1\") {Images {RepoName}}}"});
+    client.post("/v2/_zot/ext/search").body(query.to_string()).await.expect(200).text()
+}
+
+async fn guards_everything(shape: Shape) {
+    let image = Image::small(1);
+    let mut upstream = upstream(&image).await;
+    let settings = Settings::default()
+        .set("/extensions/sync", sync(&upstream, "1s"))
+        .set("/extensions/search", json!({"enable": true}))
+        .set("/extensions/ui", json!({"enable": true}));
+    let cache = shape.start(settings).await;
+    let (client, layer) = (cache.client(), digest_of(&image.layers[0]));
+    let paths = [
+        "manifests/v1".to_owned(),
+        format!("manifests/{}", image.digest()),
+        format!("blobs/{layer}"),
+        format!("referrers/{}", image.digest()),
+        "tags/list".to_owned(),
+    ]
+    .map(|path| format!("/v2/team/app/{path}"));
+    client.get(&paths[0]).basic("alice", "secret").await.expect(200);
+    wait::until("the image is stored", async || cache.logs().contains("from an upstream")).await;
+    client.push_image("own", "v1", &Image::small(2)).await;
+    for path in &paths {
+        let served = client.get(path).basic("alice", "secret").await.expect(200);
+        assert!(served.all("cache-control").iter().all(|value| !value.contains("public")));
+        let challenged = client.get(path).await.expect(401);
+        assert!(challenged.header("www-authenticate").starts_with("Basic "));
+        client.head(path).basic("bob", "secret").await.expect(401);
+        client.get(path).basic("alice", "wrong").await.expect(401);
+    }
+    client.get_manifest("team/app", "v2").basic("alice", "secret").await.expect(404);
+    let for_another = format!("{}?ns=other.example", paths[0]);
+    client.get(&for_another).basic("alice", "secret").await.expect(401);
+
+    for from in ["&from=team/app", ""] {
+        client.post(&format!("/v2/own/blobs/uploads/?mount={layer}{from}")).await.expect(202);
+    }
+    assert_eq!(client.catalog().await, ["own"]);
+    for gateway in cache.gateways() {
+        wait::until("the search is current", async || search(&gateway).await.contains("own")).await;
+        assert!(!search(&gateway).await.contains("team"));
+        gateway.get("/image/own").await.expect(200);
+        gateway.get("/image/team%2Fapp").await.expect(404);
+        assert!(!gateway.get("/explore").await.expect(200).text().contains("team/app"));
+    }
+
+    upstream.kill9();
+    for gateway in cache.gateways() {
+        wait::until("the check fails closed", async || {
+            gateway.get(&paths[2]).basic("alice", "secret").await.status == 503
+        })
+        .await;
+    }
+}
+
+in_each_shape!(the_upstream_decides_about_every_way_to_a_cached_image, guards_everything);
+
+#[tokio::test]
+async fn a_permission_is_cached_and_local_passwords_stay_here() {
+    let image = Image::small(1);
+    let mut upstream = upstream(&image).await;
+    let builder = Sandbox::builder();
+    let users = builder.directory().join("htpasswd");
+    fs::write(&users, CAROL).unwrap();
+    let rules =
+        json!({"repositories": {"**": {"anonymousPolicy": ["read"], "defaultPolicy": ["read"]}}});
+    let cache = builder
+        .set("/http/auth/htpasswd/path", json!(users))
+        .set("/http/accessControl", rules)
+        .set("/extensions/sync", sync(&upstream, "1h"))
+        .start()
+        .await;
+    let (client, layer) = (cache.client(), digest_of(&image.layers[0]));
+    let refusal = client.get_manifest("team/app", "v1").basic("carol", "pw-alice").await;
+    assert!(refusal.expect(403).text().contains("anonymously"));
+    wait::until("the check is logged", async || requests(&upstream, "HEAD") > 0).await;
+    assert_eq!(requests(&upstream, "uthorization"), 0);
+    client.get_manifest("team/app", "v1").basic("alice", "secret").await.expect(200);
+    wait::until("a password is logged", async || requests(&upstream, "uthorization") > 0).await;
+    wait::until("the image is stored", async || cache.logs().text().contains("from an upstream"))
+        .await;
+    upstream.kill9();
+    client.get_blob("team/app", &layer).basic("alice", "secret").await.expect(200);
+    client.get_blob("team/app", &layer).basic("bob", "secret").await.expect(503);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_share_no_tokens_of_the_upstream() {
+    let (service, image) = (TokenService::start(), Image::small(1));
+    let mut upstream = Sandbox::start().await;
+    upstream.client().push_image("team/app", "v1", &image).await;
+    upstream.set("/http/auth/bearer", service.section());
+    upstream.restart().await;
+    let cache = Sandbox::builder().set("/extensions/sync", sync(&upstream, "0s")).start().await;
+    let client = cache.client();
+    for _ in 0..2 {
+        client.get_manifest("team/app", "v1").basic(READER.0, READER.1).await.expect(200);
+        client.get_manifest("team/app", "v1").basic(READER.0, "wrong").await.expect(401);
+        client.get_manifest("team/app", "v1").await.expect(401);
+    }
+}

@@ -1,0 +1,70 @@
+//! Tokens and download signatures for public keys, with requests like Ollama's.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
+use zot_tests::{Image, PASSWORDS, Sandbox, digest_of};
+
+const URL: &str = "https://registry.test";
+
+#[tokio::test]
+async fn a_download_signature_is_for_one_blob_and_ends_with_its_key() {
+    let rules = json!({"repositories": {"**": {"anonymousPolicy": ["create"], "defaultPolicy": ["read", "delete"]}}});
+    let mut registry = Sandbox::builder()
+        .set("/http/externalUrl", URL)
+        .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "apikey": true}))
+        .set("/http/accessControl", rules)
+        .start()
+        .await;
+    let (client, model) = (registry.client(), Image::small(1));
+    client.push_image("ml/a", "v1", &model).await;
+    client.push_image("ml/b", "v1", &model).await;
+    let pair = Ed25519KeyPair::from_seed_unchecked(&[1; 32]).unwrap();
+    let public = STANDARD
+        .encode([&b"\0\0\0\x0bssh-ed25519\0\0\0\x20"[..], pair.public_key().as_ref()].concat());
+    let add = |wish: serde_json::Value| {
+        client.post("/zot/auth/apikey").basic("alice", "secret").body(wish.to_string())
+    };
+    add(json!({"publicKey": "ssh-rsa AAAA"})).await.expect(400);
+    add(json!({"scopes": ["home/${username}/**"]})).await.expect(400);
+    let key = add(json!({"publicKey": format!("ssh-ed25519 {public}")})).await.expect(201).json();
+
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let log_in = |signed_for: &str| {
+        let path = format!("/zot/auth/token?nonce=n&ts={now}");
+        let body = STANDARD.encode(digest_of(b"").trim_start_matches("sha256:"));
+        let signature =
+            STANDARD.encode(pair.sign(format!("GET,{signed_for}{path},{body}").as_bytes()));
+        client.get(&path).header("authorization", format!("{public}:{signature}").as_str())
+    };
+    log_in(&registry.url()).await.expect(401);
+    let token = log_in(URL).await.expect(200).json()["token"].as_str().unwrap().to_owned();
+    let (weights, config) = (digest_of(&model.layers[0]), digest_of(&model.config));
+    let found = client.get_blob("ml/a", &weights).header("user-agent", "ollama/0.24.0");
+    let found = found.header("authorization", format!("Bearer {token}").as_str()).await.expect(200);
+    let url = found.header("location").to_owned();
+    let signature = url.split_once("?signature=").unwrap().1;
+
+    registry.restart().await;
+    let client = registry.client();
+    assert_eq!(
+        client.get(&url).header("range", "bytes=0-9").await.expect(206).body,
+        model.layers[0][..10]
+    );
+    for other in [
+        url.replace(&weights, &config),
+        url.replace("ml/a", "ml/b"),
+        url.replace(signature, &token),
+    ] {
+        client.get(&other).await.expect(401);
+    }
+    client.delete(&url).await.expect(401);
+    let as_token = format!("Bearer {signature}");
+    client.get_manifest("ml/a", "v1").header("authorization", as_token.as_str()).await.expect(401);
+    let revoke = format!("/zot/auth/apikey?id={}", key["uuid"].as_str().unwrap());
+    client.delete(&revoke).basic("alice", "secret").await.expect(200);
+    client.get(&url).await.expect(401);
+    assert!(!registry.logs().text().contains(signature));
+}
