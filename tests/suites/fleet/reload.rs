@@ -74,7 +74,7 @@ async fn quotas_webhooks_and_retention_apply_and_end(shape: Shape) {
         |size: &str| ("/storage/quotas", json!([{"repositories": ["team/**"], "size": size}]));
     let changes = [
         quota("10kB"),
-        ("/extensions/events", json!({"sinks": [sink]})),
+        ("/extensions/events", json!({"enable": true, "sinks": [sink]})),
         ("/storage/retention", json!({"policies": [policy], "holdFor": "0s"})),
     ];
     registry.reconfigure(&changes, &["quotas", "event sinks", "retention"]).await;
