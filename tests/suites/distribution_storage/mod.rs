@@ -11,16 +11,22 @@ use std::{
 };
 
 use serde_json::Value;
-use zot_tests::{Client, Image, content, digest_of, sandbox::Output};
+use zot_tests::{Client, Image, Reply, content, digest_of, sandbox::Output};
 
 /// Returns an image whose layer is too large for a row.
 fn large(seed: u64) -> Image {
     Image::with_layers(seed, vec![content::bytes(seed, 50_000)])
 }
 
+/// Distribution serves a manifest only if `Accept` names its media type.
+async fn get_manifest(client: &Client, name: &str, reference: &str) -> Reply {
+    let request = client.get(&format!("/v2/{name}/manifests/{reference}"));
+    request.header("accept", content::media_type::MANIFEST).await
+}
+
 /// Asserts that a reference leads to every byte of an image.
 async fn assert_image(client: &Client, name: &str, reference: &str, image: &Image) {
-    let manifest = client.get_manifest(name, reference).await.expect(200);
+    let manifest = get_manifest(client, name, reference).await.expect(200);
     assert_eq!(digest_of(&manifest.body), image.digest(), "{name}:{reference}");
     for blob in image.blobs() {
         assert!(client.get_blob(name, &digest_of(blob)).await.expect(200).body == blob);

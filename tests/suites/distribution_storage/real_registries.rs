@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use zot_services::{DockerRegistry, docker_registry::DistributionRelease, skip::skip};
 use zot_tests::{Client, Cluster, Image, Sandbox, cluster::Services, digest_of, wait};
 
-use super::{assert_image, files, large, report};
+use super::{assert_image, files, get_manifest, large, report};
 use crate::movers::{
     assert_complete,
     odd_images::{OddRepository, odd_repositories},
@@ -156,7 +156,7 @@ async fn take_turns(test: &str, release: DistributionRelease, is_in_bucket: bool
     assert!(released["freedBytes"].as_u64().unwrap() >= 100_000, "{released}");
     assert!(!tree.exists());
     let (_running, emptied) = old.start().await;
-    emptied.get_manifest("app", "latest").await.expect(404);
+    get_manifest(&emptied, "app", "latest").await.expect(404);
     rebuild(&mut zot).await;
     let client = zot.client();
     old.assert_adopted(&client).await;

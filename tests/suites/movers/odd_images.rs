@@ -184,7 +184,9 @@ impl OddRepository {
     pub(crate) async fn push_to_distribution(&self, client: &Client) -> bool {
         for (digest, bytes) in &self.blobs {
             let upload = client.start_upload(self.name).await;
-            client.finish_upload(&upload, digest, bytes).await.expect(201);
+            if client.finish_upload(&upload, digest, bytes).await.status != 201 {
+                return false;
+            }
         }
         for OddManifest { digest, content, tag, .. } in &self.manifests {
             if client.put_manifest(self.name, tag.as_ref().unwrap_or(digest), content).await.status
