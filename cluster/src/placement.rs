@@ -9,7 +9,7 @@ use std::{
 
 use consistent_hash::{Node, RingHash, StaticHashRing};
 use siphasher::sip::SipHasher24;
-use zot_oci::RepositoryName;
+use zot_oci::{Digest, RepositoryName};
 
 use crate::{ClusterView, Member, MemberStorage, NodeId};
 
@@ -126,6 +126,15 @@ impl RepositoryPlacement {
                 .collect(),
             MemberStorage::Local => self.view.keeper_of_users().into_iter().collect(),
         }
+    }
+
+    /// Returns the member that caches a segment of a blob, followed by those that hold its
+    /// replicas. Two members are in the same order in every view.
+    pub fn holders_of_segment(&self, digest: &Digest, segment: u64) -> Vec<&Member> {
+        self.ring
+            .calc_candidates(&RingItem(&format!("{digest}/{segment}")))
+            .filter_map(|node| self.view.member(node.key.0))
+            .collect()
     }
 
     /// Returns the share of all repositories that each owner has, in 1/1000, measured with sample

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use zot_cluster::MemberStorage;
 use zot_contract::{
-    BlobBody, BlobInfo, Blobs, CallContext, CallEffect, FetchedBlob, RegistryError, Result,
+    BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, CallEffect, FetchedBlob, RegistryError,
+    Result, SegmentRole,
 };
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
@@ -12,6 +13,7 @@ use super::{
     ClusterRegistry,
     failover_download::{DownloadRequest, continued},
     members::MemberBackend,
+    segments,
 };
 
 #[async_trait::async_trait]
@@ -35,14 +37,13 @@ impl Blobs for ClusterRegistry {
         digest: &Digest,
         range: Option<ByteRange>,
     ) -> Result<BlobBody> {
-        let (body, node) = self.read_of(cx, repository, digest, range).await?;
-        let wanted = DownloadRequest {
-            cx: cx.clone(),
-            repository: repository.clone(),
-            digest: *digest,
-            range,
-        };
-        Ok(continued(self.clone(), wanted, body, node))
+        let request = BlobRequest { range, ..BlobRequest::default() };
+        match self.fetch_blob(cx, repository, digest, &request).await? {
+            FetchedBlob::Here(body) => Ok(body),
+            FetchedBlob::Elsewhere(_) | FetchedBlob::Segmented(_) => {
+                Err(RegistryError::internal("a node did not send the bytes of a blob"))
+            }
+        }
     }
 
     async fn fetch_blob(
@@ -50,21 +51,29 @@ impl Blobs for ClusterRegistry {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
+        let role = if self.can_spread_blobs() { SegmentRole::Owner } else { SegmentRole::Alone };
+        let request = &BlobRequest { role, ..request.clone() };
         let fetch = |node: Arc<MemberBackend>, cx: CallContext| async move {
-            Ok((node.fetch_blob(&cx, repository, digest).await?, node))
+            Ok((node.fetch_blob(&cx, repository, digest, request).await?, node))
         };
-        let (body, node) = match self.ask(cx, repository, CallEffect::Read, fetch).await? {
-            (FetchedBlob::Here(body), node) => (body, node),
-            (elsewhere, _) => return Ok(elsewhere),
-        };
+        let (fetched, node) = self.ask(cx, repository, CallEffect::Read, fetch).await?;
         let wanted = DownloadRequest {
             cx: cx.clone(),
             repository: repository.clone(),
             digest: *digest,
-            range: None,
+            range: request.range,
         };
-        Ok(FetchedBlob::Here(continued(self.clone(), wanted, body, node)))
+        Ok(match fetched {
+            FetchedBlob::Here(body) => {
+                FetchedBlob::Here(continued(self.clone(), wanted, body, node))
+            }
+            FetchedBlob::Segmented(info) => {
+                FetchedBlob::Here(segments::read(self, wanted, info.size).await?)
+            }
+            elsewhere @ FetchedBlob::Elsewhere(_) => elsewhere,
+        })
     }
 
     /// With local storage, no member reaches the blobs of another: the client then uploads the blob
@@ -111,6 +120,14 @@ impl ClusterRegistry {
             Ok((node.read_blob(&cx, repository, digest, range).await?, node))
         };
         self.ask(cx, repository, CallEffect::Read, read).await
+    }
+
+    /// Returns whether there are several members that can each read every blob.
+    fn can_spread_blobs(&self) -> bool {
+        self.directory.placement().is_ok_and(|placement| {
+            let view = placement.view();
+            view.storage == MemberStorage::Shared && view.owners().nth(1).is_some()
+        })
     }
 
     async fn has_blob(

@@ -13,6 +13,7 @@ use super::{ClusterRegistry, members::MemberBackend};
 const CONTINUATIONS_MAX: u32 = 3;
 
 /// The request.
+#[derive(Clone)]
 pub(super) struct DownloadRequest {
     pub(super) cx: CallContext,
     pub(super) repository: RepositoryName,

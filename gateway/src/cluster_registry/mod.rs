@@ -7,6 +7,7 @@
 //! - **If the owner does not respond**, the next member is tried, where all members reach the same
 //!   stores and the call can be retried. A body that was partly sent cannot be retried: the client
 //!   is asked to continue. With local storage no other member has the repository.
+//! - **The bytes of large blobs** come from the members that cache their segments (`segments`).
 //! - **The node of this process**, if it has one, is a member like the others, but is called
 //!   without a connection (`member_registry`).
 //! - **Unresponsive members are tried last** (`members`, `lost`) until they respond to a background
@@ -34,6 +35,7 @@ mod overview;
 mod owner_directory;
 mod routing;
 mod seeds;
+mod segments;
 mod uploads;
 
 use std::{borrow::Cow, fmt, sync::Arc};
@@ -43,7 +45,9 @@ use zot_contract::RegistryError;
 use zot_rpc::NodeDialer;
 use zot_runtime::tasks::BackgroundTasks;
 
-use self::{members::ClusterMembers, owner_directory::OwnerDirectory};
+use self::{
+    members::ClusterMembers, owner_directory::OwnerDirectory, segments::SegmentedDownloads,
+};
 
 pub use self::{
     member_registry::OwnNode,
@@ -75,6 +79,7 @@ pub struct ClusterOptions {
 pub struct ClusterRegistry {
     directory: Arc<OwnerDirectory>,
     members: Arc<ClusterMembers>,
+    segments: Arc<SegmentedDownloads>,
     shares_uploads: bool,
 }
 
@@ -105,7 +110,12 @@ impl ClusterRegistry {
         tasks.spawn("follow-views", async move {
             stop.run_until_cancelled(following).await;
         });
-        Self { directory, members: Arc::new(members), shares_uploads: options.shares_uploads }
+        Self {
+            directory,
+            members: Arc::new(members),
+            segments: Arc::new(SegmentedDownloads::new()),
+            shares_uploads: options.shares_uploads,
+        }
     }
 
     /// Returns whether requests can be served: a node names its views, and a member may respond.

@@ -5,8 +5,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
 use tokio::sync::Notify;
 use zot_contract::{
-    BlobBody, Blobs as _, CallContext, FetchedBlob, ManifestInfo, Manifests as _, MemoryRegistry,
-    Registry, RegistryCall, RegistryError, RegistryGate, Result, StoredManifest,
+    BlobBody, BlobRequest, Blobs as _, CallContext, FetchedBlob, ManifestInfo, Manifests as _,
+    MemoryRegistry, Registry, RegistryCall, RegistryError, RegistryGate, Result, StoredManifest,
 };
 use zot_oci::{ByteRange, Digest, ManifestReference, RepositoryName};
 
@@ -110,8 +110,11 @@ impl RegistryGate for FaultyRegistry {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
-        RegistryGate::read_blob(self, cx, repository, digest, None).await.map(FetchedBlob::Here)
+        RegistryGate::read_blob(self, cx, repository, digest, request.range)
+            .await
+            .map(FetchedBlob::Here)
     }
 
     async fn stat_manifest(

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use zot_oci::ByteRange;
 
 use crate::{
     BlobUrl, RegistryError, Result,
@@ -38,13 +39,57 @@ impl BlobBody {
     }
 }
 
-/// A whole blob, or a URL for it.
+/// The bytes of a blob that a caller wants, and the responses that it accepts instead of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BlobRequest {
+    /// The bytes; all if absent. The range must lie within the blob.
+    pub range: Option<ByteRange>,
+    /// Whether the response may be [`FetchedBlob::Elsewhere`].
+    pub accepts_url: bool,
+    /// The part that the node plays in the blob cache of its cluster.
+    pub role: SegmentRole,
+}
+
+/// The part that a node plays in a download whose segments are spread over a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum SegmentRole {
+    /// It serves the whole download.
+    #[default]
+    Alone,
+    /// It owns the repository, and may respond with [`FetchedBlob::Segmented`].
+    Owner,
+    /// It serves a segment of a blob that the owner found.
+    Holder {
+        /// The IDs of the nodes that come before it for this segment. It fills its cache from the
+        /// last of them, or from the store if there is none.
+        sources: Vec<u64>,
+    },
+    /// It discards its cached segments of the blob, which did not match the digest.
+    Discard,
+}
+
+impl BlobRequest {
+    /// Creates the request for a whole blob or its URL.
+    pub fn whole() -> Self {
+        Self { accepts_url: true, ..Self::default() }
+    }
+
+    /// Returns whether a blob that is not stored may be fetched from another registry. Nodes that
+    /// only hold segments leave that to the owner, so that it happens once.
+    pub fn may_fetch_missing(&self) -> bool {
+        matches!(self.role, SegmentRole::Alone | SegmentRole::Owner)
+    }
+}
+
+/// The requested bytes of a blob, or where to get them.
 #[derive(Debug)]
 pub enum FetchedBlob {
     /// The blob.
     Here(BlobBody),
     /// The URL from which the client can read the blob.
     Elsewhere(BlobUrl),
+    /// The blob is stored, and the caller should read each segment from the node that holds it.
+    Segmented(BlobInfo),
 }
 
 impl std::fmt::Debug for BlobBody {

@@ -37,6 +37,7 @@ mod manifests;
 mod memory;
 mod paging;
 mod piece;
+mod segments;
 #[cfg(any(test, feature = "testing"))]
 pub mod suite;
 mod upload_id;
@@ -46,7 +47,7 @@ mod user_name;
 mod users;
 
 pub use blob_url::{BlobUrl, InvalidBlobUrl};
-pub use blobs::{BlobBody, BlobInfo, BlobStream, FetchedBlob};
+pub use blobs::{BlobBody, BlobInfo, BlobRequest, BlobStream, FetchedBlob, SegmentRole};
 pub use calls::*;
 pub use catalog::{ListPage, PAGE_ENTRIES_MAX, PageRequest, REFERRERS_BYTES_MAX, ReferrersPage};
 pub use changes::RegistryChanges;
@@ -73,6 +74,10 @@ pub use paging::{PageEntry, list_all, list_pages};
 pub use piece::{
     BlobPiece, FilePart, GrowingFile, GrowingFileError, GrowingFileReader, HELD_BYTES_MAX,
     KernelBytes, PipePart, PipePool, in_memory,
+};
+pub use segments::{
+    DigestCheck, DigestCheckError, OpenedSegment, PieceStream, SEGMENT_BYTES, first_segment_of,
+    read_segments, segment_number,
 };
 pub use upload_id::UploadId;
 pub use uploads::{UploadChunk, UploadStatus};

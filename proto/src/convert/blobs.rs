@@ -1,6 +1,6 @@
 //! Blobs, on the wire.
 
-use zot_contract::BlobInfo;
+use zot_contract::{BlobInfo, BlobRequest, SegmentRole};
 use zot_oci::ByteRange;
 
 use super::MalformedMessage;
@@ -15,6 +15,41 @@ impl From<BlobInfo> for v1::StatBlobResponse {
 impl From<v1::StatBlobResponse> for BlobInfo {
     fn from(wire: v1::StatBlobResponse) -> Self {
         Self { size: wire.size }
+    }
+}
+
+/// Leaves the context, the repository and the digest empty.
+impl From<&BlobRequest> for v1::ReadBlobRequest {
+    fn from(request: &BlobRequest) -> Self {
+        let segment = match &request.role {
+            SegmentRole::Alone | SegmentRole::Owner => None,
+            SegmentRole::Holder { sources } => {
+                Some(v1::SegmentRequest { sources: sources.clone(), discard: false })
+            }
+            SegmentRole::Discard => Some(v1::SegmentRequest { sources: Vec::new(), discard: true }),
+        };
+        Self {
+            range: request.range.map(Into::into),
+            elsewhere: request.accepts_url,
+            segmented: request.role == SegmentRole::Owner,
+            segment,
+            ..Self::default()
+        }
+    }
+}
+
+impl TryFrom<&v1::ReadBlobRequest> for BlobRequest {
+    type Error = MalformedMessage;
+
+    fn try_from(wire: &v1::ReadBlobRequest) -> Result<Self, MalformedMessage> {
+        let role = match &wire.segment {
+            Some(segment) if segment.discard => SegmentRole::Discard,
+            Some(segment) => SegmentRole::Holder { sources: segment.sources.clone() },
+            None if wire.segmented => SegmentRole::Owner,
+            None => SegmentRole::Alone,
+        };
+        let range = wire.range.map(TryInto::try_into).transpose()?;
+        Ok(Self { range, accepts_url: wire.elsewhere, role })
     }
 }
 

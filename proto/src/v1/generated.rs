@@ -855,6 +855,21 @@ pub struct ReadBlobRequest {
     /// Whether the response may be a presigned URL instead of the blob's bytes. A node that does not know this field sends the bytes.
     #[prost(bool, tag = "5")]
     pub elsewhere: bool,
+    /// Whether the response may be the blob's size, if the caller should read its segments from other nodes.
+    #[prost(bool, tag = "6")]
+    pub segmented: bool,
+    /// Present if the node is asked as a holder of segments, and not as the owner of the repository.
+    #[prost(message, optional, tag = "7")]
+    pub segment: ::core::option::Option<SegmentRequest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SegmentRequest {
+    /// The nodes that come before this one for the segment. It fills its cache from the last of them.
+    #[prost(uint64, repeated, tag = "1")]
+    pub sources: ::prost::alloc::vec::Vec<u64>,
+    /// Whether the node should discard its segments of the blob instead of sending one.
+    #[prost(bool, tag = "2")]
+    pub discard: bool,
 }
 /// Both ends are inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -864,10 +879,10 @@ pub struct ByteRange {
     #[prost(uint64, tag = "2")]
     pub last: u64,
 }
-/// The first message is a header, every other one is data; or there is one message with a presigned URL. Less data than was asked for is a broken stream, whatever the status says.
+/// The first message is a header, every other one is data; or there is one message with a presigned URL or the size. Less data than was asked for is a broken stream, whatever the status says.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadBlobResponse {
-    #[prost(oneof = "read_blob_response::Part", tags = "1, 2, 3")]
+    #[prost(oneof = "read_blob_response::Part", tags = "1, 2, 3, 4")]
     pub part: ::core::option::Option<read_blob_response::Part>,
 }
 /// Nested message and enum types in `ReadBlobResponse`.
@@ -880,6 +895,8 @@ pub mod read_blob_response {
         Data(::prost::bytes::Bytes),
         #[prost(message, tag = "3")]
         Elsewhere(super::BlobElsewhere),
+        #[prost(message, tag = "4")]
+        Segmented(super::StatBlobResponse),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use zot_contract::{
-    Blobs as _, CallContext, FetchedBlob, Manifests as _, MemoryRegistry, Registry,
+    BlobRequest, Blobs as _, CallContext, FetchedBlob, Manifests as _, MemoryRegistry, Registry,
     suite::{SuiteClient, content::CONFIG, content::ManifestBuilder, content::describe},
 };
 use zot_oci::{Digest, ManifestReference};
@@ -109,7 +109,9 @@ pub(crate) fn answers(input: &[u8]) {
         let (Ok(first), Ok(second), Ok(third)) = (dial(), dial(), dial()) else { return };
         let (Ok(app), Ok(tag)) = ("app".parse(), TAG.parse::<ManifestReference>()) else { return };
         let blob = async {
-            let Ok(FetchedBlob::Here(body)) = first.fetch_blob(&cx, &app, &digest).await else {
+            let Ok(FetchedBlob::Here(body)) =
+                first.fetch_blob(&cx, &app, &digest, &BlobRequest::whole()).await
+            else {
                 return;
             };
             let size = body.size;

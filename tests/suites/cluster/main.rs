@@ -13,6 +13,7 @@ mod memory;
 mod redirect;
 mod removal;
 mod restart;
+mod segments;
 mod start;
 mod tags;
 mod uploads;

@@ -22,7 +22,7 @@ async fn get(client: &Client, repository: &str, digest: &str) -> Reply {
     client.get_blob(repository, digest).await
 }
 
-/// Checks that requests for whole blobs which are separate objects are redirected, and all others
+/// Checks that requests for all or one range of blobs which are separate objects are redirected, and all others
 /// are served.
 async fn redirects(client: &Client, repository: &str) {
     // The bucket may be unavailable for a moment while other tests load it.
@@ -43,8 +43,13 @@ async fn redirects(client: &Client, repository: &str) {
         client.request(http::Method::DELETE, &link).await.expect(403);
 
         let path = format!("/v2/{repository}/blobs/{digest}");
-        let part = client.get(&path).header("range", "bytes=1-3").await.expect(206);
+        let sent = client.get(&path).header("range", "bytes=1-3").await.expect(307);
+        assert_eq!(sent.header("cache-control"), "no-store");
+        let part = client.get(&sent.location()).header("range", "bytes=1-3").await.expect(206);
         assert!(part.body == bytes[1..=3]);
+        let suffix = client.get(&path).header("range", "bytes=-3").await.expect(206);
+        assert!(suffix.body == bytes[length - 3..]);
+        client.get(&path).header("range", "bytes=0-1,5-6").await.expect(206);
         client.get(&path).header("range", "").await.expect(416);
         assert_eq!(
             client.head(&path).await.expect(200).header("content-length"),

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use futures::stream;
 use tokio::time::timeout;
 use tonic::Streaming;
-use zot_contract::{BlobBody, BlobInfo, Blobs, CallContext, FetchedBlob, RegistryError, Result};
+use zot_contract::{
+    BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, FetchedBlob, RegistryError, Result,
+};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_proto::{
     convert::{MalformedMessage, parse},
@@ -39,26 +41,12 @@ impl Blobs for RemoteRegistry {
         digest: &Digest,
         range: Option<ByteRange>,
     ) -> Result<BlobBody> {
-        let message = v1::ReadBlobRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            digest: digest.to_string(),
-            range: range.map(Into::into),
-            elsewhere: false,
-        };
-        if let Some(answer) = self.lanes.read_blob(&message).await {
-            return match answer? {
-                FetchedBlob::Here(body) => Ok(body),
-                FetchedBlob::Elsewhere(_) => {
-                    Err(MalformedMessage::Order { expected: "the header of a blob" }.into())
-                }
-            };
-        }
-        match self.begin(message).await? {
-            (Some(Part::Header(v1::ReadBlobHeader { size })), parts) => {
-                Ok(body(size, range.map_or(size, ByteRange::length), parts))
+        let request = BlobRequest { range, ..BlobRequest::default() };
+        match self.fetch_blob(cx, repository, digest, &request).await? {
+            FetchedBlob::Here(body) => Ok(body),
+            FetchedBlob::Elsewhere(_) | FetchedBlob::Segmented(_) => {
+                Err(MalformedMessage::Order { expected: "the header of a blob" }.into())
             }
-            _ => Err(MalformedMessage::Order { expected: "the header of a blob" }.into()),
         }
     }
 
@@ -67,24 +55,26 @@ impl Blobs for RemoteRegistry {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
         let message = v1::ReadBlobRequest {
             context: Some(cx.into()),
             repository: repository.to_string(),
             digest: digest.to_string(),
-            range: None,
-            elsewhere: true,
+            ..request.into()
         };
         if let Some(answer) = self.lanes.read_blob(&message).await {
             return answer;
         }
         match self.begin(message).await? {
             (Some(Part::Header(v1::ReadBlobHeader { size })), parts) => {
-                Ok(FetchedBlob::Here(body(size, size, parts)))
+                let length = request.range.map_or(size, ByteRange::length);
+                Ok(FetchedBlob::Here(body(size, length, parts)))
             }
             (Some(Part::Elsewhere(v1::BlobElsewhere { url })), _) => {
                 Ok(FetchedBlob::Elsewhere(parse("URL of a blob", &url)?))
             }
+            (Some(Part::Segmented(info)), _) => Ok(FetchedBlob::Segmented(info.into())),
             _ => {
                 Err(MalformedMessage::Order { expected: "the header of a blob, or where it is" }
                     .into())
@@ -169,7 +159,7 @@ async fn piece((mut parts, missing): (Parts, u64)) -> Result<Option<(Bytes, (Par
                 .ok_or_else(|| RegistryError::internal("received more bytes than requested"))?;
             Ok(Some((data, (parts, missing))))
         }
-        Some(Part::Header(_) | Part::Elsewhere(_)) => {
+        Some(Part::Header(_) | Part::Elsewhere(_) | Part::Segmented(_)) => {
             Err(MalformedMessage::Order { expected: "data" }.into())
         }
         None if missing == 0 => Ok(None),

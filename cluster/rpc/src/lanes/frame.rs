@@ -26,7 +26,7 @@ pub(super) enum FrameKind {
     Alive = 5,
     /// A `BlobElsewhere`: the URL of the blob, if the request accepts one.
     Elsewhere = 6,
-    /// The response to a request that is not for a blob: the same message as over gRPC.
+    /// A response without the bytes of a blob: the same message as over gRPC.
     Answer = 7,
 }
 

@@ -165,6 +165,10 @@ impl ServerLane {
                     .put_message(&v1::BlobElsewhere { url: url.as_str().to_owned() }, &mut head);
                 return self.inbound.write(head).await;
             }
+            Ok((FetchedBlob::Segmented(info), _)) => {
+                FrameKind::Answer.put_message(&v1::StatBlobResponse::from(info), &mut head);
+                return self.inbound.write(head).await;
+            }
             Err(refusal) => return self.refuse(&refusal, head).await,
         };
         FrameKind::Header.put_message(&v1::ReadBlobHeader { size }, &mut head);

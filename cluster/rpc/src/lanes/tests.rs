@@ -119,15 +119,14 @@ fn question() -> v1::ReadBlobRequest {
         context,
         repository: "a".to_owned(),
         digest: Digest::sha256(b"").to_string(),
-        range: None,
-        elsewhere: false,
+        ..Default::default()
     }
 }
 
 fn here(fetched: FetchedBlob) -> BlobBody {
     match fetched {
         FetchedBlob::Here(body) => body,
-        FetchedBlob::Elsewhere(url) => panic!("{url:?}"),
+        other => panic!("{other:?}"),
     }
 }
 

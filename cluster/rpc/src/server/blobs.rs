@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, future, stream};
 use tonic::{Request, Response};
-use zot_contract::{BlobBody, BlobUrl, FetchedBlob, RegistryError};
+use zot_contract::{BlobBody, BlobRequest, FetchedBlob, RegistryError};
 use zot_oci::ByteRange;
 use zot_proto::{
     convert::{parse, parse_optional, required},
@@ -42,7 +42,11 @@ impl BlobService for GrpcRegistry {
     ) -> Answer<Self::ReadBlobStream> {
         match self.fetch(request.into_inner()).await?.0 {
             FetchedBlob::Here(body) => Ok(Response::new(messages(body))),
-            FetchedBlob::Elsewhere(url) => Ok(Response::new(elsewhere(&url))),
+            FetchedBlob::Elsewhere(url) => {
+                let url = url.as_str().to_owned();
+                Ok(Response::new(single(Part::Elsewhere(v1::BlobElsewhere { url }))))
+            }
+            FetchedBlob::Segmented(info) => Ok(Response::new(single(Part::Segmented(info.into())))),
         }
     }
 
@@ -87,10 +91,10 @@ impl GrpcRegistry {
     ) -> Result<(FetchedBlob, Option<ByteRange>), Refusal> {
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
-        let cx = required("context", asked.context)?;
-        let range = asked.range.map(TryInto::try_into).transpose()?;
-        let fetched = if asked.elsewhere && range.is_none() {
-            self.registry.fetch_blob(&cx, &repository, &digest).await
+        let request = BlobRequest::try_from(&asked)?;
+        let (cx, range) = (required("context", asked.context)?, request.range);
+        let fetched = if asked.elsewhere || asked.segmented || asked.segment.is_some() {
+            self.registry.fetch_blob(&cx, &repository, &digest, &request).await
         } else {
             self.registry.read_blob(&cx, &repository, &digest, range).await.map(FetchedBlob::Here)
         };
@@ -106,9 +110,8 @@ fn messages(body: BlobBody) -> Answers<v1::ReadBlobResponse> {
     parts.map(|part| part.map(|part| v1::ReadBlobResponse { part: Some(part) })).boxed()
 }
 
-/// Responds with the URL of a blob.
-fn elsewhere(url: &BlobUrl) -> Answers<v1::ReadBlobResponse> {
-    let part = Part::Elsewhere(v1::BlobElsewhere { url: url.as_str().to_owned() });
+/// Responds with one message, which says where the blob is.
+fn single(part: Part) -> Answers<v1::ReadBlobResponse> {
     stream::once(future::ready(Ok(v1::ReadBlobResponse { part: Some(part) }))).boxed()
 }
 

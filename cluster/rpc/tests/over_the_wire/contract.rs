@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zot_contract::{
-    FetchedBlob, MemoryRegistry, Registry,
+    BlobRequest, FetchedBlob, MemoryRegistry, Registry,
     suite::{RegistryFixture, SuiteClient, registry_suite},
 };
 use zot_storage::Engine;
@@ -43,11 +43,15 @@ async fn where_a_blob_is_comes_over_the_wire() {
     let registry: Arc<dyn Registry> = Arc::new(wire.remote.clone());
     let client = SuiteClient::new(&registry, "a");
     let digest = client.push_blob("abc").await;
-    match registry.fetch_blob(&client.cx, &client.repository, &digest).await.unwrap() {
+    match registry
+        .fetch_blob(&client.cx, &client.repository, &digest, &BlobRequest::whole())
+        .await
+        .unwrap()
+    {
         FetchedBlob::Elsewhere(url) => {
             assert_eq!(url.as_str(), format!("https://elsewhere/b?key={digest}"))
         }
-        FetchedBlob::Here(body) => panic!("{body:?}"),
+        other => panic!("{other:?}"),
     }
     // `read_blob` returns the bytes even if the blob has a URL.
     assert_eq!(client.read(&digest).await.unwrap(), "abc");

@@ -5,8 +5,8 @@ use std::{fmt, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use zot_contract::{
-    BlobBody, BlobInfo, CallContext, FetchedBlob, ListPage, PageRequest, Registry, RegistryCall,
-    RegistryError, RegistryGate, Result, UploadChunk, UploadId, UploadStatus,
+    BlobBody, BlobInfo, BlobRequest, CallContext, FetchedBlob, ListPage, PageRequest, Registry,
+    RegistryCall, RegistryError, RegistryGate, Result, UploadChunk, UploadId, UploadStatus,
 };
 use zot_oci::{ByteRange, Descriptor, Digest, RepositoryName};
 
@@ -76,8 +76,9 @@ impl RegistryGate for Scripted {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
-        self.read_blob(cx, repository, digest, None).await.map(FetchedBlob::Here)
+        self.read_blob(cx, repository, digest, request.range).await.map(FetchedBlob::Here)
     }
 
     async fn mount_blob(

@@ -7,7 +7,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::Response,
 };
-use zot_contract::{BlobUrl, FetchedBlob, RegistryError};
+use zot_contract::{BlobRequest, FetchedBlob, RegistryError};
 use zot_oci::{ByteRange, Digest, RangeError, RangeRequest, RepositoryName};
 
 use super::parts;
@@ -37,9 +37,12 @@ pub(crate) async fn get(
     {
         return ranges(call, repository, digest).await;
     }
-    let blob = match fetch(call, repository, digest).await? {
+    // A `Range` that does not apply would follow the client to the presigned URL.
+    let accepts_url = !call.headers().contains_key(header::RANGE);
+    let request = BlobRequest { accepts_url, ..BlobRequest::default() };
+    let blob = match call.registry.fetch_blob(call.cx, repository, digest, &request).await? {
         FetchedBlob::Here(blob) => blob,
-        FetchedBlob::Elsewhere(url) => return Ok(elsewhere(&url, digest)),
+        other => return redirect(other, digest),
     };
     let mut response =
         response(StatusCode::OK, ExactBody::of(blob.stream, blob.size, call.outlet.clone()));
@@ -76,27 +79,26 @@ pub(crate) async fn delete(
     Ok(empty(StatusCode::ACCEPTED))
 }
 
-/// Requests with `Range` are never redirected, as with zot.
-async fn fetch(
-    call: &HandlerContext<'_>,
-    repository: &RepositoryName,
-    digest: &Digest,
-) -> Result<FetchedBlob, RegistryError> {
-    if call.headers().contains_key(header::RANGE) {
-        return call
-            .registry
-            .read_blob(call.cx, repository, digest, None)
-            .await
-            .map(FetchedBlob::Here);
-    }
-    call.registry.fetch_blob(call.cx, repository, digest).await
-}
-
-fn elsewhere(url: &BlobUrl, digest: &Digest) -> Response {
+/// Sends the client to the presigned URL of a blob.
+fn redirect(fetched: FetchedBlob, digest: &Digest) -> Result<Response, HttpRefusal> {
+    let FetchedBlob::Elsewhere(url) = fetched else {
+        return Err(RegistryError::internal("a blob has neither bytes nor a URL").into());
+    };
     let mut response = empty(StatusCode::TEMPORARY_REDIRECT);
     identify(response.headers_mut(), digest);
     response.headers_mut().insert(header::LOCATION, value(url.as_str().to_owned()));
-    response
+    Ok(response)
+}
+
+/// Returns whether every object store understands the request's range as this registry does: it is
+/// one range with a first byte, and has no condition on this registry's `ETag`.
+fn is_plain_range(headers: &HeaderMap) -> bool {
+    let range =
+        headers.get(header::RANGE).and_then(|range| range.as_bytes().strip_prefix(b"bytes="));
+    let is_plain = |range: &[u8]| {
+        !range.starts_with(b"-") && range.iter().all(|byte| byte.is_ascii_digit() || *byte == b'-')
+    };
+    range.is_some_and(is_plain) && !headers.contains_key(header::IF_RANGE)
 }
 
 async fn ranges(
@@ -106,12 +108,10 @@ async fn ranges(
 ) -> Result<Response, HttpRefusal> {
     let size = size(call, repository, digest).await?;
     let ranges = wanted(call.headers(), size).map_err(|reason| HttpRefusal::range(reason, size))?;
-    let mut response = match ranges.as_slice() {
-        [range] => one_part(call, repository, digest, *range).await?,
-        _ => parts::multipart(call, repository, digest, ranges, size),
-    };
-    *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-    Ok(response)
+    match ranges.as_slice() {
+        [range] => one_part(call, repository, digest, *range).await,
+        _ => Ok(parts::multipart(call, repository, digest, ranges, size)),
+    }
 }
 
 /// The size of a blob. If there seems to be none, a read decides: only a read fails when an
@@ -144,7 +144,12 @@ async fn one_part(
     digest: &Digest,
     range: ByteRange,
 ) -> Result<Response, HttpRefusal> {
-    let blob = call.registry.read_blob(call.cx, repository, digest, Some(range)).await?;
+    let accepts_url = is_plain_range(call.headers());
+    let request = BlobRequest { range: Some(range), accepts_url, ..BlobRequest::default() };
+    let blob = match call.registry.fetch_blob(call.cx, repository, digest, &request).await? {
+        FetchedBlob::Here(blob) => blob,
+        other => return redirect(other, digest),
+    };
     let mut response = response(
         StatusCode::PARTIAL_CONTENT,
         ExactBody::of(blob.stream, range.length(), call.outlet.clone()),

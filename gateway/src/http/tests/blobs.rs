@@ -41,7 +41,7 @@ async fn a_blob_is_served_with_all_that_describes_it() {
 }
 
 #[tokio::test]
-async fn who_wants_a_whole_blob_is_sent_where_it_is_and_all_else_is_served() {
+async fn whole_blobs_and_plain_ranges_are_redirected_and_all_else_is_served() {
     let sandbox = GatewaySandbox::over(MemoryRegistry::with_blobs_elsewhere(
         "https://bucket.example/a?sign=1&b=",
     ))
@@ -54,7 +54,11 @@ async fn who_wants_a_whole_blob_is_sent_where_it_is_and_all_else_is_served() {
     assert_eq!(reply.header("docker-content-digest"), digest.to_string());
     assert_eq!(reply.header("content-length"), "0");
     assert_eq!(sandbox.call("HEAD", &path).await.status, 200);
-    assert_eq!(ranged(&sandbox, &path, "bytes=0-").await.status, 206);
+    for (range, status) in
+        [("bytes=0-", 307), ("bytes=2-4", 307), ("bytes=-3", 206), ("bytes=0-1,2-3", 206)]
+    {
+        assert_eq!(ranged(&sandbox, &path, range).await.status, status, "{range}");
+    }
     assert_eq!(ranged(&sandbox, &path, "").await.status, 416);
     assert_eq!(
         sandbox.get_with(&path, "if-none-match", &format!("\"{digest}\"")).await.status,

@@ -18,7 +18,7 @@ use zot_contract::{BlobPiece, BlobUrl, UploadId};
 use zot_oci::{ByteRange, RepositoryName};
 
 use crate::{BlobAddress, BlobKey, Error, Result};
-pub use cache::{BlobCache, CachedBlobs};
+pub use cache::{BlobCache, CachedBlobs, SegmentPeers, SegmentSource};
 pub use filesystem::FilesystemBlobs;
 pub use memory::MemoryBlobs;
 
@@ -93,10 +93,30 @@ pub trait BlobStore: Debug + Send + Sync {
         }
     }
 
-    /// Reads a copy of the `size` bytes at an address, if a cache of this process has one.
+    /// Returns whether reads go through a blob cache.
+    fn is_cached(&self) -> bool {
+        false
+    }
+
+    /// Like [`BlobStore::read`], but a cache takes what it lacks from another node.
+    async fn read_replica(
+        &self,
+        at: &BlobAddress,
+        size: u64,
+        range: ByteRange,
+        _source: SegmentSource,
+    ) -> Result<Opened> {
+        self.read(at, size, range).await
+    }
+
+    /// Reads a copy of the `size` bytes at an address, if a cache of this process has any of them.
+    /// The others come from the original.
     async fn read_copy(&self, _at: &BlobAddress, _size: u64) -> Result<Option<Opened>> {
         Ok(None)
     }
+
+    /// Removes the bytes at an address from the cache of this process, if there is one.
+    async fn discard_copy(&self, _at: &BlobAddress) {}
 
     /// Returns a URL from which a client can read all of the `size` bytes at an address, without
     /// this process, for a limited time. Returns nothing if the store has no such URLs, or if this

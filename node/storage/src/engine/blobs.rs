@@ -1,11 +1,10 @@
 //! Blobs of a repository. Each has a *link*, a row that also says where the bytes are.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_contract::{
-    BlobBody, BlobInfo, BlobUrl, Blobs, CallContext, FetchedBlob, RegistryError, Result, UploadId,
+    BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, FetchedBlob, RegistryError, Result,
+    UploadId,
 };
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
@@ -62,22 +61,15 @@ impl Blobs for Engine {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
         if let Some(cached) = self.cached(cx, repository) {
-            match cached.fetch_blob(cx, repository, digest).await {
+            match cached.fetch_blob(cx, repository, digest, request).await {
                 Err(RegistryError::Internal(_)) => {}
                 fetched => return fetched,
             }
         }
-        if let Some(valid_for) = self.links_valid_for
-            && let Some(link) = self.link(repository, digest).await?
-        {
-            return Ok(match self.url(repository, digest, &link, valid_for).await? {
-                Some(url) => FetchedBlob::Elsewhere(url),
-                None => FetchedBlob::Here(self.open_linked(repository, digest, &link, None).await?),
-            });
-        }
-        self.read_blob(cx, repository, digest, None).await.map(FetchedBlob::Here)
+        self.fetch(cx, repository, digest, request).await
     }
 
     async fn mount_blob(
@@ -141,7 +133,7 @@ impl Engine {
 
     /// Opens a linked blob for a client. If garbage collection removed it meanwhile, the repository
     /// does not have it.
-    async fn open_linked(
+    pub(super) async fn open_linked(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -334,25 +326,6 @@ impl Engine {
         }
     }
 
-    /// Returns a URL from which the client can read a linked blob, if there is one.
-    async fn url(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        link: &LinkRow,
-        valid_for: Duration,
-    ) -> crate::Result<Option<BlobUrl>> {
-        let Some(at) = link.address(repository, digest).filter(|_| link.size > 0 && !link.damaged)
-        else {
-            return Ok(None);
-        };
-        match self.content.blobs.url(&at, link.size, valid_for).await {
-            // The read that follows finds newer bytes, or reports the damage.
-            Err(crate::Error::Damaged { .. }) => Ok(None),
-            url => url,
-        }
-    }
-
     /// Returns the new address of a shared blob that was pushed again, if it differs from the
     /// address in a link.
     async fn repaired(
@@ -445,7 +418,7 @@ impl Engine {
     }
 }
 
-fn body(size: u64, opened: Opened) -> BlobBody {
+pub(super) fn body(size: u64, opened: Opened) -> BlobBody {
     BlobBody { size, stream: opened.map_err(Into::into).boxed() }
 }
 

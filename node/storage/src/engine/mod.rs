@@ -1,6 +1,7 @@
 //! The engine: a [`zot_contract::Registry`] over the ports. It has every rule about images, once.
 
 mod admin;
+mod blob_requests;
 mod blobs;
 mod cached;
 mod catalog;

@@ -7,7 +7,7 @@ use zot_oci::{Digest, DigestHasher, RepositoryName};
 
 use super::stored_content::{StoredContent, StoredContentLocation};
 use crate::{
-    BlobAddress, ContentStore, Result,
+    BlobAddress, ContentStore, Error, Result,
     blobs::{Opened, StagedBytes, in_memory},
     content::uncondemned,
     metadata::CommitOutcome,
@@ -54,10 +54,15 @@ impl ContentStore {
         // A cache that fails has no copy.
         let Ok(Some(copy)) = self.blobs.read_copy(at, stored.size).await else { return Ok(None) };
         let mut staged = self.blobs.stage(UploadId::random()).await?;
-        if stage(staged.as_mut(), copy, stored).await.is_ok_and(|found| found == stored.digest) {
-            let place = staged.commit(&at.key).await?;
-            staged.finish();
-            return Ok(Some(place));
+        match stage(staged.as_mut(), copy, stored).await {
+            Ok(found) if found == stored.digest => {
+                let place = staged.commit(&at.key).await?;
+                staged.finish();
+                return Ok(Some(place));
+            }
+            // The copy repairs nothing, and its segments may have come from the damaged bytes.
+            Ok(_) | Err(Error::Damaged { .. }) => self.blobs.discard_copy(at).await,
+            Err(_) => {}
         }
         staged.discard().await.map(|()| None)
     }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{
-    FetchedBlob, Registry, RegistryError,
+    BlobRequest, FetchedBlob, Registry, RegistryError,
     suite::{SuiteClient, content::blob_of},
 };
 use zot_storage::{
@@ -25,10 +25,16 @@ async fn url(
     client: &SuiteClient,
     digest: &zot_oci::Digest,
 ) -> zot_contract::Result<Option<String>> {
-    Ok(match client.registry.fetch_blob(&client.cx, &client.repository, digest).await? {
-        FetchedBlob::Elsewhere(url) => Some(url.as_str().to_owned()),
-        FetchedBlob::Here(_) => None,
-    })
+    Ok(
+        match client
+            .registry
+            .fetch_blob(&client.cx, &client.repository, digest, &BlobRequest::whole())
+            .await?
+        {
+            FetchedBlob::Elsewhere(url) => Some(url.as_str().to_owned()),
+            FetchedBlob::Here(_) | FetchedBlob::Segmented(_) => None,
+        },
+    )
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use zot_contract::{
-    BlobBody, BlobInfo, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep, ListPage,
-    ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall, RegistryError,
-    RegistryGate, Result, StoredManifest,
+    BlobBody, BlobInfo, BlobRequest, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep,
+    ListPage, ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall,
+    RegistryError, RegistryGate, Result, StoredManifest,
 };
 use zot_graph::ManifestNeeds;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
@@ -146,11 +146,13 @@ impl RegistryGate for ReplicatedRegistry {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
-        match self.registry.fetch_blob(cx, repository, digest).await {
-            Err(refusal) => {
-                self.coming(cx, repository, digest, None, refusal).await.map(FetchedBlob::Here)
-            }
+        match self.registry.fetch_blob(cx, repository, digest, request).await {
+            Err(refusal) if request.may_fetch_missing() => self
+                .coming(cx, repository, digest, request.range, refusal)
+                .await
+                .map(FetchedBlob::Here),
             here => here,
         }
     }

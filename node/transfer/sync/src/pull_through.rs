@@ -5,9 +5,10 @@ use std::{fmt, path::Path, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use zot_config::extensions::SyncConfig as Section;
 use zot_contract::{
-    BlobBody, BlobInfo, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep, ListPage,
-    ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall, RegistryError,
-    RegistryGate, RegistryMethod, Result, StoredManifest, UpstreamAccess, UpstreamProbe,
+    BlobBody, BlobInfo, BlobRequest, CallContext, FetchedBlob, LeaseGrant, LeaseRenewal, LeaseStep,
+    ListPage, ManifestInfo, ManifestPush, PageRequest, PushedManifest, Registry, RegistryCall,
+    RegistryError, RegistryGate, RegistryMethod, Result, StoredManifest, UpstreamAccess,
+    UpstreamProbe,
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
@@ -328,14 +329,19 @@ impl RegistryGate for PullThrough {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
-        let body = match self.registry.fetch_blob(cx, repository, digest).await {
+        let body = match self.registry.fetch_blob(cx, repository, digest, request).await {
             Ok(FetchedBlob::Here(body)) => body,
-            Ok(elsewhere) => {
-                self.count_redirected(cx, repository, digest).await;
+            Ok(elsewhere @ FetchedBlob::Elsewhere(_)) => {
+                self.count_redirected(cx, repository, digest, request.range).await;
                 return Ok(elsewhere);
             }
-            Err(error) => self.coming(cx, repository, digest, None, error).await?,
+            Err(error) if request.may_fetch_missing() => {
+                self.coming(cx, repository, digest, request.range, error).await?
+            }
+            // The nodes that send the segments count them.
+            other => return other,
         };
         Ok(FetchedBlob::Here(self.counted(cx, repository, body)))
     }

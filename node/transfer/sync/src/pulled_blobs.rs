@@ -52,17 +52,18 @@ impl PullThrough {
         }
     }
 
-    /// Counts a whole blob that the client reads from the blob store instead.
+    /// Counts the bytes that the client reads from the blob store instead.
     pub(crate) async fn count_redirected(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        range: Option<ByteRange>,
     ) {
         if !self.copies_of(repository).is_empty()
             && let Ok(BlobInfo { size }) = self.registry.stat_blob(cx, repository, digest).await
         {
-            self.count_served(cx, repository, size);
+            self.count_served(cx, repository, range.map_or(size, ByteRange::length));
         }
     }
 

@@ -14,10 +14,11 @@ use super::{
     properties::{CallEffect, CallPermission, CallScope},
 };
 use crate::{
-    BlobBody, BlobInfo, CallContext, DescribedImage, FetchedBlob, FoundUser, LeaseGrant,
-    LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo, ManifestPush,
-    PageRequest, PastTag, PushedManifest, Result, StoredManifest, TaggedImage, UploadChunk,
-    UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision,
+    BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
+    LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
+    ManifestPush, PageRequest, PastTag, PushedManifest, Result, StoredManifest, TaggedImage,
+    UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName, UserRecord,
+    UserRevision,
 };
 #[cfg(doc)]
 use crate::{
@@ -55,13 +56,14 @@ declare_calls! {
             range: Option<ByteRange>,
         ) -> Result<BlobBody>;
 
-        /// Reads a whole blob, or returns a URL from which the client can read it directly.
+        /// Reads a blob or a part of it, or says where to read it if the request accepts that.
         #[call(FetchBlob, scope = Repository(repository), effect = Read, needs = Read)]
         async fn fetch_blob(
             &self,
             cx: &CallContext,
             repository: &RepositoryName,
             digest: &Digest,
+            request: &BlobRequest,
         ) -> Result<FetchedBlob>;
 
         /// Makes a blob of the repository `from` a blob of `repository` too. Without `from`, any

@@ -5,7 +5,9 @@ use futures::{Stream, stream};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{MemoryRegistry, MemoryRepository};
-use crate::{BlobBody, BlobInfo, Blobs, CallContext, FetchedBlob, RegistryError, Result};
+use crate::{
+    BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, FetchedBlob, RegistryError, Result,
+};
 
 /// The size of the pieces of a blob, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -45,9 +47,10 @@ impl Blobs for MemoryRegistry {
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
+        request: &BlobRequest,
     ) -> Result<FetchedBlob> {
-        let body = self.read_blob(cx, repository, digest, None).await?;
-        match self.elsewhere {
+        let body = self.read_blob(cx, repository, digest, request.range).await?;
+        match self.elsewhere.filter(|_| request.accepts_url) {
             Some(elsewhere) => Ok(FetchedBlob::Elsewhere(
                 format!("{elsewhere}{digest}").parse().map_err(RegistryError::internal)?,
             )),

@@ -24,7 +24,7 @@ use crate::{CallContext, FoundUser, OperationId, RegistryError, Result, UploadId
 #[derive(Default)]
 pub struct MemoryRegistry {
     state: Mutex<RegistryState>,
-    /// The prefix of blobs' URLs, if clients read whole blobs from elsewhere.
+    /// The prefix of blobs' URLs, if clients read blobs from elsewhere.
     elsewhere: Option<&'static str>,
 }
 
@@ -63,7 +63,7 @@ struct MemoryManifest {
 }
 
 impl MemoryRegistry {
-    /// Creates a registry that sends clients to `elsewhere` for whole blobs. The URL ends with the
+    /// Creates a registry that sends clients to `elsewhere` for blobs. The URL ends with the
     /// blob's digest.
     pub fn with_blobs_elsewhere(elsewhere: &'static str) -> Self {
         Self { elsewhere: Some(elsewhere), ..Self::default() }

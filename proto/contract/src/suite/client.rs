@@ -83,9 +83,13 @@ impl SuiteClient {
 
     /// Reads a whole blob if the registry sends it, or returns `None` if it sends a URL.
     pub async fn fetch(&self, digest: &Digest) -> Result<Option<Bytes>> {
-        match self.registry.fetch_blob(&self.cx, &self.repository, digest).await? {
+        let request = crate::BlobRequest::whole();
+        match self.registry.fetch_blob(&self.cx, &self.repository, digest, &request).await? {
             FetchedBlob::Here(body) => collect(body).await.map(Some),
             FetchedBlob::Elsewhere(_) => Ok(None),
+            FetchedBlob::Segmented(_) => {
+                Err(crate::RegistryError::internal("the request accepts no segments"))
+            }
         }
     }
 

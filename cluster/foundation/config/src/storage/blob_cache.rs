@@ -17,7 +17,7 @@ section! {
         /// Directory of the cache, for this process alone; it may be emptied while no process uses
         /// it.
         "directory" => directory: PathBuf = PathBuf::new();
-        /// Size of the cache; a blob of more than half of it is not cached.
+        /// Size of the cache.
         "size" => size: ByteSize = ByteSize::of_bytes(10 << 30);
     }
 }

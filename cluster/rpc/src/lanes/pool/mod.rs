@@ -74,7 +74,7 @@ impl LanePool {
         asked: &v1::ReadBlobRequest,
     ) -> Option<Result<FetchedBlob>> {
         match self.request(Question::ReadBlob(asked.clone())).await? {
-            Ok(answer) => Some(answer.blob(asked.range).await),
+            Ok(answer) => Some(answer.blob(asked).await),
             Err(error) => Some(Err(error)),
         }
     }

@@ -51,15 +51,16 @@ impl LaneResponse {
         }
     }
 
-    /// Returns the blob once its header has arrived, or the URL of the blob.
-    pub(super) async fn blob(self, range: Option<v1::ByteRange>) -> Result<FetchedBlob> {
-        timeout(READ_IDLE_MAX, self.open(range))
+    /// Returns the blob once its header has arrived, or where the blob is.
+    pub(super) async fn blob(self, asked: &v1::ReadBlobRequest) -> Result<FetchedBlob> {
+        timeout(READ_IDLE_MAX, self.open(asked))
             .await
             .unwrap_or_else(|_| Err(status::overdue(READ_IDLE_MAX)))
     }
 
-    async fn open(mut self, range: Option<v1::ByteRange>) -> Result<FetchedBlob> {
-        let range = range.map(ByteRange::try_from).transpose()?;
+    async fn open(mut self, asked: &v1::ReadBlobRequest) -> Result<FetchedBlob> {
+        let accepts_size = asked.segmented || asked.segment.is_some();
+        let range = asked.range.map(ByteRange::try_from).transpose()?;
         match self.header().await? {
             FrameHeader { kind: FrameKind::Header, length } => {
                 let header = self.lane.inbound.message(length).await.map_err(failed)?;
@@ -75,6 +76,11 @@ impl LaneResponse {
                 let v1::BlobElsewhere { url } = decoded(message)?;
                 self.lanes.rest(self.lane);
                 Ok(FetchedBlob::Elsewhere(parse("URL of a blob", &url)?))
+            }
+            FrameHeader { kind: FrameKind::Answer, length } if accepts_size => {
+                let message = self.lane.inbound.message(length).await.map_err(failed)?;
+                self.lanes.rest(self.lane);
+                Ok(FetchedBlob::Segmented(decoded::<v1::StatBlobResponse>(message)?.into()))
             }
             header => Err(self.refused(header, "the header of a blob").await),
         }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! <directory>/lock              locked by the process that uses it
-//! <directory>/blobs/<hh>/<hex>  a whole blob (hh: the first two characters of its name)
-//! <directory>/fetching/<hex>-<n> a blob that is being fetched; removed at start
+//! <directory>/blobs/<hh>/<hex>  a segment (hh: the first two characters of its key)
+//! <directory>/fetching/<hex>-<n> a segment that is being fetched; removed at start
 //! ```
 
 use std::{
@@ -13,11 +13,9 @@ use std::{
     time::SystemTime,
 };
 
-use zot_oci::{Digest, DigestAlgorithm};
-
-use super::Name;
 use zot_metrics::DiskSpace;
 
+use super::segment::SegmentKey;
 use crate::{
     Error, Result,
     blobs::filesystem::{FileDurability, create, remove},
@@ -31,7 +29,7 @@ pub(super) struct BlobCacheDirectory {
 }
 
 impl BlobCacheDirectory {
-    /// Opens the directory, and removes blobs whose fetch was interrupted.
+    /// Opens the directory, and removes segments whose fetch was interrupted.
     pub(super) fn open(root: PathBuf) -> Result<Self> {
         FileDurability::new(false).create_directory(&root)?;
         let path = root.join("lock");
@@ -57,7 +55,7 @@ impl BlobCacheDirectory {
         DiskSpace::of(&self.root).map_err(Error::file("measure the disk of", &self.root))
     }
 
-    /// Has the file system free the space of removed blobs at once, which ext4 does only when it
+    /// Has the file system free the space of removed segments at once, which ext4 does only when it
     /// syncs.
     pub(super) fn give_back(&self) {
         if let Err(error) = FileDurability::new(true).sync_directory(&self.root.join("blobs")) {
@@ -65,20 +63,20 @@ impl BlobCacheDirectory {
         }
     }
 
-    /// The path of a blob.
-    pub(super) fn path(&self, name: &Name) -> PathBuf {
+    /// The path of a segment.
+    pub(super) fn path(&self, name: &SegmentKey) -> PathBuf {
         let hex = name.hex();
         self.root.join("blobs").join(&hex[..2]).join(hex)
     }
 
-    /// The path of a blob during its fetch with this `number`.
-    pub(super) fn fetching(&self, name: &Name, number: u64) -> PathBuf {
+    /// The path of a segment during its fetch with this `number`.
+    pub(super) fn fetching(&self, name: &SegmentKey, number: u64) -> PathBuf {
         self.root.join(format!("fetching/{}-{number}", name.hex()))
     }
 
-    /// Moves a fetched blob to its final path. Syncs its bytes first: after a power cut, a file
+    /// Moves a fetched segment to its final path. Syncs its bytes first: after a power cut, a file
     /// must not have the right size and wrong bytes.
-    pub(super) fn publish(&self, file: &File, from: &Path, name: &Name) -> Result<()> {
+    pub(super) fn publish(&self, file: &File, from: &Path, name: &SegmentKey) -> Result<()> {
         let to = self.path(name);
         if let Some(parent) = to.parent() {
             FileDurability::new(false).create_directory(parent)?;
@@ -87,24 +85,24 @@ impl BlobCacheDirectory {
         fs::rename(from, &to).map_err(Error::file("rename to", to))
     }
 
-    /// Removes blobs. If that fails, the next start finds them again.
-    pub(super) fn remove(&self, names: &[Name]) {
+    /// Removes segments. If that fails, the next start finds them again.
+    pub(super) fn remove(&self, names: &[SegmentKey]) {
         for name in names {
             if let Err(error) = remove(&self.path(name)) {
                 tracing::warn!(
                     error = crate::error::chain(&error),
-                    "could not remove a blob from the cache"
+                    "could not remove a segment from the blob cache"
                 );
             }
         }
     }
 
-    /// Lists the blobs with their sizes, oldest first. Ignores other files.
-    pub(super) fn list(&self) -> Result<Vec<(Name, u64)>> {
+    /// Lists the segments with their sizes, oldest first. Ignores other files.
+    pub(super) fn list(&self) -> Result<Vec<(SegmentKey, u64)>> {
         let mut found = Vec::new();
         for directory in entries(&self.root.join("blobs"))? {
             for file in entries(&directory.path())? {
-                found.extend(blob(&file));
+                found.extend(segment(&file));
             }
         }
         found.sort_unstable_by_key(|(written, ..)| *written);
@@ -117,9 +115,8 @@ fn entries(directory: &Path) -> Result<Vec<fs::DirEntry>> {
     entries.collect::<io::Result<_>>().map_err(Error::file("list", directory))
 }
 
-fn blob(entry: &fs::DirEntry) -> Option<(SystemTime, Name, u64)> {
-    let hex = entry.file_name().into_string().ok()?;
-    let name: Digest = format!("{}:{hex}", DigestAlgorithm::Sha256.as_str()).parse().ok()?;
+fn segment(entry: &fs::DirEntry) -> Option<(SystemTime, SegmentKey, u64)> {
+    let name = SegmentKey::parse(entry.file_name().to_str()?)?;
     let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
     Some((metadata.modified().ok()?, name, metadata.len()))
 }

@@ -1,43 +1,39 @@
 //! The eviction policy of the blob cache. It only tracks names and sizes, and touches no files.
 //!
-//! - A new blob is *on trial*. When it is requested again, it is *settled*.
-//! - To make room, the blob on trial that was used least recently is evicted. Settled blobs are
-//!   evicted only if none is on trial.
-//! - A full cache admits a blob at its second request within a window.
+//! - A new segment is *on trial*. When it is requested again, it is *settled*.
+//! - To make room, the segment on trial that was used least recently is evicted. Settled segments
+//!   are evicted only if none is on trial.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::BTreeMap;
 
-use super::Name;
+use super::segment::SegmentKey;
 
 /// Files fill whole blocks of this many bytes.
 const BLOCK_BYTES: u64 = 4096;
-/// The most blobs in the cache, whatever their size: each takes memory.
+/// The most segments in the cache, whatever their size: each takes memory.
 const ENTRIES_MAX: usize = 1 << 20;
-/// How many blobs with a single request are remembered.
-const WINDOW_NAMES_MAX: usize = 1 << 16;
-/// One blob may fill at most the cache divided by this.
+/// One segment may fill at most the cache divided by this.
 const PARTS: u64 = 2;
-/// The most room for settled blobs, in percent. Beyond it, the one used least recently is on trial
+/// The most room for settled segments, in percent. Beyond it, the one used least recently is on trial
 /// again.
 const SETTLED_PERCENT: u64 = 80;
 
-/// The blobs in the cache.
+/// The segments in the cache.
 #[derive(Debug)]
 pub(super) struct EvictionPolicy {
     /// The configured size.
     bytes_max: u64,
     /// The size that the disk has room for, at most the configured one.
     room: u64,
-    /// The bytes of blobs in the cache or being fetched.
+    /// The bytes of segments in the cache or being fetched.
     bytes: u64,
-    /// The bytes of blobs being fetched.
+    /// The bytes of segments being fetched.
     coming_bytes: u64,
     settled_bytes: u64,
-    entries: HashMap<Name, EvictionEntry>,
-    trial: BTreeMap<u64, Name>,
-    settled: BTreeMap<u64, Name>,
+    entries: BTreeMap<SegmentKey, EvictionEntry>,
+    trial: BTreeMap<u64, SegmentKey>,
+    settled: BTreeMap<u64, SegmentKey>,
     uses: u64,
-    window: RecentlyRequestedBlobs,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +46,7 @@ struct EvictionEntry {
 
 impl EvictionPolicy {
     pub(super) fn new(bytes_max: u64) -> Self {
-        let (entries, trial, settled, window) = Default::default();
+        let (entries, trial, settled) = Default::default();
         Self {
             bytes_max,
             room: bytes_max,
@@ -61,47 +57,48 @@ impl EvictionPolicy {
             trial,
             settled,
             uses: 0,
-            window,
         }
     }
 
-    /// Adapts the size to `room` on the disk. Adds to `evicted` the blobs that have to go, and
-    /// returns whether everything fits: blobs that are being fetched stay.
-    pub(super) fn fit(&mut self, room: u64, evicted: &mut Vec<Name>) -> bool {
+    /// Adapts the size to `room` on the disk. Adds to `evicted` the segments that have to go, and
+    /// returns whether everything fits: segments that are being fetched stay.
+    pub(super) fn fit(&mut self, room: u64, evicted: &mut Vec<SegmentKey>) -> bool {
         self.room = room.min(self.bytes_max);
         while self.bytes > self.room && self.evict(evicted) {}
         self.bytes <= self.room
     }
 
-    /// The bytes of blobs in the cache or being fetched.
+    /// The bytes of segments in the cache or being fetched.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Returns the size of a blob in the cache, and settles it.
-    pub(super) fn touch(&mut self, name: &Name) -> Option<u64> {
-        let entry = *self.entries.get(name)?;
+    /// Returns whether a segment is in the cache with this size, and notes its use. It settles,
+    /// unless it is of a blob with more bytes than the cache: that would push out all others.
+    pub(super) fn touch(&mut self, name: &SegmentKey, size: u64, blob_bytes: u64) -> bool {
+        let Some(entry) = self.entries.get(name).copied().filter(|entry| entry.size == size) else {
+            return false;
+        };
         self.take(name, entry);
-        self.place(*name, entry.size, true);
+        self.place(*name, entry.size, blob_bytes <= self.room);
         while self.settled_bytes > self.room / 100 * SETTLED_PERCENT {
             let Some((_, oldest)) = self.settled.first_key_value() else { break };
             let (oldest, entry) = (*oldest, self.entries[oldest]);
             self.take(&oldest, entry);
             self.place(oldest, entry.size, false);
         }
-        Some(entry.size)
+        true
     }
 
-    /// Whether to admit a blob that was requested and is not in the cache.
-    pub(super) fn admits(&mut self, name: &Name, size: u64) -> bool {
-        let room = self.bytes + charge(size) <= self.room && self.entries.len() < ENTRIES_MAX;
-        self.window.seen(name) || room
+    /// Returns the segments of a blob that are in the cache.
+    pub(super) fn segments_of(&self, blob: SegmentKey) -> Vec<SegmentKey> {
+        self.entries.range(blob.of_same_blob()).map(|(name, _)| *name).collect()
     }
 
-    /// Reserves room for a blob, and adds to `evicted` the blobs that have to go for it. Does
-    /// nothing and returns `false` if the blob is too large, or if other fetches have reserved too
+    /// Reserves room for a segment, and adds to `evicted` the segments that have to go for it. Does
+    /// nothing and returns `false` if the segment is too large, or if other fetches have reserved too
     /// much.
-    pub(super) fn reserve(&mut self, size: u64, evicted: &mut Vec<Name>) -> bool {
+    pub(super) fn reserve(&mut self, size: u64, evicted: &mut Vec<SegmentKey>) -> bool {
         if charge(size) > self.room / PARTS || self.coming_bytes + charge(size) > self.room {
             return false;
         }
@@ -113,9 +110,9 @@ impl EvictionPolicy {
         true
     }
 
-    /// Removes the blob that is worth least, and adds it to `evicted`. Returns whether there was
+    /// Removes the segment that is worth least, and adds it to `evicted`. Returns whether there was
     /// one.
-    fn evict(&mut self, evicted: &mut Vec<Name>) -> bool {
+    fn evict(&mut self, evicted: &mut Vec<SegmentKey>) -> bool {
         let Some((_, oldest)) =
             self.trial.first_key_value().or_else(|| self.settled.first_key_value())
         else {
@@ -133,23 +130,23 @@ impl EvictionPolicy {
         self.coming_bytes -= charge(size);
     }
 
-    /// Adds a blob in the room that was reserved for it.
-    pub(super) fn keep(&mut self, name: Name, size: u64) {
+    /// Adds a segment in the room that was reserved for it.
+    pub(super) fn keep(&mut self, name: SegmentKey, size: u64) {
         // If the blob is there already, it has room of its own.
         self.remove(&name);
         self.coming_bytes -= charge(size);
         self.place(name, size, false);
     }
 
-    /// Removes a blob. Returns whether it was in the cache.
-    pub(super) fn remove(&mut self, name: &Name) -> bool {
+    /// Removes a segment. Returns whether it was in the cache.
+    pub(super) fn remove(&mut self, name: &SegmentKey) -> bool {
         let Some(entry) = self.entries.get(name).copied() else { return false };
         self.take(name, entry);
         self.bytes -= charge(entry.size);
         true
     }
 
-    fn take(&mut self, name: &Name, entry: EvictionEntry) {
+    fn take(&mut self, name: &SegmentKey, entry: EvictionEntry) {
         self.entries.remove(name);
         if entry.settled {
             self.settled.remove(&entry.used);
@@ -159,7 +156,7 @@ impl EvictionPolicy {
         }
     }
 
-    fn place(&mut self, name: Name, size: u64, settled: bool) {
+    fn place(&mut self, name: SegmentKey, size: u64, settled: bool) {
         self.uses += 1;
         self.entries.insert(name, EvictionEntry { size, used: self.uses, settled });
         if settled {
@@ -171,50 +168,29 @@ impl EvictionPolicy {
     }
 }
 
-/// The room that a blob takes on disk.
+/// The room that a segment takes on disk.
 fn charge(size: u64) -> u64 {
     size.div_ceil(BLOCK_BYTES).saturating_mul(BLOCK_BYTES)
 }
 
-/// The blobs that were recently requested once.
-#[derive(Debug, Default)]
-struct RecentlyRequestedBlobs {
-    names: HashSet<Name>,
-    order: VecDeque<Name>,
-}
-
-impl RecentlyRequestedBlobs {
-    /// Whether a blob was requested within the window. Remembers it for the next time.
-    fn seen(&mut self, name: &Name) -> bool {
-        if !self.names.insert(*name) {
-            return true;
-        }
-        self.order.push_back(*name);
-        if self.order.len() > WINDOW_NAMES_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.names.remove(&oldest);
-        }
-        false
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use proptest::prelude::*;
 
     use super::*;
 
-    fn name(number: u32) -> Name {
-        Name::sha256(&number.to_le_bytes())
+    fn name(number: u32) -> SegmentKey {
+        SegmentKey::of_blob("store", &number.to_string())
     }
 
     /// Asks for a blob as the cache does; whether it was held.
     fn ask(shelf: &mut EvictionPolicy, number: u32, size: u64) -> bool {
-        if shelf.touch(&name(number)).is_some() {
+        if shelf.touch(&name(number), size, size) {
             return true;
         }
-        if shelf.admits(&name(number), size) && shelf.reserve(size, &mut Vec::new()) {
+        if shelf.reserve(size, &mut Vec::new()) {
             shelf.keep(name(number), size);
         }
         false
@@ -234,12 +210,11 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_hot_is_let_in_when_it_is_asked_for_again() {
+    fn a_full_cache_admits_a_segment_at_its_first_request() {
         let mut shelf = EvictionPolicy::new(10 * BLOCK_BYTES);
         for number in (0..10).chain(0..10) {
             ask(&mut shelf, number, BLOCK_BYTES);
         }
-        assert!(!ask(&mut shelf, 99, BLOCK_BYTES));
         assert!(!ask(&mut shelf, 99, BLOCK_BYTES));
         assert!(ask(&mut shelf, 99, BLOCK_BYTES));
     }
@@ -272,14 +247,17 @@ mod tests {
     }
 
     #[test]
-    fn the_window_forgets() {
-        let mut window = RecentlyRequestedBlobs::default();
-        assert!(!window.seen(&name(0)));
-        for number in 1..=WINDOW_NAMES_MAX as u32 {
-            window.seen(&name(number));
+    fn a_blob_that_is_larger_than_the_cache_evicts_nothing_that_is_settled() {
+        let mut shelf = EvictionPolicy::new(100 * BLOCK_BYTES);
+        for number in (0..50).chain(0..50) {
+            ask(&mut shelf, number, BLOCK_BYTES);
         }
-        assert_eq!((window.names.len(), window.order.len()), (WINDOW_NAMES_MAX, WINDOW_NAMES_MAX));
-        assert!(!window.seen(&name(0)));
+        for number in 1000..1200 {
+            assert!(shelf.reserve(BLOCK_BYTES, &mut Vec::new()));
+            shelf.keep(name(number), BLOCK_BYTES);
+            assert!(shelf.touch(&name(number), BLOCK_BYTES, 200 * BLOCK_BYTES));
+        }
+        assert!((0..50).all(|number| ask(&mut shelf, number, BLOCK_BYTES)));
     }
 
     proptest! {
@@ -293,7 +271,7 @@ mod tests {
                     0 => { held.remove(&name(number)); shelf.remove(&name(number)); }
                     1 => if let Some((_, size)) = coming.pop() { shelf.release(size) },
                     2 | 3 => if let Some((name, size)) = coming.pop() { shelf.keep(name, size); held.insert(name); },
-                    4 | 5 => { shelf.touch(&name(number)); }
+                    4 | 5 => { shelf.touch(&name(number), size, size); }
                     6 => {
                         let fits = shelf.fit(size * 5, &mut evicted);
                         held.retain(|name| !evicted.contains(name));

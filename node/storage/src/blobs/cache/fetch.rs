@@ -1,22 +1,26 @@
-//! Fetches a blob into the cache. Hashes it while it is written, and keeps it only if its digest is
-//! right.
+//! Fetches a segment into the cache, from another node or from the remote store. A blob with one
+//! segment is kept only if its digest is right.
 
-use std::{fs::File, io, mem, path::PathBuf, sync::Arc, time::Instant};
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::PathBuf, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use rustix::{
     fs::{FallocateFlags, fallocate},
     io::Errno,
 };
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 use zot_contract::GrowingFile;
-use zot_oci::{ByteRange, DigestHasher};
+use zot_oci::DigestHasher;
 
-use super::{BlobCache, Name, remote::RemoteBlob, shared_fetch::SharedFetch};
+use super::{
+    BlobCache, VERIFIED_FOR, WAIT_MAX, peers::SegmentSource, remote::or_else_remote,
+    segment::BlobSegment,
+};
 use crate::{
     Error, Result,
     blobs::{
+        Opened, Pieces,
         filesystem::{create, remove},
         in_memory,
     },
@@ -25,23 +29,18 @@ use crate::{
 
 /// A fetch, for which the cache has reserved room.
 #[derive(Debug)]
-pub(super) struct BlobFetch {
+pub(super) struct SegmentFetch {
     pub(super) cache: Arc<BlobCache>,
-    pub(super) name: Name,
+    pub(super) segment: BlobSegment,
     pub(super) number: u64,
-    pub(super) size: u64,
-    /// Blobs to remove first.
-    pub(super) evicted: Vec<Name>,
     /// The file that it writes, for requests that read along.
     pub(super) growing: Arc<GrowingFile<Arc<Error>>>,
-    pub(super) flight: SharedFetch,
-    /// Whether the blob was kept, so that its room stays taken.
+    /// Whether the segment was kept, so that its room stays taken.
     pub(super) kept: bool,
-    pub(super) _permit: OwnedSemaphorePermit,
 }
 
 /// The reason why a fetch failed.
-enum BlobFetchError {
+enum SegmentFetchError {
     /// The remote store failed or returned wrong bytes. Requests that read along fail too.
     Remote(Error),
     /// The cache failed. Requests that read along continue from the remote store.
@@ -49,37 +48,38 @@ enum BlobFetchError {
 }
 
 /// The file that a fetch writes.
-struct BlobFetchFile {
+struct SegmentFile {
     growing: Arc<GrowingFile<Arc<Error>>>,
     file: Arc<File>,
     path: PathBuf,
     hasher: DigestHasher,
 }
 
-impl BlobFetch {
-    /// Fetches in the background, even if no request reads along any more.
-    pub(super) fn start(self, source: RemoteBlob) -> SharedFetch {
-        let flight = self.flight.clone();
-        tokio::spawn(self.run(source));
-        flight
-    }
-
-    async fn run(mut self, source: RemoteBlob) {
-        let path = self.cache.directory.fetching(&self.name, self.number);
-        let failure = match self.fetch(&source, path.clone()).await {
-            Ok(()) => return,
-            Err(failure) => failure,
+impl SegmentFetch {
+    /// Fetches the segment, even if no request reads along any more.
+    pub(super) async fn run(mut self, source: Option<SegmentSource>) {
+        let cache = self.cache.clone();
+        // A replica waits for another node. If it held a permit meanwhile, two nodes could wait for
+        // each other.
+        let _permit = match source {
+            Some(_) => None,
+            None => match timeout(WAIT_MAX, cache.fetches.acquire()).await {
+                Ok(permit) => permit.ok(),
+                Err(_) => return,
+            },
         };
-        match failure {
-            BlobFetchError::Remote(error) => {
+        let path = cache.directory.fetching(&self.segment.key, self.number);
+        match self.fetch(source, path.clone()).await {
+            Ok(()) => return,
+            Err(SegmentFetchError::Remote(error)) => {
                 tracing::warn!(
                     error = chain(&error),
-                    blob = source.at.as_str(),
+                    blob = self.segment.blob.at.as_str(),
                     "could not fetch a blob into the cache"
                 );
                 self.growing.stop(Arc::new(error));
             }
-            BlobFetchError::Cache(error) => self.cache.clone().failed(&error).await,
+            Err(SegmentFetchError::Cache(error)) => cache.clone().failed(&error).await,
         }
         // If this fails, the next start removes the file.
         blocking(move || remove(&path)).await.ok();
@@ -87,77 +87,105 @@ impl BlobFetch {
 
     async fn fetch(
         &mut self,
-        source: &RemoteBlob,
+        source: Option<SegmentSource>,
         path: PathBuf,
-    ) -> std::result::Result<(), BlobFetchError> {
-        let mut spool = self.make_room(source, path).await.map_err(BlobFetchError::Cache)?;
-        // An empty blob is never read.
-        let Some(range) = ByteRange::full(self.size) else { return Ok(()) };
-        let mut pieces = in_memory(source.read(range).await.map_err(BlobFetchError::Remote)?);
-        self.growing.set_size(self.size);
+    ) -> std::result::Result<(), SegmentFetchError> {
+        use SegmentFetchError::{Cache, Remote};
+        let mut spool = self.create_file(path).await.map_err(Cache)?;
+        let mut pieces = self.open(source).await.map_err(Remote)?;
+        self.growing.set_size(self.segment.span.length());
         while let Some(piece) = pieces.next().await {
-            spool = spool
-                .write(piece.map_err(BlobFetchError::Remote)?)
-                .await
-                .map_err(BlobFetchError::Cache)?;
+            spool = spool.write(piece.map_err(Remote)?).await.map_err(Cache)?;
         }
-        let (file, path) = spool.check(source).map_err(BlobFetchError::Remote)?;
+        let SegmentFile { file, path, hasher, .. } = spool;
+        let (written, found, segment) = (self.growing.written(), hasher.finish(), &self.segment);
+        if written != segment.span.length()
+            || segment.is_whole() && found != *segment.blob.at.key.digest()
+        {
+            let expected = segment.span.length();
+            let found =
+                format!("it has {written} bytes with digest {found}, {expected} were stored");
+            return Err(Remote(Error::damaged(
+                format!("blob {}", segment.blob.at.as_str()),
+                found,
+            )));
+        }
         self.growing.complete();
-        self.keep(file, path).await.map_err(BlobFetchError::Cache)
+        let checksum = if segment.is_whole() { String::new() } else { found.hex() };
+        self.keep(file, path, checksum).await.map_err(Cache)
     }
 
-    async fn make_room(&mut self, source: &RemoteBlob, path: PathBuf) -> Result<BlobFetchFile> {
-        let (cache, evicted, size) = (self.cache.clone(), mem::take(&mut self.evicted), self.size);
-        let hasher = DigestHasher::new(source.at.key.digest().algorithm());
-        let growing = self.growing.clone();
+    /// Opens the segment at another node. If there is none or it fails, uses the remote store.
+    async fn open(&self, source: Option<SegmentSource>) -> Result<Pieces> {
+        let BlobSegment { blob, span, .. } = &self.segment;
+        if let Some((peers, source)) = self.cache.peers.get().zip(source)
+            && let Some(body) = peers.read(&source, *span).await
+            && body.size == blob.size
+        {
+            let pieces: Opened = body
+                .stream
+                .map_err(|error| Error::remote("read a segment from a node", error))
+                .boxed();
+            return Ok(in_memory(or_else_remote(pieces, blob.clone(), *span, |_| true)));
+        }
+        blob.read(*span).await.map(in_memory)
+    }
+
+    async fn create_file(&self, path: PathBuf) -> Result<SegmentFile> {
+        let (cache, size) = (self.cache.clone(), self.segment.file_bytes());
+        let (growing, hasher) = (self.growing.clone(), self.segment.hasher());
         blocking(move || {
-            cache.directory.remove(&evicted);
             if !cache.fit(size)? {
                 return Err(Error::file("write to", path)(io::ErrorKind::StorageFull.into()));
             }
             let file = Arc::new(create(&path)?);
             allocate(&file, size).map_err(Error::file("write to", &path))?;
             growing.open(file.clone());
-            Ok(BlobFetchFile { growing, file, path, hasher })
+            Ok(SegmentFile { growing, file, path, hasher })
         })
         .await
     }
 
-    /// Adds the blob to the cache, unless it was deleted meanwhile.
-    async fn keep(&mut self, file: Arc<File>, path: PathBuf) -> Result<()> {
-        let (cache, name) = (self.cache.clone(), self.name);
-        blocking(move || cache.directory.publish(&file, &path, &name)).await?;
+    /// Adds the segment to the cache, unless its blob was deleted meanwhile.
+    async fn keep(&mut self, file: Arc<File>, path: PathBuf, checksum: String) -> Result<()> {
+        let (cache, key, end) = (self.cache.clone(), self.segment.key, self.segment.span.length());
+        // Its file must not replace that of a later fetch.
+        let is_wanted = cache.state.lock().flights.is_wanted(&key, self.number);
+        if !is_wanted {
+            return blocking(move || remove(&path)).await.map(drop);
+        }
+        blocking(move || {
+            file.write_all_at(checksum.as_bytes(), end).map_err(Error::file("write", &path))?;
+            cache.directory.publish(&file, &path, &key)
+        })
+        .await?;
         self.kept = {
             let mut state = self.cache.state.lock();
-            let keep = state.flights.land(&self.name, self.number);
+            let keep = state.flights.land(&key, self.number);
             if keep {
-                state.shelf.keep(self.name, self.size);
+                state.shelf.keep(key, self.segment.file_bytes());
+                state.verified.insert(key, (), VERIFIED_FOR);
             }
             keep
         };
         if !self.kept {
-            let cache = self.cache.clone();
-            blocking(move || {
-                cache.directory.remove(&[name]);
-                Ok(())
-            })
-            .await?;
+            self.cache.remove_files(vec![key]).await;
         }
         Ok(())
     }
 }
 
-impl Drop for BlobFetch {
+impl Drop for SegmentFetch {
     fn drop(&mut self) {
         if !self.kept {
             let mut state = self.cache.state.lock();
-            state.flights.land(&self.name, self.number);
-            state.shelf.release(self.size);
+            state.flights.land(&self.segment.key, self.number);
+            state.shelf.release(self.segment.file_bytes());
         }
     }
 }
 
-impl BlobFetchFile {
+impl SegmentFile {
     async fn write(mut self, piece: Bytes) -> Result<Self> {
         blocking(move || {
             self.hasher.update(&piece);
@@ -166,20 +194,9 @@ impl BlobFetchFile {
         })
         .await
     }
-
-    /// Checks the size and digest of the written file.
-    fn check(self, source: &RemoteBlob) -> Result<(Arc<File>, PathBuf)> {
-        let (written, found) = (self.growing.written(), self.hasher.finish());
-        if written != source.size || found != *source.at.key.digest() {
-            let found =
-                format!("it has {written} bytes with digest {found}, {} were stored", source.size);
-            return Err(Error::damaged(format!("blob {}", source.at.as_str()), found));
-        }
-        Ok((self.file, self.path))
-    }
 }
 
-/// Takes the space of a whole blob before its first byte, so that the free space of the disk is
+/// Takes the space of a whole segment before its first byte, so that the free space of the disk is
 /// what others have. Not every file system can.
 fn allocate(file: &File, size: u64) -> io::Result<()> {
     match fallocate(file, FallocateFlags::empty(), 0, size) {

@@ -1,20 +1,21 @@
-//! The blob cache: frequently pulled blobs on the local disk, in front of a remote store.
+//! The blob cache: segments of blobs on the local disk, in front of a remote store.
+//! `docs/design/blob-cache.md` explains the design.
 //!
-//! - It keeps only blobs that are read as a whole. Once it is full, it only admits a blob that is
-//!   requested a second time, so that a client that reads everything once does not evict what is
-//!   read all day.
-//! - While a blob is being fetched, all requests for it read along: one read of the remote store
-//!   serves them all.
+//! - A read of any byte fetches its whole segment. Meanwhile, all requests for that segment read
+//!   along: one read of the remote store serves them all.
 //! - It never has the only copy of anything and acknowledges nothing. If it fails, reads continue
 //!   from the remote store.
-//! - It leaves a part of its disk free, and evicts blobs when others need the space (`disk`).
+//! - It leaves a part of its disk free, and evicts segments when others need the space (`disk`).
 
+mod cached_blobs;
 mod directory;
 mod disk;
 mod eviction;
 mod fetch;
 mod pause;
+mod peers;
 mod remote;
+mod segment;
 mod shared_fetch;
 
 #[cfg(test)]
@@ -26,36 +27,54 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use zot_contract::{BlobUrl, GrowingFile, UploadId};
+use tokio::{
+    sync::{Semaphore, watch},
+    time::timeout,
+};
+use zot_contract::{GrowingFile, SEGMENT_BYTES};
 use zot_metrics::MeasuredCache;
-use zot_oci::{ByteRange, Digest};
+use zot_oci::ByteRange;
+use zot_timing::ExpiringCache;
 
-use super::{BlobStore, Opened, StagedBytes, StagingProperties, filesystem::read};
-use crate::{BlobAddress, BlobKey, Result, StoredFile, error::chain};
+use super::{Opened, filesystem::read};
+use crate::{
+    Result,
+    error::{blocking, chain},
+};
+pub use cached_blobs::CachedBlobs;
 use directory::BlobCacheDirectory;
 use eviction::EvictionPolicy;
-use fetch::BlobFetch;
+use fetch::SegmentFetch;
 use pause::BlobCachePause;
-use remote::RemoteBlob;
+pub use peers::{SegmentPeers, SegmentSource};
+use remote::or_else_remote;
+use segment::{BlobSegment, SegmentKey};
 use shared_fetch::{SharedFetch, SharedFetches};
 
-/// The most blobs fetched at the same time. Others are read from the remote store directly.
-const FETCHES_MAX: usize = 32;
-
-/// The name of a blob in the cache: a digest of its store's name and its address.
-type Name = Digest;
+/// The most segments that are fetched from the remote store at the same time.
+const FETCHES_MAX: usize = 64;
+/// The most fetches that run or wait. Further segments are read from the remote store directly.
+const PENDING_FETCHES_MAX: usize = 512;
+/// How long a read waits for the listing of the directory, and a fetch for its turn. After that,
+/// the read goes to the remote store.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a file is served before it is compared with its checksum again.
+const VERIFIED_FOR: Duration = Duration::from_secs(60 * 60);
+/// The most files that are remembered as verified.
+const VERIFIED_MAX: usize = 1 << 17;
 
 /// A cache of hot blobs in a directory, for one or several stores.
 #[derive(Debug)]
 pub struct BlobCache {
     directory: BlobCacheDirectory,
     state: Mutex<CacheState>,
-    fetches: Arc<Semaphore>,
+    fetches: Semaphore,
     /// Set once the directory has been listed. Nothing is fetched before.
     loaded: OnceLock<()>,
+    /// Wakes the reads that wait for `loaded`.
+    is_loaded: watch::Sender<bool>,
+    peers: OnceLock<Arc<dyn SegmentPeers>>,
     /// Held while the cache adapts to its disk. Contains the time at which the log last said that
     /// others need the disk.
     adapting: Mutex<Option<Instant>>,
@@ -66,15 +85,19 @@ struct CacheState {
     shelf: EvictionPolicy,
     flights: SharedFetches,
     rest: BlobCachePause,
+    /// The files that were written or compared with their checksum recently.
+    verified: ExpiringCache<SegmentKey, ()>,
 }
 
-/// How to read a whole blob that is not in the cache.
-enum CacheMissAction {
-    /// Read along with a fetch in progress.
+/// How to read a segment.
+enum SegmentLookup {
+    /// From its file.
+    Cached,
+    /// Along with a fetch in progress.
     Follow(SharedFetch),
-    /// Fetch it into the cache.
-    Fetch(BlobFetch),
-    /// Read it from the remote store, without the cache.
+    /// Along with a new fetch, for which the files of other segments have to go.
+    Fetch(Box<SegmentFetch>, SharedFetch, Vec<SegmentKey>),
+    /// From the remote store, without the cache.
     Pass,
 }
 
@@ -85,28 +108,47 @@ impl BlobCache {
     /// # Errors
     /// The directory cannot be created, or another process uses it.
     pub fn open(directory: PathBuf, bytes_max: u64) -> Result<Arc<Self>> {
-        let directory = BlobCacheDirectory::open(directory)?;
         let state = CacheState {
             shelf: EvictionPolicy::new(bytes_max),
             flights: SharedFetches::default(),
             rest: BlobCachePause::default(),
+            verified: ExpiringCache::new(VERIFIED_MAX),
         };
-        let (fetches, loaded, adapting) =
-            (Arc::new(Semaphore::new(FETCHES_MAX)), OnceLock::new(), Mutex::default());
-        let cache =
-            Arc::new(Self { directory, state: Mutex::new(state), fetches, loaded, adapting });
+        let cache = Arc::new(Self {
+            directory: BlobCacheDirectory::open(directory)?,
+            state: Mutex::new(state),
+            fetches: Semaphore::new(FETCHES_MAX),
+            loaded: OnceLock::new(),
+            is_loaded: watch::Sender::new(false),
+            peers: OnceLock::new(),
+            adapting: Mutex::default(),
+        });
         let loading = cache.clone();
         tokio::task::spawn_blocking(move || loading.load());
         tokio::spawn(disk::monitor(Arc::downgrade(&cache)));
         Ok(cache)
     }
 
-    /// Adds the blobs in the directory, unless that has been done. Waits if another thread does it.
-    fn load(&self) {
-        self.loaded.get_or_init(|| self.take_up());
+    /// Lets the cache fill replicas from other nodes. Only the first call has an effect.
+    pub fn connect(&self, peers: Arc<dyn SegmentPeers>) {
+        self.peers.get_or_init(|| peers);
     }
 
-    /// Adds the blobs in the directory, in the order in which they were written.
+    /// Adds the files in the directory, unless that has been done. Waits if another thread does it.
+    fn load(&self) {
+        self.loaded.get_or_init(|| self.take_up());
+        self.is_loaded.send_replace(true);
+    }
+
+    /// Waits until the directory is listed, so that a restart sends no reads to the remote store.
+    async fn wait_until_loaded(&self) {
+        if self.loaded.get().is_none() {
+            let mut is_loaded = self.is_loaded.subscribe();
+            timeout(WAIT_MAX, is_loaded.wait_for(|is_loaded| *is_loaded)).await.ok();
+        }
+    }
+
+    /// Adds the files in the directory, in the order in which they were written.
     fn take_up(&self) {
         let found = self.directory.list().unwrap_or_else(|error| {
             tracing::warn!(
@@ -128,200 +170,125 @@ impl BlobCache {
         self.directory.remove(&evicted);
     }
 
-    /// Reads a blob from the cache, if it is there.
-    async fn held(&self, name: Name, source: &RemoteBlob, range: ByteRange) -> Option<Opened> {
-        let size = self.state.lock().shelf.touch(&name)?;
-        if size != source.size {
-            // One of the sizes is wrong. The remote store knows which.
-            return None;
+    /// Reads a range of a blob that lies in one segment.
+    async fn read(
+        self: &Arc<Self>,
+        segment: &BlobSegment,
+        range: ByteRange,
+        source: Option<SegmentSource>,
+    ) -> Result<Opened> {
+        let mut lookup = self.look_up(segment);
+        if matches!(lookup, SegmentLookup::Cached) {
+            if let Some(opened) = self.read_file(segment, range).await {
+                MeasuredCache::Disk.read(true);
+                return Ok(opened);
+            }
+            lookup = self.look_up(segment);
         }
-        match read::read(self.directory.path(&name), size, range).await {
-            Ok(opened) => Some(remote::or_else_remote(opened, source.clone(), range, |_| true)),
+        MeasuredCache::Disk.read(false);
+        let flight = match lookup {
+            SegmentLookup::Follow(flight) => flight,
+            SegmentLookup::Fetch(fetch, flight, evicted) => {
+                let cache = self.clone();
+                tokio::spawn(async move {
+                    cache.remove_files(evicted).await;
+                    fetch.run(source).await;
+                });
+                flight
+            }
+            SegmentLookup::Cached | SegmentLookup::Pass => return segment.blob.read(range).await,
+        };
+        match flight.follow(segment.span.length(), segment.in_file(range)).await? {
+            Some(pieces) => {
+                Ok(or_else_remote(pieces, segment.blob.clone(), range, shared_fetch::is_own))
+            }
+            None => segment.blob.read(range).await,
+        }
+    }
+
+    /// Decides how to read a segment.
+    fn look_up(self: &Arc<Self>, segment: &BlobSegment) -> SegmentLookup {
+        let (key, size, mut evicted) = (segment.key, segment.file_bytes(), Vec::new());
+        let mut state = self.state.lock();
+        if state.shelf.touch(&key, size, segment.blob.size) {
+            return SegmentLookup::Cached;
+        }
+        if let Some(flight) = state.flights.get(&key) {
+            return SegmentLookup::Follow(flight);
+        }
+        if self.loaded.get().is_none()
+            || state.rest.resting(Instant::now())
+            || state.flights.count() >= PENDING_FETCHES_MAX
+            || !state.shelf.reserve(size, &mut evicted)
+        {
+            return SegmentLookup::Pass;
+        }
+        let growing = Arc::new(GrowingFile::default());
+        let (number, flight) = state.flights.depart(key, &growing);
+        let (cache, segment) = (self.clone(), segment.clone());
+        let fetch = SegmentFetch { cache, segment, number, growing, kept: false };
+        SegmentLookup::Fetch(Box::new(fetch), flight, evicted)
+    }
+
+    /// Returns whether a segment is in the cache.
+    fn has(&self, segment: &BlobSegment) -> bool {
+        self.state.lock().shelf.touch(&segment.key, segment.file_bytes(), segment.blob.size)
+    }
+
+    /// Reads a range of a blob from the file of its segment. Removes a file that is damaged.
+    async fn read_file(
+        self: &Arc<Self>,
+        segment: &BlobSegment,
+        range: ByteRange,
+    ) -> Option<Opened> {
+        match self.open_verified(segment, range).await {
+            Ok(opened) => Some(or_else_remote(opened, segment.blob.clone(), range, |_| true)),
             Err(error) => {
-                tracing::warn!(
-                    error = chain(&error),
-                    "could not read a blob from the cache; removing it and reading from the remote store"
-                );
-                self.forget(name).await;
+                // Otherwise it was evicted meanwhile.
+                let was_cached = self.state.lock().shelf.remove(&segment.key);
+                if was_cached {
+                    tracing::warn!(
+                        error = chain(&error),
+                        "could not read a blob from the cache; removing it and reading from the remote store"
+                    );
+                    self.remove_files(vec![segment.key]).await;
+                }
                 None
             }
         }
     }
 
-    /// Whether a blob is in the cache or being fetched.
-    fn has(&self, name: &Name) -> bool {
-        let mut state = self.state.lock();
-        state.flights.get(name).is_some() || state.shelf.touch(name).is_some()
+    async fn open_verified(&self, segment: &BlobSegment, range: ByteRange) -> Result<Opened> {
+        let path = self.directory.path(&segment.key);
+        let is_verified = self.state.lock().verified.get(&segment.key).is_some();
+        // The whole blobs of older releases are too large to be hashed before the first byte.
+        if !is_verified && segment.span.length() <= SEGMENT_BYTES {
+            let (verified, file) = (segment.clone(), path.clone());
+            blocking(move || verified.verify(&file)).await?;
+            self.state.lock().verified.insert(segment.key, (), VERIFIED_FOR);
+        }
+        read::read(path, segment.file_bytes(), segment.in_file(range)).await
     }
 
-    /// Decides how to read a whole blob that is not in the cache.
-    fn plan(self: &Arc<Self>, name: Name, size: u64) -> CacheMissAction {
-        let mut evicted = Vec::new();
-        let mut state = self.state.lock();
-        if let Some(flight) = state.flights.get(&name) {
-            return CacheMissAction::Follow(flight);
-        }
-        if self.loaded.get().is_none() || state.rest.resting(Instant::now()) {
-            return CacheMissAction::Pass;
-        }
-        let Ok(permit) = self.fetches.clone().try_acquire_owned() else {
-            return CacheMissAction::Pass;
-        };
-        if !state.shelf.admits(&name, size) || !state.shelf.reserve(size, &mut evicted) {
-            return CacheMissAction::Pass;
-        }
-        let growing = Arc::new(GrowingFile::default());
-        let (number, flight) = state.flights.depart(name, &growing);
-        CacheMissAction::Fetch(BlobFetch {
-            cache: self.clone(),
-            name,
-            number,
-            size,
-            evicted,
-            growing,
-            flight,
-            kept: false,
-            _permit: permit,
-        })
-    }
-
-    /// Removes a blob from the cache. If it is being fetched, the result will not be kept.
-    async fn forget(&self, name: Name) {
-        let held = {
+    /// Removes all segments of a blob. Those that are being fetched will not be kept.
+    async fn forget(self: &Arc<Self>, blob: SegmentKey) {
+        let keys = {
             let mut state = self.state.lock();
-            state.flights.cancel(&name);
-            state.shelf.remove(&name)
+            state.flights.cancel(blob);
+            let keys = state.shelf.segments_of(blob);
+            for key in &keys {
+                state.shelf.remove(key);
+            }
+            keys
         };
-        if held {
-            let path = self.directory.path(&name);
-            // No read finds the file any more. If it cannot be removed, the next start does it.
-            tokio::task::spawn_blocking(move || super::filesystem::remove(&path)).await.ok();
+        self.remove_files(keys).await;
+    }
+
+    /// Removes files that no read finds any more. If that fails, the next start finds them again.
+    async fn remove_files(self: &Arc<Self>, keys: Vec<SegmentKey>) {
+        if !keys.is_empty() {
+            let cache = self.clone();
+            tokio::task::spawn_blocking(move || cache.directory.remove(&keys)).await.ok();
         }
-    }
-}
-
-/// A remote store with a cache in front of it.
-#[derive(Debug)]
-pub struct CachedBlobs {
-    remote: Arc<dyn BlobStore>,
-    cache: Arc<BlobCache>,
-    store: String,
-}
-
-impl CachedBlobs {
-    /// Puts `cache` in front of `remote`. Stores that share a cache have different names.
-    pub fn new(
-        remote: Arc<dyn BlobStore>,
-        cache: Arc<BlobCache>,
-        store: impl Into<String>,
-    ) -> Self {
-        Self { remote, cache, store: store.into() }
-    }
-
-    fn name(&self, at: &BlobAddress) -> Name {
-        Digest::sha256(format!("{}\n{}", self.store, at.as_str()).as_bytes())
-    }
-}
-
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl BlobStore for CachedBlobs {
-    fn staging(&self) -> StagingProperties {
-        self.remote.staging()
-    }
-
-    async fn stage(&self, upload: UploadId) -> Result<Box<dyn StagedBytes>> {
-        self.remote.stage(upload).await
-    }
-
-    async fn resume(
-        &self,
-        upload: UploadId,
-        size: u64,
-        state: &[u8],
-    ) -> Result<Option<Box<dyn StagedBytes>>> {
-        self.remote.resume(upload, size, state).await
-    }
-
-    async fn put(&self, key: &BlobKey, bytes: Bytes) -> Result<()> {
-        self.remote.put(key, bytes).await
-    }
-
-    async fn sync(&self) -> Result<bool> {
-        self.remote.sync().await
-    }
-
-    async fn read(&self, at: &BlobAddress, size: u64, range: ByteRange) -> Result<Opened> {
-        let (name, source) =
-            (self.name(at), RemoteBlob { remote: self.remote.clone(), at: at.clone(), size });
-        let held = self.cache.held(name, &source, range).await;
-        MeasuredCache::Disk.read(held.is_some());
-        if let Some(held) = held {
-            return Ok(held);
-        }
-        if range.length() != size {
-            return self.remote.read(at, size, range).await;
-        }
-        match self.cache.plan(name, size) {
-            CacheMissAction::Follow(flight) => flight.follow(source, range).await,
-            CacheMissAction::Fetch(fetch) => {
-                fetch.start(source.clone()).follow(source, range).await
-            }
-            CacheMissAction::Pass => self.remote.read(at, size, range).await,
-        }
-    }
-
-    async fn read_original(&self, at: &BlobAddress, size: u64) -> Result<Opened> {
-        self.remote.read_original(at, size).await
-    }
-
-    async fn read_copy(&self, at: &BlobAddress, size: u64) -> Result<Option<Opened>> {
-        let name = self.name(at);
-        let is_held = self.cache.state.lock().shelf.touch(&name) == Some(size);
-        match ByteRange::full(size).filter(|_| is_held) {
-            Some(range) => {
-                read::read(self.cache.directory.path(&name), size, range).await.map(Some)
-            }
-            None => Ok(None),
-        }
-    }
-
-    async fn url(
-        &self,
-        at: &BlobAddress,
-        size: u64,
-        valid_for: Duration,
-    ) -> Result<Option<BlobUrl>> {
-        if self.cache.has(&self.name(at)) {
-            Ok(None)
-        } else {
-            self.remote.url(at, size, valid_for).await
-        }
-    }
-
-    async fn size(&self, at: &BlobAddress) -> Result<Option<u64>> {
-        self.remote.size(at).await
-    }
-
-    async fn delete(&self, at: &BlobAddress) -> Result<()> {
-        self.remote.delete(at).await?;
-        self.cache.forget(self.name(at)).await;
-        Ok(())
-    }
-
-    async fn folders(&self) -> Result<Vec<String>> {
-        self.remote.folders().await
-    }
-
-    async fn files(&self, folder: &str) -> Result<Vec<StoredFile>> {
-        self.remote.files(folder).await
-    }
-
-    async fn staged(&self) -> Result<Vec<UploadId>> {
-        self.remote.staged().await
-    }
-
-    async fn discard(&self, upload: UploadId, state: &[u8]) -> Result<Vec<String>> {
-        self.remote.discard(upload, state).await
     }
 }

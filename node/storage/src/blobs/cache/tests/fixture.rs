@@ -6,14 +6,17 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
+use zot_contract::UploadId;
+use zot_oci::Digest;
 
 use super::super::*;
 use crate::{
-    Error,
-    blobs::{MemoryBlobs, Pieces, in_memory},
+    BlobAddress, BlobKey, Error,
+    blobs::{BlobStore, MemoryBlobs, Pieces, StagedBytes, StagingProperties, in_memory},
 };
 
 pub(super) const MIB: u64 = 1 << 20;
@@ -141,6 +144,19 @@ impl Fixture {
         self.blobs.read(at, size, ByteRange::full(size).unwrap()).await.map(in_memory)
     }
 
+    pub(super) async fn part(&self, at: &BlobAddress, size: u64, first: u64, last: u64) -> Bytes {
+        let opened = self.blobs.read(at, size, ByteRange::new(first, last).unwrap()).await;
+        collect(in_memory(opened.unwrap())).await.unwrap()
+    }
+
+    /// Opens the directory again, like a new process.
+    pub(super) async fn restart(self) -> Self {
+        let Self { blobs, remote, directory } = self;
+        until(|| Arc::strong_count(&blobs.cache) == 1).await;
+        drop(blobs);
+        Self::at(directory, remote, 64 * MIB).await
+    }
+
     /// Reads a blob until it is in the cache, and waits for the end of the fetch.
     pub(super) async fn warm(&self, at: &BlobAddress, size: u64) {
         self.read(at, size).await.unwrap();
@@ -149,7 +165,9 @@ impl Fixture {
 
     /// Waits until nothing is being fetched any more.
     pub(super) async fn landed(&self) {
-        until(|| self.blobs.cache.fetches.available_permits() == FETCHES_MAX).await;
+        let cache = &self.blobs.cache;
+        let is_idle = || cache.fetches.available_permits() == FETCHES_MAX;
+        until(|| cache.state.lock().flights.count() == 0 && is_idle()).await;
     }
 
     /// The bytes of all files of the cache.

@@ -1,15 +1,17 @@
 //! The cache in front of stores that count, wait, lie and break.
 
 mod fixture;
+mod segments;
 
 use std::{fs, sync::atomic::Ordering};
 
 use futures::{StreamExt, future::join_all};
+use zot_oci::Digest;
 
 use super::*;
 use crate::{
-    Error,
-    blobs::{MemoryBlobs, PIECE_BYTES, Pieces, in_memory, suite::blob_store_suite},
+    BlobKey, Error,
+    blobs::{BlobStore, MemoryBlobs, PIECE_BYTES, Pieces, in_memory, suite::blob_store_suite},
 };
 use fixture::{Fixture, MIB, Remote, collect, content, until};
 
@@ -194,7 +196,7 @@ async fn a_file_that_lost_bytes_is_read_from_the_store_behind() {
     let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
     let at = fixture.put(1, 3 * MIB).await;
     fixture.warm(&at, 3 * MIB).await;
-    let file = fixture.blobs.cache.directory.path(&fixture.blobs.name(&at));
+    let file = fixture.blobs.cache.directory.path(&fixture.blobs.key(&at));
     let cut = |size| fs::File::options().write(true).open(&file).unwrap().set_len(size).unwrap();
     let mut reader = fixture.open(&at, 3 * MIB).await.unwrap();
     let first = reader.next().await.unwrap().unwrap();

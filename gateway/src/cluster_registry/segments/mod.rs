@@ -1,0 +1,202 @@
+//! Downloads a blob segment by segment, from the nodes that cache them. `docs/design/blob-cache.md`
+//! explains the design.
+
+mod load;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, future::join_all};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+use zot_cluster::{Member, NodeId, RepositoryPlacement};
+use zot_contract::{
+    BlobBody, BlobRequest, BlobStream, CallContext, CallEffect, CallRouting, DigestCheck,
+    DigestCheckError, FetchedBlob, OpenedSegment, RegistryError, Result, SEGMENT_BYTES,
+    SegmentRole, first_segment_of, read_segments, segment_number,
+};
+use zot_oci::{ByteRange, Digest, RepositoryName};
+use zot_runtime::telemetry::chain;
+use zot_timing::ExpiringCache;
+
+use self::load::SegmentLoad;
+use super::{
+    ClusterRegistry,
+    failover_download::{DownloadRequest, continued},
+    members::MemberBackend,
+    unavailable,
+};
+
+/// The most nodes that hold one segment.
+const REPLICAS_MAX: usize = 16;
+/// How long a download makes a call for each segment. After that, it reads the rest in one call,
+/// because its signed claim expires.
+const SEGMENTED_FOR: Duration = Duration::from_secs(20 * 60);
+/// How long a node may take to discard the segments of a blob.
+const DISCARDED_WITHIN: Duration = Duration::from_secs(5);
+
+/// The state that all segmented downloads of a gateway share.
+pub(super) struct SegmentedDownloads {
+    load: Arc<SegmentLoad>,
+    checks: Mutex<ExpiringCache<(RepositoryName, Digest), Arc<DigestCheck>>>,
+}
+
+/// A download of a blob that its owner has found.
+struct SegmentedDownload {
+    registry: ClusterRegistry,
+    wanted: DownloadRequest,
+    size: u64,
+    begun: Instant,
+}
+
+impl SegmentedDownloads {
+    pub(super) fn new() -> Self {
+        let checks = Mutex::new(ExpiringCache::new(DigestCheck::REMEMBERED_MAX));
+        Self { load: Arc::default(), checks }
+    }
+
+    /// Returns the check that the downloads of a blob share.
+    fn check_of(&self, wanted: &DownloadRequest, size: u64) -> Arc<DigestCheck> {
+        let (key, mut checks) = ((wanted.repository.clone(), wanted.digest), self.checks.lock());
+        let known = checks.get(&key).filter(|check| !check.has_failed()).cloned();
+        known.unwrap_or_else(|| {
+            let check = DigestCheck::new(wanted.digest, size);
+            checks.insert(key, Arc::clone(&check), DigestCheck::VALID_FOR);
+            check
+        })
+    }
+}
+
+/// Reads the wanted bytes of a blob of `size` bytes. The first segment is open when this returns.
+pub(super) async fn read(
+    registry: &ClusterRegistry,
+    wanted: DownloadRequest,
+    size: u64,
+) -> Result<BlobBody> {
+    let range = wanted.range.or_else(|| ByteRange::full(size));
+    let range = range.ok_or_else(|| RegistryError::internal("an empty blob has no segments"))?;
+    let (registry, begun) = (registry.clone(), Instant::now());
+    let download = Arc::new(SegmentedDownload { registry, wanted, size, begun });
+    let opening = Arc::clone(&download);
+    let open = move |rest| Arc::clone(&opening).open(rest);
+    let stream = read_segments(range, open, RegistryError::internal).await?;
+    // A node checks the digest of a blob with one segment.
+    let needs_check = size > SEGMENT_BYTES && range.length() == size;
+    Ok(BlobBody { size, stream: if needs_check { download.checked(stream) } else { stream } })
+}
+
+impl SegmentedDownload {
+    /// Opens the first segment of the bytes that are missing. If its holders fail, the owner sends
+    /// all of these bytes: it may have rows in memory that they cannot read, or an upstream.
+    async fn open(self: Arc<Self>, rest: ByteRange) -> Result<OpenedSegment<RegistryError>> {
+        let range =
+            if self.begun.elapsed() < SEGMENTED_FOR { first_segment_of(rest) } else { rest };
+        match self.open_at_holder(range).await {
+            Ok(pieces) => return Ok(OpenedSegment { range, pieces }),
+            Err(error) => {
+                tracing::debug!(error = %chain(&error), "could not read a segment: asking the owner of the repository");
+            }
+        }
+        let DownloadRequest { cx, repository, digest, .. } = &self.wanted;
+        let (body, node) = self.registry.read_of(cx, repository, digest, Some(rest)).await?;
+        Ok(OpenedSegment { range: rest, pieces: self.with_failover(rest, body, node)? })
+    }
+
+    async fn open_at_holder(&self, range: ByteRange) -> Result<BlobStream> {
+        let DownloadRequest { cx, repository, digest, .. } = &self.wanted;
+        let placement = self.registry.directory.placement()?;
+        let holders = self.holders(&placement, range);
+        let ids: Vec<NodeId> = holders.iter().map(|member| member.id).collect();
+        let chosen = self.registry.segments.load.choose((*digest, segment_number(range)), &ids);
+        let (position, counted) = chosen.ok_or_else(|| unavailable("no storage node responds"))?;
+        let others = holders[..position].iter().chain(&holders[position + 1..]);
+        let order: Vec<&Member> = [&holders[position]].into_iter().chain(others).copied().collect();
+        let candidates =
+            self.registry.candidates(&placement, order.into_iter(), CallEffect::Read)?;
+        let view = placement.view().number;
+        let fetch = |node: Arc<MemberBackend>, cx: CallContext| {
+            // Only a replica is filled from other nodes. One that stands in for a failed node is not.
+            let is_chosen =
+                node.address == holders[position].address && range.length() <= SEGMENT_BYTES;
+            let sources =
+                ids[..if is_chosen { position } else { 0 }].iter().map(|id| id.0).collect();
+            let role = SegmentRole::Holder { sources };
+            let request = BlobRequest { range: Some(range), accepts_url: false, role };
+            let cx = cx.routed(CallRouting { view, failover: true });
+            async move { Ok((node.fetch_blob(&cx, repository, digest, &request).await?, node)) }
+        };
+        let fetched = self.registry.ask_by(&placement, cx, candidates, CallEffect::Read, &fetch);
+        let (FetchedBlob::Here(body), node) = fetched.await? else {
+            return Err(RegistryError::internal("a node did not send the bytes of a segment"));
+        };
+        let pieces = self.with_failover(range, body, node)?;
+        Ok(pieces
+            .inspect(move |_| {
+                let _until_the_end = &counted;
+            })
+            .boxed())
+    }
+
+    /// Returns the responsive members that may hold the segment in which `range` begins, in order.
+    fn holders<'a>(&self, placement: &'a RepositoryPlacement, range: ByteRange) -> Vec<&'a Member> {
+        let responds = |member: &&Member| {
+            self.registry
+                .members
+                .backend(member, placement.view())
+                .is_ok_and(|node| !node.is_lost())
+        };
+        let all = placement.holders_of_segment(&self.wanted.digest, segment_number(range));
+        all.into_iter().filter(responds).take(REPLICAS_MAX).collect()
+    }
+
+    /// Returns the bytes of `range`, which continue on another member if `node` fails.
+    fn with_failover(
+        &self,
+        range: ByteRange,
+        body: BlobBody,
+        node: Arc<MemberBackend>,
+    ) -> Result<BlobStream> {
+        if body.size != self.size {
+            return Err(RegistryError::internal(format!(
+                "blob has {} bytes on one node and {} on another",
+                self.size, body.size
+            )));
+        }
+        let wanted = DownloadRequest { range: Some(range), ..self.wanted.clone() };
+        Ok(continued(self.registry.clone(), wanted, body, node).stream)
+    }
+
+    /// Compares all pieces of the blob with its digest.
+    fn checked(self: Arc<Self>, pieces: BlobStream) -> BlobStream {
+        let check = self.registry.segments.check_of(&self.wanted, self.size);
+        check.apply(pieces, move |error| async move {
+            if matches!(error, DigestCheckError::Mismatch) {
+                self.discard().await;
+            }
+            RegistryError::internal(format!(
+                "blob {} is damaged: {}",
+                self.wanted.digest,
+                chain(&error)
+            ))
+        })
+    }
+
+    /// Has every member discard its segments of the blob, so that a corrupt one is fetched again.
+    async fn discard(&self) {
+        let Ok(placement) = self.registry.directory.placement() else { return };
+        let (view, DownloadRequest { cx, repository, digest, .. }) =
+            (placement.view(), &self.wanted);
+        let cx = &cx.clone().routed(CallRouting { view: view.number, failover: true });
+        // An older node sends this range instead.
+        let range = ByteRange::new(0, 0);
+        let request = &BlobRequest { range, accepts_url: false, role: SegmentRole::Discard };
+        let mut calls = Vec::new();
+        for member in view.owners() {
+            let Ok(node) = self.registry.members.backend(member, view) else { continue };
+            // If this fails, the next download finds the mismatch again.
+            calls.push(timeout(DISCARDED_WITHIN, async move {
+                node.fetch_blob(cx, repository, digest, request).await.is_ok()
+            }));
+        }
+        join_all(calls).await;
+    }
+}

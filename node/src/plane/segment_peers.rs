@@ -1,0 +1,84 @@
+//! Reads segments of blobs from other nodes, for the replicas in this node's blob cache.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use zot_cluster::{NodeId, RepositoryPlacement};
+use zot_contract::{BlobBody, BlobRequest, Blobs as _, FetchedBlob, SegmentRole};
+use zot_oci::ByteRange;
+use zot_rpc::{NodeDialer, RemoteRegistry, UnreachablePeer};
+use zot_runtime::telemetry::chain;
+use zot_storage::blobs::{SegmentPeers, SegmentSource};
+use zot_timing::ExpiringCache;
+
+use super::ownership::RepositoryOwnership;
+use crate::StorageNode;
+
+/// The most nodes to which connections are kept.
+const PEERS_MAX: usize = 256;
+/// How long the connections to a node are kept.
+const CONNECTED_FOR: Duration = Duration::from_secs(60 * 60);
+/// How long a node that did not respond is skipped.
+const SKIPPED_FOR: Duration = Duration::from_secs(10);
+
+/// The other nodes of the cluster.
+struct ClusterPeers {
+    dialer: NodeDialer,
+    placement: watch::Receiver<Arc<RepositoryPlacement>>,
+    /// The nodes by address. One that did not respond has no registry.
+    peers: Mutex<ExpiringCache<String, Option<RemoteRegistry>>>,
+}
+
+/// Lets the node's blob cache, if it has one, read from the other nodes.
+pub(super) fn connect(node: &StorageNode, dialer: &NodeDialer, ownership: &RepositoryOwnership) {
+    if let Some(cache) = node.blob_cache() {
+        cache.connect(Arc::new(ClusterPeers {
+            dialer: dialer.clone(),
+            placement: ownership.placement(),
+            peers: Mutex::new(ExpiringCache::new(PEERS_MAX)),
+        }));
+    }
+}
+
+impl ClusterPeers {
+    /// Returns the address and the registry of a node, unless it is unknown or skipped.
+    fn peer(&self, id: u64) -> Option<(String, RemoteRegistry)> {
+        let address = self.placement.borrow().view().member(NodeId(id))?.address.clone();
+        let mut peers = self.peers.lock();
+        let known = peers.get(&address).cloned();
+        let registry = known.unwrap_or_else(|| {
+            let dialed = RemoteRegistry::dial(&self.dialer, &address).ok();
+            peers.insert(address.clone(), dialed.clone(), CONNECTED_FOR);
+            dialed
+        });
+        Some((address, registry?))
+    }
+}
+
+#[async_trait::async_trait]
+impl SegmentPeers for ClusterPeers {
+    async fn read(&self, source: &SegmentSource, range: ByteRange) -> Option<BlobBody> {
+        let (id, earlier) = source.nodes.split_last()?;
+        let (address, peer) = self.peer(*id)?;
+        let role = SegmentRole::Holder { sources: earlier.to_vec() };
+        let request = BlobRequest { range: Some(range), accepts_url: false, role };
+        match peer.fetch_blob(&source.cx, &source.repository, &source.digest, &request).await {
+            Ok(FetchedBlob::Here(body)) => Some(body),
+            Ok(FetchedBlob::Elsewhere(_) | FetchedBlob::Segmented(_)) => None,
+            Err(error) => {
+                tracing::debug!(address, error = %chain(&error), "could not read a segment from a node: reading it from the remote store");
+                if UnreachablePeer::caused(&error) {
+                    self.peers.lock().insert(address, None, SKIPPED_FOR);
+                }
+                None
+            }
+        }
+    }
+}
+
+impl fmt::Debug for ClusterPeers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClusterPeers").finish_non_exhaustive()
+    }
+}

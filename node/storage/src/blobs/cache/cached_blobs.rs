@@ -1,0 +1,234 @@
+//! A remote store whose reads go through the blob cache.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use zot_contract::{
+    BlobUrl, DigestCheck, DigestCheckError, OpenedSegment, SEGMENT_BYTES, UploadId,
+    first_segment_of, read_segments,
+};
+use zot_metrics::MeasuredCache;
+use zot_oci::ByteRange;
+use zot_timing::ExpiringCache;
+
+use super::{
+    BlobCache,
+    peers::SegmentSource,
+    remote::RemoteBlob,
+    segment::{BlobSegment, SegmentKey},
+};
+use crate::{
+    BlobAddress, BlobKey, Error, Result, StoredFile,
+    blobs::{BlobStore, Opened, StagedBytes, StagingProperties},
+};
+
+/// A remote store with a cache in front of it.
+#[derive(Debug)]
+pub struct CachedBlobs {
+    remote: Arc<dyn BlobStore>,
+    pub(super) cache: Arc<BlobCache>,
+    store: String,
+    /// The checks of blobs with several segments that were read as a whole.
+    checks: Mutex<ExpiringCache<SegmentKey, Arc<DigestCheck>>>,
+}
+
+impl CachedBlobs {
+    /// Puts `cache` in front of `remote`. Stores that share a cache have different names.
+    pub fn new(
+        remote: Arc<dyn BlobStore>,
+        cache: Arc<BlobCache>,
+        store: impl Into<String>,
+    ) -> Self {
+        let checks = Mutex::new(ExpiringCache::new(DigestCheck::REMEMBERED_MAX));
+        Self { remote, cache, store: store.into(), checks }
+    }
+
+    pub(super) fn key(&self, at: &BlobAddress) -> SegmentKey {
+        SegmentKey::of_blob(&self.store, at.as_str())
+    }
+
+    fn blob(&self, at: &BlobAddress, size: u64) -> RemoteBlob {
+        RemoteBlob { remote: self.remote.clone(), at: at.clone(), size }
+    }
+
+    /// Returns the one file with all bytes of a blob, if the cache has it. Older releases wrote such
+    /// files for blobs of any size.
+    fn whole_file(&self, at: &BlobAddress, size: u64) -> Option<BlobSegment> {
+        let span = ByteRange::full(size)?;
+        let whole = BlobSegment { key: self.key(at), blob: self.blob(at, size), span };
+        self.cache.has(&whole).then_some(whole)
+    }
+
+    async fn read_range(
+        &self,
+        at: &BlobAddress,
+        size: u64,
+        range: ByteRange,
+        source: Option<SegmentSource>,
+    ) -> Result<Opened> {
+        if range.last() >= size {
+            return self.remote.read(at, size, range).await;
+        }
+        self.cache.wait_until_loaded().await;
+        if size > SEGMENT_BYTES
+            && let Some(whole) = self.whole_file(at, size)
+            && let Some(opened) = self.cache.read_file(&whole, range).await
+        {
+            MeasuredCache::Disk.read(true);
+            return Ok(opened);
+        }
+        let (cache, key, blob) = (self.cache.clone(), self.key(at), self.blob(at, size));
+        let open = move |rest| {
+            let (cache, source) = (cache.clone(), source.clone());
+            let (segment, range) =
+                (BlobSegment::containing(key, &blob, rest), first_segment_of(rest));
+            async move {
+                let pieces = cache.read(&segment, range, source).await?;
+                Ok(OpenedSegment { range, pieces })
+            }
+        };
+        read_segments(range, open, |error| Error::Interrupted(error.into())).await
+    }
+
+    /// Compares all pieces of a blob with its digest. After a mismatch, discards its segments.
+    fn checked(&self, at: &BlobAddress, size: u64, pieces: Opened) -> Opened {
+        let (key, mut checks) = (self.key(at), self.checks.lock());
+        let known = checks.get(&key).filter(|check| !check.has_failed()).cloned();
+        let check = known.unwrap_or_else(|| {
+            let check = DigestCheck::new(*at.key.digest(), size);
+            checks.insert(key, check.clone(), DigestCheck::VALID_FOR);
+            check
+        });
+        let (cache, what) = (self.cache.clone(), format!("blob {}", at.as_str()));
+        check.apply(pieces, move |error| async move {
+            if matches!(error, DigestCheckError::Mismatch) {
+                cache.forget(key).await;
+            }
+            Error::damaged(what, error)
+        })
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
+#[async_trait::async_trait]
+impl BlobStore for CachedBlobs {
+    fn staging(&self) -> StagingProperties {
+        self.remote.staging()
+    }
+
+    async fn stage(&self, upload: UploadId) -> Result<Box<dyn StagedBytes>> {
+        self.remote.stage(upload).await
+    }
+
+    async fn resume(
+        &self,
+        upload: UploadId,
+        size: u64,
+        state: &[u8],
+    ) -> Result<Option<Box<dyn StagedBytes>>> {
+        self.remote.resume(upload, size, state).await
+    }
+
+    async fn put(&self, key: &BlobKey, bytes: Bytes) -> Result<()> {
+        self.remote.put(key, bytes).await
+    }
+
+    async fn sync(&self) -> Result<bool> {
+        self.remote.sync().await
+    }
+
+    async fn read(&self, at: &BlobAddress, size: u64, range: ByteRange) -> Result<Opened> {
+        let pieces = self.read_range(at, size, range, None).await?;
+        let needs_check = size > SEGMENT_BYTES && range.length() == size;
+        Ok(if needs_check { self.checked(at, size, pieces) } else { pieces })
+    }
+
+    fn is_cached(&self) -> bool {
+        true
+    }
+
+    async fn read_replica(
+        &self,
+        at: &BlobAddress,
+        size: u64,
+        range: ByteRange,
+        source: SegmentSource,
+    ) -> Result<Opened> {
+        self.read_range(at, size, range, Some(source)).await
+    }
+
+    async fn read_original(&self, at: &BlobAddress, size: u64) -> Result<Opened> {
+        self.remote.read_original(at, size).await
+    }
+
+    async fn read_copy(&self, at: &BlobAddress, size: u64) -> Result<Option<Opened>> {
+        let Some(all) = ByteRange::full(size) else { return Ok(None) };
+        if let Some(whole) = self.whole_file(at, size) {
+            return Ok(self.cache.read_file(&whole, all).await);
+        }
+        let (cache, key, blob) = (self.cache.clone(), self.key(at), self.blob(at, size));
+        if cache.state.lock().shelf.segments_of(key).is_empty() {
+            return Ok(None);
+        }
+        let starts = (0..size).step_by(SEGMENT_BYTES as usize);
+        let ranges = starts.filter_map(move |first| ByteRange::new(first, all.last()));
+        let segments = stream::iter(ranges).then(move |rest| {
+            let (cache, segment) = (cache.clone(), BlobSegment::containing(key, &blob, rest));
+            async move {
+                if cache.has(&segment)
+                    && let Some(opened) = cache.read_file(&segment, segment.span).await
+                {
+                    return Ok(opened);
+                }
+                segment.blob.read(segment.span).await
+            }
+        });
+        Ok(Some(segments.try_flatten().boxed()))
+    }
+
+    async fn discard_copy(&self, at: &BlobAddress) {
+        self.cache.forget(self.key(at)).await;
+    }
+
+    async fn url(
+        &self,
+        at: &BlobAddress,
+        size: u64,
+        valid_for: Duration,
+    ) -> Result<Option<BlobUrl>> {
+        let segments = self.cache.state.lock().shelf.segments_of(self.key(at)).len() as u64;
+        if segments >= size.div_ceil(SEGMENT_BYTES) || self.whole_file(at, size).is_some() {
+            Ok(None)
+        } else {
+            self.remote.url(at, size, valid_for).await
+        }
+    }
+
+    async fn size(&self, at: &BlobAddress) -> Result<Option<u64>> {
+        self.remote.size(at).await
+    }
+
+    async fn delete(&self, at: &BlobAddress) -> Result<()> {
+        self.remote.delete(at).await?;
+        self.discard_copy(at).await;
+        Ok(())
+    }
+
+    async fn folders(&self) -> Result<Vec<String>> {
+        self.remote.folders().await
+    }
+
+    async fn files(&self, folder: &str) -> Result<Vec<StoredFile>> {
+        self.remote.files(folder).await
+    }
+
+    async fn staged(&self) -> Result<Vec<UploadId>> {
+        self.remote.staged().await
+    }
+
+    async fn discard(&self, upload: UploadId, state: &[u8]) -> Result<Vec<String>> {
+        self.remote.discard(upload, state).await
+    }
+}
