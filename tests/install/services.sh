@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the real servers that tests start: Redis, an S3 server, an emulator of Azure's storage, DynamoDB, a Secrets Manager, a directory of users, an OpenID provider with
-# a browser, a load balancer, Prometheus, a server of NATS, PostgreSQL with Patroni, and another registry. A part that cannot be had here is named and left out: its tests
+# a browser, a load balancer, a caching proxy, Prometheus, a server of NATS, PostgreSQL with Patroni, and another registry. A part that cannot be had here is named and left out: its tests
 # skip by name.
 #
 # Debian's own packages go to the system, the others to target/services. Nothing is done twice. The first part needs root.
@@ -23,7 +23,7 @@ as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi; }
 # From the system's own archive.
 install_packages() {
   local missing=()
-  for pair in redis-server:redis-server redis-sentinel:redis-sentinel haproxy:haproxy slapd:slapd ldapmodify:ldap-utils docker-registry:docker-registry \
+  for pair in redis-server:redis-server redis-sentinel:redis-sentinel haproxy:haproxy nginx:nginx slapd:slapd ldapmodify:ldap-utils docker-registry:docker-registry \
     prometheus:prometheus nats-server:nats-server pgbouncer:pgbouncer patroni:patroni etcd:etcd-server \
     chromium:chromium java:default-jre-headless node:nodejs npm:npm ip:iproute2 iptables:iptables logrotate:logrotate; do
     has "${pair%%:*}" || missing+=("${pair##*:}")
@@ -82,7 +82,7 @@ install_dynamodb >"$cache/log/dynamodb" 2>&1
 install_azure >"$cache/log/azure" 2>&1
 install_oidc >"$cache/log/oidc" 2>&1
 install_secrets >"$cache/log/secrets" 2>&1
-for program in redis-server redis-sentinel haproxy slapd ldapmodify prometheus nats-server pgbouncer patroni etcd chromium java node npm ip iptables logrotate; do has $program || left_out $program apt; done
+for program in redis-server redis-sentinel haproxy nginx slapd ldapmodify prometheus nats-server pgbouncer patroni etcd chromium java node npm ip iptables logrotate; do has $program || left_out $program apt; done
 compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || left_out libfaketime apt
 compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || left_out postgresql apt
 [ -x "$cache/py/bin/weed" ] || left_out seaweedfs s3

@@ -25,6 +25,7 @@ mod examples;
 mod fleet;
 mod front;
 mod hostile;
+mod http_caching;
 mod last_modified;
 mod limits;
 mod lint;

@@ -16,7 +16,7 @@ use super::{
     },
     pages,
     request::body::RequestBody,
-    response::cors,
+    response::{cache_control, cors},
     route::Route,
     search,
     signatures::keys,
@@ -43,11 +43,15 @@ pub(super) async fn dispatch(
     match answer(call, route, health, body).await {
         Ok(mut response) => {
             response.headers_mut().extend(exposed);
+            cache_control::describe(call, route, &mut response);
             Ok(response)
         }
-        Err(refusal) => Err(exposed
-            .into_iter()
-            .fold(refusal, |refusal, (name, value)| refusal.header(name, value))),
+        Err(refusal) => {
+            let refusal = cache_control::forbid(call, route, refusal);
+            Err(exposed
+                .into_iter()
+                .fold(refusal, |refusal, (name, value)| refusal.header(name, value)))
+        }
     }
 }
 
