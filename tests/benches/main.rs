@@ -8,7 +8,9 @@ mod http;
 mod load;
 mod origin;
 mod plan;
+mod receiver;
 mod report;
+mod scale;
 mod scenarios;
 mod server;
 mod session;
@@ -127,11 +129,23 @@ impl Options {
 
 /// Runs every chosen scenario. Fails if a measurement does.
 fn main() -> anyhow::Result<ExitCode> {
+    match &std::env::args_os().skip(1).collect::<Vec<_>>()[..] {
+        [first, ..] if first == "scale" => return scale::main().map(|()| ExitCode::SUCCESS),
+        [first, file] if first == "serve" => {
+            return receiver::serve(file.as_ref()).map(|()| ExitCode::SUCCESS);
+        }
+        _ => {}
+    }
     let options = Options::parse();
     if options.list {
         for scenario in scenarios::ALL {
             writeln!(io::stdout(), "{:14} {}", scenario.name, scenario.about)?;
         }
+        writeln!(
+            io::stdout(),
+            "{:14} rollouts on 1 to 8 nodes; runs alone, see `scale --help`",
+            "scale"
+        )?;
         return Ok(ExitCode::SUCCESS);
     }
     let chosen = scenarios::select(&options.scenarios)?;
