@@ -1,7 +1,7 @@
 //! Pulls while the metadata database is down.
 
 use futures::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use zot_services::Postgres;
 use zot_tests::{
     Client, Cluster, Image, Reply, Sandbox,
@@ -39,6 +39,16 @@ fn is_stale(reply: &Reply) -> bool {
     reply.header("warning").starts_with("299 - \"the registry's database is unreachable")
 }
 
+/// Returns settings under which the repository `signed` has a pull policy.
+fn with_policy() -> [(&'static str, Value); 2] {
+    let open = json!({"anonymousPolicy": ["read", "create", "update", "delete"]});
+    let signed = json!({"anonymousPolicy": ["read", "create"], "requireSignature": true});
+    [
+        ("/http/accessControl", json!({"repositories": {"app": open, "signed": signed}})),
+        ("/extensions/trust", json!({"enable": true, "cosign": true})),
+    ]
+}
+
 async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_stale_tags: bool) {
     let [pulled, unpulled, deleted] =
         [1, 2, 3].map(|seed| Image::with_layers(seed, vec![bytes(seed, 100_000)]));
@@ -48,6 +58,9 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
     assert!(!pull(client, "app", "pulled", &pulled).await.iter().any(is_stale));
     pull(client, "app", "deleted", &deleted).await;
     client.delete(&format!("/v2/app/manifests/{}", deleted.digest())).await.expect(202);
+    // The node reads the manifest, so that the policy can be checked.
+    client.push_image("signed", "v1", &pulled).await;
+    client.get_manifest("signed", &pulled.digest()).await.expect(403);
 
     server.kill();
     let replies = pull(client, "app", &pulled.digest(), &pulled).await;
@@ -62,6 +75,8 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
     for reply in join_all(refusals).await {
         reply.expect_error(503, "UNAVAILABLE");
     }
+    let unsigned = client.get_manifest("signed", &pulled.digest()).await;
+    assert!([403, 503].contains(&unsigned.status.as_u16()), "{unsigned:?}");
 
     server.restart().await;
     wait::until("responses are current again", async || {
@@ -76,6 +91,7 @@ async fn a_cluster_serves_recent_content_by_digest() {
     let test = "a_cluster_serves_recent_content_by_digest";
     let Some((mut server, endpoints)) = database(test).await else { return };
     let builder = Cluster::builder().sized(1, 3).shared(&endpoints);
+    let builder = with_policy().into_iter().fold(builder, |all, (key, value)| all.set(key, value));
     let cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).start().await;
     cluster.all_nodes_up().await;
     recent_content_is_served(&cluster.gateways()[0].client(), &mut server, false).await;
@@ -86,6 +102,7 @@ async fn one_process_serves_recent_tags_if_they_may_be_stale() {
     let test = "one_process_serves_recent_tags_if_they_may_be_stale";
     let Some((mut server, endpoints)) = database(test).await else { return };
     let builder = Sandbox::builder().shared(&endpoints);
+    let builder = with_policy().into_iter().fold(builder, |all, (key, value)| all.set(key, value));
     let mut registry =
         builder.set("/storage/metadataCache", json!({"staleTags": true})).start().await;
     OUTAGE.iter().for_each(|error| registry.tolerate_errors(error));

@@ -28,6 +28,9 @@ const VERSIONS: usize = 16;
 /// The pause between two reads of a client.
 const PAUSE: Duration = Duration::from_millis(15);
 
+/// The metric for the calls that a gateway served from memory.
+const GATEWAY_HITS: &str = r#"zot_cache_reads_total{cache="responses",result="hit"}"#;
+
 /// One tag, which one client moves from version to version.
 struct Rollout {
     repository: String,
@@ -78,11 +81,10 @@ impl Rollout {
 
     /// Waits until every gateway serves the tag from memory.
     async fn until_cached(&self) {
-        const HITS: &str = r#"zot_cache_reads_total{cache="responses",result="hit"}"#;
         for gateway in &self.gateways {
-            let before = sample(gateway, HITS).await;
+            let before = sample(gateway, GATEWAY_HITS).await;
             wait::until("the gateway serves from memory", async || {
-                sample(gateway, HITS).await > before
+                sample(gateway, GATEWAY_HITS).await > before
             })
             .await;
         }
@@ -210,4 +212,33 @@ async fn cached_tags_stay_linearizable_with_redis() {
         let database = json!({"name": "redis", "url": url, "keyprefix": "leases"});
         tags_stay_linearizable(test, Some(database)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pulls_from_the_memory_of_a_gateway_are_counted() {
+    let test = "cluster::leases::pulls_from_the_memory_of_a_gateway_are_counted";
+    if !is_available(test, Postgres::available()) {
+        return;
+    }
+    let server = Postgres::start().await;
+    let builder = Cluster::builder().sized(1, 1).shared(&Services::shared().await.endpoints());
+    let database = json!({"name": "postgresql", "url": server.url("postgres")});
+    let mut cluster = builder.set("/extensions/metrics/enable", true).prepare();
+    cluster.set("/storage/cacheDriver", database);
+    cluster.start().await;
+    let client = cluster.gateways()[0].client();
+    client.patient().push_image("app", "v1", &Image::small(1)).await;
+    let mut pulls = 0_u64;
+    wait::until("the gateway serves from memory", async || {
+        for _ in 0..200 {
+            client.get_manifest("app", "v1").await.expect(200);
+        }
+        pulls += 200;
+        sample(&client, GATEWAY_HITS).await > 0
+    })
+    .await;
+    // The statistics of `app:v1` begin with the count, as a protobuf varint of two bytes.
+    let row = r"FROM zot.metadata WHERE key = '\x10617070007631'";
+    let count = format!("SELECT get_byte(value, 1) % 128 + get_byte(value, 2) * 128 {row}");
+    wait::until("all pulls are counted", async || server.query(&count) == pulls.to_string()).await;
 }
