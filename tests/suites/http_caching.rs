@@ -42,7 +42,7 @@ async fn caches_store_only_what_everybody_may_pull(shape: Shape) {
         .await;
         through_the_cache(&Client::new(&nginx.url()), &image).await;
     };
-    shape.run(settings, test).await;
+    shape.run("http_caching::shared_caches", Some(settings), test).await;
 }
 in_each_shape!(shared_caches, caches_store_only_what_everybody_may_pull);
 
