@@ -5,6 +5,10 @@ mod reload;
 mod usage;
 
 use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+};
 use zot_services::{Fault, Proxy};
 use zot_tests::{
     Client, Image, PASSWORDS, Registry, Sandbox, content, digest_of, in_each_shape,
@@ -83,6 +87,8 @@ async fn tag_lists_have_the_upstream_s_tags_unless_it_is_away(shape: Shape) {
     assert_eq!(first.list("tags"), ["1.0.0", "1.1.0"]);
     let next = first.header("link").split(['<', '>']).nth(1).unwrap();
 
+    way.set(Fault::Hang);
+    assert_eq!(client.tags(APP).await, ["1.0.0", "1.5-own"], "a silent upstream is away too");
     way.set(Fault::Cut);
     let rest = client.get(next).await.expect(200);
     assert_eq!(rest.list("tags"), ["1.5-own", "2.0.0"], "a list that has begun is not cut short");
@@ -168,3 +174,33 @@ async fn scheduled_sync_keeps_to_its_bandwidth_and_clients_do_not(shape: Shape) 
     assert_eq!(downloads(), 1, "the client has taken over the download");
 }
 in_each_shape!(bandwidth, scheduled_sync_keeps_to_its_bandwidth_and_clients_do_not);
+
+#[tokio::test]
+async fn a_manifest_that_is_served_as_plain_text_is_stored() {
+    let (listener, image) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Image::small(1));
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (manifest, blobs): (_, Vec<_>) =
+        (image.manifest.bytes.clone(), image.blobs().map(<[u8]>::to_vec).collect());
+    let serving = tokio::spawn(async move {
+        while let Ok((mut connection, _)) = listener.accept().await {
+            let mut head = [0; 4096];
+            let length = connection.read(&mut head).await.unwrap_or_default();
+            let head = String::from_utf8_lossy(&head[..length]).into_owned();
+            let body =
+                blobs.iter().find(|blob| head.contains(&digest_of(blob))).unwrap_or(&manifest);
+            let head = format!(
+                "HTTP/1.1 200 OK\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
+                body.len()
+            );
+            connection.write_all(&[head.as_bytes(), body.as_slice()].concat()).await.ok();
+        }
+    });
+    let sync = json!({"registries": [upstream(&url, json!({}))]});
+    let registry = Shape::AllInOne.start(Settings::default().set("/extensions/sync", sync)).await;
+    let client = registry.client();
+    let served = client.get_manifest(APP, "v1").await.expect(200);
+    assert_eq!(served.header("content-type"), image.manifest.media_type);
+    stored(&registry, APP, &image).await;
+    serving.abort();
+    pull(&client, APP, "v1", &image).await;
+}

@@ -110,3 +110,16 @@ async fn an_upstream_that_cannot_be_used_leaves_the_others_as_they_were() {
     assert!(cache.logs().text().contains("public suffix `co.uk`"));
     pull(&cache.client(), APP, "v1", &image).await;
 }
+
+#[test]
+fn verify_warns_of_a_listed_host_that_another_entry_narrows() {
+    let hosts = json!({"hosts": ["http://127.0.0.1:1"], "onDemand": true});
+    for (prefix, is_warned) in [("acme/**", true), ("**", false)] {
+        let content = json!({"content": [{"prefix": prefix, "destination": "own"}]});
+        let sync = json!({"registries": [upstream("http://127.0.0.1:1", content), hosts]});
+        let cache = Sandbox::builder().set("/extensions/sync", sync).prepare();
+        let verified = cache.run_with("verify", &["--offline"]);
+        let said = verified.stdout + &verified.stderr;
+        assert_eq!(said.contains("replaces 127.0.0.1:1 in `hosts`"), is_warned, "{said}");
+    }
+}

@@ -1,17 +1,12 @@
 //! Merges the tags here with those of upstream registries, so that version ranges and update
 //! checkers see versions that no client has pulled yet.
 
-use std::{
-    collections::BTreeSet,
-    num::NonZeroUsize,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use lru::LruCache;
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use zot_contract::{ListPage, PAGE_ENTRIES_MAX, PageRequest, RegistryError, Result};
 use zot_oci::{RepositoryName, Tag};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
@@ -27,8 +22,10 @@ const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 const TAGS_MAX: usize = 500_000;
 /// How long a client waits for a list. The request goes on, and the next client gets its result.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The same if there are tags here, and the upstream could not be reached the last time.
-const PATIENCE_IN_OUTAGE: Duration = Duration::from_secs(2);
+/// If there are tags here, an upstream counts as away once its list takes this many times as long as
+/// the last one, and at least this time.
+const SLOWER_MAX: u32 = 4;
+const PATIENCE_MIN: Duration = Duration::from_secs(3);
 
 /// A repository here, its upstream, and its name there.
 type ListKey = (RepositoryName, String, RepositoryName);
@@ -40,25 +37,34 @@ type Listed = std::result::Result<SortedTags, UpstreamFailure>;
 #[derive(Clone)]
 pub(crate) struct UpstreamTagLists {
     cached: Arc<Mutex<CachedTagLists>>,
-    listings: DeduplicatedTasks<ListKey, Listed>,
+    /// The requests for lists, each with the time of its start.
+    listings: DeduplicatedTasks<ListKey, Listed, Instant>,
     /// Starts the cooldowns of listed tags.
     discoveries: DeduplicatedTasks<ListKey, ()>,
 }
 
 struct CachedTagLists {
-    lists: LruCache<ListKey, (SortedTags, Instant)>,
+    lists: LruCache<ListKey, FetchedTagList>,
     tags: usize,
+}
+
+/// A list, when it arrived, and how long that took.
+#[derive(Clone)]
+struct FetchedTagList {
+    tags: SortedTags,
+    at: Instant,
+    took: Duration,
 }
 
 impl CachedTagLists {
     /// Remembers a list, and returns the one before it.
-    fn replace(&mut self, key: ListKey, tags: SortedTags) -> Option<SortedTags> {
-        let before = self.lists.peek(&key).map(|(tags, _)| Arc::clone(tags));
-        self.tags += tags.len();
-        let dropped = self.lists.push(key, (tags, Instant::now()));
-        self.tags -= dropped.map_or(0, |(_, (tags, _))| tags.len());
+    fn replace(&mut self, key: ListKey, list: FetchedTagList) -> Option<SortedTags> {
+        let before = self.lists.peek(&key).map(|before| Arc::clone(&before.tags));
+        self.tags += list.tags.len();
+        let dropped = self.lists.push(key, list);
+        self.tags -= dropped.map_or(0, |(_, list)| list.tags.len());
         while self.tags > TAGS_MAX && self.lists.len() > 1 {
-            self.tags -= self.lists.pop_lru().map_or(0, |(_, (tags, _))| tags.len());
+            self.tags -= self.lists.pop_lru().map_or(0, |(_, list)| list.tags.len());
         }
         before
     }
@@ -133,25 +139,33 @@ impl UpstreamTagLists {
         let Some(ttl) = upstream.tag_list_ttl else { return Err(UpstreamFailure::Absent) };
         let key = (repository.clone(), upstream.name.clone(), source.name().clone());
         let last = self.cached.lock().lists.get(&key).cloned();
-        if let Some((tags, _)) = last.as_ref().filter(|(_, at)| at.elapsed() < ttl) {
-            return Ok(Arc::clone(tags));
+        if let Some(last) = last.as_ref().filter(|last| last.at.elapsed() < ttl) {
+            return Ok(Arc::clone(&last.tags));
         }
-        let is_away = has_copies && upstream.is_doubtful();
-        let fetching = self.clone().fetch(Arc::clone(images), key.clone(), source.clone());
-        let patience = if is_away { PATIENCE_IN_OUTAGE } else { PATIENCE };
-        let (failure, is_slow) = match timeout(patience, self.listings.result(key, fetching)).await
-        {
+        let listing = self.listings.join(key.clone(), || {
+            (Instant::now(), self.clone().fetch(Arc::clone(images), key, source.clone()))
+        });
+        let expected = match &last {
+            _ if upstream.is_doubtful() => PATIENCE_MIN,
+            Some(last) => (last.took * SLOWER_MAX).max(PATIENCE_MIN),
+            None => PATIENCE,
+        };
+        // It counts from the start of the request, so that later clients do not wait again.
+        let (away_at, latest) = (listing.followed + expected, Instant::now() + PATIENCE);
+        let is_away_then = has_copies && away_at <= latest;
+        let until = if is_away_then { away_at } else { latest };
+        let (failure, is_slow) = match timeout_at(until, listing.result()).await {
             Ok(Some(Err(failure @ UpstreamFailure::Unavailable { .. }))) => (failure, false),
             Ok(Some(listed)) => return listed,
             Ok(None) => (UpstreamFailure::unavailable("this process is shutting down"), false),
             Err(_) => {
-                (UpstreamFailure::unavailable("its tag list did not arrive in time"), !is_away)
+                (UpstreamFailure::unavailable("its tag list did not arrive in time"), !is_away_then)
             }
         };
         // During an outage, clients have to choose among the cached images. But a long list is no
         // outage, and a client that has the first page must not get a shorter rest.
         let is_wanted = is_slow || page.after.is_some();
-        last.filter(|_| is_wanted).map(|(tags, _)| tags).ok_or(failure)
+        last.filter(|_| is_wanted).map(|last| last.tags).ok_or(failure)
     }
 
     /// Fetches a list and remembers it.
@@ -161,11 +175,14 @@ impl UpstreamTagLists {
         key: ListKey,
         source: UpstreamRepository,
     ) -> Listed {
+        let begun = Instant::now();
         let mut tags = source.tags().await?;
         tags.sort_unstable();
         tags.dedup();
         let tags = SortedTags::from(tags);
-        let before = self.cached.lock().replace(key.clone(), Arc::clone(&tags));
+        let list =
+            FetchedTagList { tags: Arc::clone(&tags), at: Instant::now(), took: begun.elapsed() };
+        let before = self.cached.lock().replace(key.clone(), list);
         let (repository, listed) = (key.0.clone(), Arc::clone(&tags));
         if source.cooldown(&repository).is_some() {
             self.discoveries.begin(key, async move {

@@ -16,8 +16,8 @@ use reqwest::Response;
 use tokio::{sync::SemaphorePermit, time::timeout_at};
 use zot_contract::{ManifestInfo, StoredManifest};
 use zot_oci::{
-    Digest, DigestAlgorithm, DigestHasher, ManifestReference, MediaType, RepositoryName,
-    media_types::OCTET_STREAM,
+    Digest, DigestAlgorithm, DigestHasher, ManifestKind, ManifestReference, MediaType,
+    RepositoryName, media_types::OCTET_STREAM,
 };
 use zot_runtime::progress::MinimumPace;
 
@@ -252,7 +252,7 @@ pub(super) async fn read_manifest(
     Ok(StoredManifest {
         info: ManifestInfo {
             digest,
-            media_type,
+            media_type: manifest_type(media_type, &bytes),
             size: bytes.len() as u64,
             modified_unix_ms,
             is_pushed: false,
@@ -261,6 +261,18 @@ pub(super) async fn read_manifest(
         },
         bytes,
     })
+}
+
+/// Returns the media type of a manifest that was served as `announced`. Some registries announce
+/// plain text, and only the manifest itself names its type.
+fn manifest_type(announced: MediaType, bytes: &[u8]) -> MediaType {
+    if ManifestKind::of(&announced).is_some() {
+        return announced;
+    }
+    let named = serde_json::from_slice::<serde_json::Value>(bytes).ok();
+    let named =
+        named.and_then(|manifest| manifest.get("mediaType")?.as_str()?.parse::<MediaType>().ok());
+    named.filter(|named| ManifestKind::of(named).is_some()).unwrap_or(announced)
 }
 
 fn header<T: FromStr>(headers: &HeaderMap, name: &HeaderName) -> Option<T> {

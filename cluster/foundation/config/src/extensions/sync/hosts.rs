@@ -194,6 +194,31 @@ impl SyncConfig {
         upstreams.into_iter()
     }
 
+    /// Warns of hosts in `hosts` of which an entry with `urls` caches only some repositories. The
+    /// rest is not cached: under a second name, clients could bypass the rules of that entry.
+    pub(super) fn warn_of_narrowed_hosts(&self, path: &KeyPath, report: &ConfigReport) {
+        let host_of = |it: &SyncRegistry| {
+            it.namespace().filter(|_| it.on_demand).map(str::to_ascii_lowercase)
+        };
+        let has_all = |it: &SyncRegistry| {
+            it.content.is_empty()
+                || it.content.iter().any(|it| it.prefix.trim_start_matches('/') == "**")
+        };
+        for (index, registry) in self.registries.iter().enumerate() {
+            let Some(host) = host_of(registry) else { continue };
+            let is_listed =
+                self.registries.iter().any(|it| it.host_patterns().any(|it| it.matches(&host)));
+            let is_cached =
+                self.registries.iter().any(|it| has_all(it) && host_of(it).as_ref() == Some(&host));
+            if is_listed && !is_cached {
+                let message = format!(
+                    "replaces {host} in `hosts`, so only the repositories in its `content` are cached: add an entry with `urls` and the prefix `**` for the others"
+                );
+                report.warning(&path.index(index), message);
+            }
+        }
+    }
+
     /// Returns the patterns with wildcards, each with the number of its entry and that entry. They
     /// apply to hosts that are not among [`Self::upstreams`] with `onDemand`.
     pub fn wildcards(&self) -> impl Iterator<Item = (usize, HostPattern, &SyncRegistry)> {

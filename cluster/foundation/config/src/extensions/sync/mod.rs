@@ -48,6 +48,7 @@ impl SyncConfig {
         }
         if self.enable {
             self.warn_of_shared_names(&path.key("registries"), report);
+            self.warn_of_narrowed_hosts(&path.key("registries"), report);
             self.check_client_credentials(&path.key("registries"), report);
         }
     }
