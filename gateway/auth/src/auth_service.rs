@@ -190,6 +190,13 @@ impl AuthService {
         Self { policy, ..self }
     }
 
+    /// Keeps what a reload must not drop of the `previous` state.
+    #[must_use]
+    pub fn succeeding(mut self, previous: &Self) -> Self {
+        self.policy.keep_private_upstreams(&previous.policy);
+        self
+    }
+
     /// Adds the challenges for clients that have to log in.
     #[must_use]
     pub fn challenging(self, challenges: LoginChallenges) -> Self {

@@ -148,7 +148,7 @@ impl Gateway {
     /// Replaces the logins and rules for new requests. Requests in progress keep the previous ones.
     pub fn replace_access(&self, access: AuthService) {
         if let Some(opened) = self.opened.get() {
-            opened.access.store(Arc::new(access));
+            opened.access.store(Arc::new(access.succeeding(&opened.access.load_full())));
         }
     }
 

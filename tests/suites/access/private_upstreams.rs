@@ -1,9 +1,18 @@
 //! Cached images that only clients with access to their upstream may read (`clientCredentials`).
 
-use std::fs;
+use std::{
+    fs,
+    io::{BufReader, Write as _},
+    net::TcpListener,
+    sync::{Arc, Mutex},
+    thread,
+};
 
 use serde_json::{Value, json};
-use zot_services::token_service::{READER, TokenService};
+use zot_services::{
+    request::read_head,
+    token_service::{READER, TokenService},
+};
 use zot_tests::{
     Client, Image, PASSWORDS, Sandbox, digest_of, in_each_shape,
     shapes::{Settings, Shape},
@@ -76,6 +85,8 @@ async fn guards_everything(shape: Shape) {
     for from in ["&from=team/app", ""] {
         client.post(&format!("/v2/own/blobs/uploads/?mount={layer}{from}")).await.expect(202);
     }
+    let push = client.post("/v2/team/app/blobs/uploads/").await.expect(401);
+    assert!(push.text().contains("push to the upstream"));
     assert_eq!(client.catalog().await, ["own"]);
     for gateway in cache.gateways() {
         wait::until("the search is current", async || search(&gateway).await.contains("own")).await;
@@ -120,6 +131,21 @@ async fn a_permission_is_cached_and_local_passwords_stay_here() {
     wait::until("a password is logged", async || requests(&upstream, "uthorization") > 0).await;
     wait::until("the image is stored", async || cache.logs().text().contains("from an upstream"))
         .await;
+    client.get_manifest("public", "v1").basic("alice", "secret").await.expect(404);
+
+    let mut config: Value =
+        serde_json::from_slice(&fs::read(cache.config_file()).unwrap()).unwrap();
+    config["extensions"]["sync"]["registries"][0]["content"][0]["destination"] = "/moved".into();
+    fs::write(cache.config_file(), config.to_string()).unwrap();
+    wait::until("the change is applied", async || {
+        let logs = cache.logs();
+        logs.text().contains("stay private only until")
+            && logs.text().contains("applied the new authentication")
+    })
+    .await;
+    assert_ne!(client.get_blob("team/app", &layer).await.status, 200);
+    assert!(client.catalog().await.is_empty());
+
     upstream.kill9();
     client.get_blob("team/app", &layer).basic("alice", "secret").await.expect(200);
     client.get_blob("team/app", &layer).basic("bob", "secret").await.expect(503);
@@ -139,4 +165,60 @@ async fn clients_share_no_tokens_of_the_upstream() {
         client.get_manifest("team/app", "v1").basic(READER.0, "wrong").await.expect(401);
         client.get_manifest("team/app", "v1").await.expect(401);
     }
+}
+
+/// Starts an upstream that serves `image` under every tag, with manifests as `text/plain`. It limits
+/// alice's requests for the tag `limited`. Returns its URL, and the requests that it has limited.
+fn limiting_upstream(image: Image) -> (String, Arc<Mutex<Vec<String>>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let limited = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&limited);
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut reader = BufReader::new(stream);
+            let Some((request, headers)) = read_head(&mut reader) else { continue };
+            let blob = image.blobs().find(|blob| request.contains(&digest_of(blob)));
+            let (status, body) = match headers.get("authorization") {
+                None => ("401 Unauthorized\r\nwww-authenticate: Basic realm=\"x\"", &[][..]),
+                // `alice:` in base64.
+                Some(login) if login.contains("YWxpY2U6") && request.contains("/limited") => {
+                    seen.lock().unwrap().push(request.clone());
+                    ("429 Too Many Requests\r\nretry-after: 600", &[][..])
+                }
+                Some(_) => (
+                    "200 OK\r\ncontent-type: text/plain",
+                    blob.unwrap_or(&image.manifest.bytes[..]),
+                ),
+            };
+            let length = body.len();
+            let head = format!(
+                "HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n"
+            );
+            let body = if request.starts_with("HEAD") { &[][..] } else { body };
+            reader.into_inner().write_all(&[head.as_bytes(), body].concat()).ok();
+        }
+    });
+    (url, limited)
+}
+
+#[tokio::test]
+async fn a_rate_limit_holds_up_only_its_client_and_plain_text_manifests_are_stored() {
+    let (url, limited) = limiting_upstream(Image::small(1));
+    let entry = json!({"urls": [url], "onDemand": true, "clientCredentials": true});
+    let cache =
+        Sandbox::builder().set("/extensions/sync", json!({"registries": [entry]})).start().await;
+    let client = cache.client();
+    let pulled = client.get_manifest("app", "v1").basic("alice", "a").await.expect(200);
+    assert_eq!(pulled.header("content-type"), zot_tests::content::media_type::MANIFEST);
+    wait::until("the image is stored", async || cache.logs().text().contains("from an upstream"))
+        .await;
+    client.get_manifest("app", "limited").basic("alice", "a").await.expect(503);
+    client.get_manifest("app", "v2").basic("bob", "b").await.expect(200);
+    limited.lock().unwrap().clear();
+    for _ in 0..3 {
+        let refusal = client.get_manifest("other", "limited").basic("alice", "a").await.expect(503);
+        assert_eq!(refusal.header("retry-after"), "600");
+    }
+    assert_eq!(limited.lock().unwrap().len(), 1, "one HEAD, and no GET");
 }

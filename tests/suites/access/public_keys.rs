@@ -66,5 +66,8 @@ async fn a_download_signature_is_for_one_blob_and_ends_with_its_key() {
     let revoke = format!("/zot/auth/apikey?id={}", key["uuid"].as_str().unwrap());
     client.delete(&revoke).basic("alice", "secret").await.expect(200);
     client.get(&url).await.expect(401);
+    let again = json!({"publicKey": format!("ssh-ed25519 {public}")}).to_string();
+    client.post("/zot/auth/apikey").basic("alice", "secret").body(again).await.expect(201);
+    client.get(&url).await.expect(401);
     assert!(!registry.logs().text().contains(signature));
 }

@@ -7,8 +7,9 @@
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
+use uuid::Uuid;
 use zot_config::Secret;
-use zot_contract::{ApiKey, BoxError, Result, UserName};
+use zot_contract::{ApiKey, BoxError, Result, UserName, UserRecord};
 use zot_macros::boxed;
 
 use super::{
@@ -39,6 +40,13 @@ pub struct PublicKeyLogins {
     realm: String,
 }
 
+/// The key that a token or a download signature names. A key that is added again has another ID.
+struct NamedKey {
+    user: UserName,
+    hash: KeyHash,
+    id: Uuid,
+}
+
 impl PublicKeyLogins {
     pub(crate) fn new(keys: ApiKeys, tokens: PasswordTokens, external_url: &str) -> Self {
         Self { keys, tokens, realm: format!("{external_url}/zot/auth/token") }
@@ -59,7 +67,7 @@ impl PublicKeyLogins {
         let (accounts, hash) = (&self.keys.accounts, key.hash());
         let previous = key_owners::find(accounts, hash).await?;
         if let Some(owner) = &previous
-            && self.has_key(owner, hash).await?
+            && self.key_id(owner, hash).await?.is_some()
         {
             tracing::info!(%user, %owner, "refused a public key that is already registered");
             return Ok(None);
@@ -99,10 +107,8 @@ impl PublicKeyLogins {
         let Some(owner) = key_owners::find(&self.keys.accounts, hash).await? else {
             return Ok(None);
         };
-        if !self.has_key(&owner, hash).await? {
-            return Ok(None);
-        }
-        let token = self.seal(TOKEN_CONTEXT, &owner, hash, TOKEN_LIFE)?;
+        let Some(id) = self.key_id(&owner, hash).await? else { return Ok(None) };
+        let token = self.seal(TOKEN_CONTEXT, &NamedKey { user: owner, hash, id }, TOKEN_LIFE)?;
         let expires_in_seconds = TOKEN_LIFE.as_secs();
         Ok(Some(IssuedToken { token, expires_in_seconds, issued_at: SystemTime::now() }))
     }
@@ -110,8 +116,8 @@ impl PublicKeyLogins {
     /// Returns a signature with which the key of `token` downloads the blob at `path`. Returns
     /// nothing for other tokens.
     pub fn sign_download(&self, token: &Secret, path: &str) -> Option<Secret> {
-        let (user, hash) = self.unseal(TOKEN_CONTEXT, token)?;
-        self.seal(&download_context(path), &user, hash, DOWNLOAD_LIFE).ok()
+        let key = self.unseal(TOKEN_CONTEXT, token)?;
+        self.seal(&download_context(path), &key, DOWNLOAD_LIFE).ok()
     }
 
     /// Checks the signature of a download of the blob at `path`.
@@ -119,36 +125,56 @@ impl PublicKeyLogins {
         self.check_sealed(&download_context(path), signature).await
     }
 
-    async fn has_key(&self, user: &UserName, hash: KeyHash) -> Result<bool> {
+    /// The ID of a user's key, if it is valid.
+    async fn key_id(&self, user: &UserName, hash: KeyHash) -> Result<Option<Uuid>> {
         let record = self.keys.accounts.find_since(user, Instant::now()).await?;
-        Ok(record.is_some_and(|record| self.keys.valid_key(user, &record, hash).is_some()))
+        Ok(record.and_then(|record| Some(self.keys.valid_key(user, &record, hash)?.id)))
     }
 
     async fn check_sealed(&self, context: &[u8], sealed: &Secret) -> CredentialVerdict {
-        match self.unseal(context, sealed) {
-            Some((user, hash)) => self.keys.check_exactly(&user, hash).await,
-            None => CredentialVerdict::Wrong,
+        let Some(NamedKey { user, hash, id }) = self.unseal(context, sealed) else {
+            return CredentialVerdict::Wrong;
+        };
+        let has_key =
+            |record: &UserRecord| hash.find(&record.api_keys).is_some_and(|key| key.id == id);
+        let asked = Instant::now();
+        let mut found = self.keys.accounts.find(&user).await;
+        // Another gateway may have added the key a moment ago.
+        if found.as_ref().is_ok_and(|record| !record.as_deref().is_some_and(has_key)) {
+            found = self.keys.accounts.find_since(&user, asked).await;
+        }
+        match found {
+            Ok(record) => record
+                .filter(|record| has_key(record))
+                .and_then(|record| self.keys.proof(&user, &record, hash))
+                .map_or(CredentialVerdict::Wrong, CredentialVerdict::Proved),
+            Err(error) => {
+                CredentialVerdict::Unavailable { what: "user records", source: error.into() }
+            }
         }
     }
 
-    /// Seals the expiry in milliseconds since the Unix epoch, the key's hash, and the user's name.
+    /// Seals the expiry in milliseconds since the Unix epoch, the key's hash and ID, and the user's
+    /// name.
     fn seal(
         &self,
         context: &[u8],
-        user: &UserName,
-        hash: KeyHash,
+        NamedKey { user, hash, id }: &NamedKey,
         life: Duration,
     ) -> std::result::Result<Secret, BoxError> {
         let expires = (now_unix_ms() + life.as_secs() * 1000).to_be_bytes();
-        self.tokens.seal(context, &[&expires[..], &hash.0[..], user.as_str().as_bytes()].concat())
+        let parts = [&expires[..], &hash.0[..], &id.as_bytes()[..], user.as_str().as_bytes()];
+        self.tokens.seal(context, &parts.concat())
     }
 
-    fn unseal(&self, context: &[u8], sealed: &Secret) -> Option<(UserName, KeyHash)> {
+    fn unseal(&self, context: &[u8], sealed: &Secret) -> Option<NamedKey> {
         let content = self.tokens.unseal(context, sealed)?;
         let (expires, rest) = content.split_first_chunk()?;
-        let (hash, user) = rest.split_first_chunk()?;
+        let (hash, rest) = rest.split_first_chunk()?;
+        let (id, user) = rest.split_first_chunk()?;
         let user = str::from_utf8(user).ok()?.parse().ok()?;
-        (now_unix_ms() < u64::from_be_bytes(*expires)).then_some((user, KeyHash(*hash)))
+        let key = NamedKey { user, hash: KeyHash(*hash), id: Uuid::from_bytes(*id) };
+        (now_unix_ms() < u64::from_be_bytes(*expires)).then_some(key)
     }
 }
 

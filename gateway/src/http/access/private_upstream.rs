@@ -10,7 +10,7 @@ use uuid::Uuid;
 use zot_auth::authz::RepositoryAction;
 use zot_config::extensions::PrivateUpstream;
 use zot_contract::{
-    BoxError, CallContext, Registry, RegistryError, UpstreamAccess, UpstreamLogin, UpstreamProbe,
+    CallContext, Registry, RegistryError, UpstreamAccess, UpstreamLogin, UpstreamProbe,
 };
 use zot_oci::{Digest, ErrorCode, RepositoryName};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
@@ -29,6 +29,8 @@ use crate::http::{
 const ENTRIES_MAX: usize = 65_536;
 /// How long a denial is cached. Upstreams lock accounts after a few failed logins.
 const DENIED_FOR: Duration = Duration::from_secs(10);
+/// The longest time for which a failed check is not repeated, whatever `Retry-After` says.
+const FAILED_FOR_MAX: Duration = Duration::from_secs(60);
 /// The most bytes of a name and a password. The longest in use are keys of service accounts.
 const LOGIN_BYTES_MAX: usize = 16 * 1024;
 
@@ -41,7 +43,8 @@ pub(crate) struct UpstreamAccessCache {
     salt: Uuid,
     /// With whether only the tag list was granted, which some registries allow without pulls.
     granted: Mutex<ExpiringCache<(ClientKey, bool), ()>>,
-    denied: Mutex<ExpiringCache<(ClientKey, bool), ()>>,
+    /// Denials and failures.
+    denied: Mutex<ExpiringCache<(ClientKey, bool), SharedAccess>>,
     checks: DeduplicatedTasks<(ClientKey, UpstreamProbe), SharedAccess>,
 }
 
@@ -172,28 +175,32 @@ impl UpstreamAccessCache {
         if is_granted(false) || is_list && is_granted(true) {
             return Ok(UpstreamAccess::Granted);
         }
-        if self.denied.lock().get(&(client, is_list)).is_some() {
-            return Ok(UpstreamAccess::Denied);
+        let (key, life) = ((client, is_list), read.upstream.cached_for);
+        let denied = self.denied.lock().get(&key).cloned();
+        if let Some(denied) = denied {
+            return denied.map_err(unavailable);
         }
         let (registry, cx) = (Arc::clone(registry), cx.clone());
         let (repository, probe) = (read.repository.clone(), read.probe.clone());
         let check = async move {
             registry.check_upstream_access(&cx, &repository, &probe).await.map_err(Arc::new)
         };
-        let unavailable = |source: BoxError| {
-            HttpRefusal::authentication_unavailable("the upstream that checks access", source)
+        let checked = self.checks.result((client, read.probe.clone()), check).await;
+        let checked = checked
+            .unwrap_or_else(|| Err(Arc::new(RegistryError::internal("the check was interrupted"))));
+        let denied_for = match &checked {
+            Ok(UpstreamAccess::Granted) => {
+                self.granted.lock().insert(key, (), life);
+                None
+            }
+            Ok(UpstreamAccess::NotFound) => None,
+            Ok(UpstreamAccess::Denied) => Some(DENIED_FOR),
+            Err(error) => retry_after(error).map(|time| time.min(FAILED_FOR_MAX)),
         };
-        let access = match self.checks.result((client, read.probe.clone()), check).await {
-            Some(checked) => checked.map_err(|error| unavailable(error.into()))?,
-            None => return Err(unavailable("the check was interrupted".into())),
-        };
-        let (key, life) = ((client, is_list), read.upstream.cached_for);
-        match access {
-            UpstreamAccess::Granted => self.granted.lock().insert(key, (), life),
-            UpstreamAccess::Denied => self.denied.lock().insert(key, (), life.min(DENIED_FOR)),
-            UpstreamAccess::NotFound => {}
+        if let Some(time) = denied_for {
+            self.denied.lock().insert(key, checked.clone(), time.min(life));
         }
-        Ok(access)
+        checked.map_err(unavailable)
     }
 
     fn key(&self, PrivateRead { repository, upstream, login, .. }: &PrivateRead) -> ClientKey {
@@ -206,4 +213,17 @@ impl UpstreamAccessCache {
         let text = format!("{} {} {repository} {login}", self.salt, upstream.namespace);
         Digest::sha256(text.as_bytes())
     }
+}
+
+fn retry_after(error: &RegistryError) -> Option<Duration> {
+    match error {
+        RegistryError::Unavailable { retry_after, .. } => Some(*retry_after),
+        _ => None,
+    }
+}
+
+fn unavailable(error: Arc<RegistryError>) -> HttpRefusal {
+    let retry_after = retry_after(&error).unwrap_or(DENIED_FOR);
+    let what = "the upstream that checks access";
+    RegistryError::Unavailable { what, retry_after, source: error.into() }.into()
 }

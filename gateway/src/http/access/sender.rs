@@ -39,6 +39,7 @@ pub(crate) struct UnidentifiedRequest<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ForeignLoginUse {
     /// dockerd sends its Docker Hub login to mirrors, and silently bypasses one that refuses it.
+    /// Clients of private upstreams send their login with pulls of public images too.
     Ignored,
     /// The repository's upstream checks the login.
     Forwarded,
@@ -53,10 +54,13 @@ impl ForeignLoginUse {
         reference: Option<&str>,
     ) -> Option<Self> {
         let agent = asked.headers.get(header::USER_AGENT);
+        let is_docker = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"docker/"));
         let purpose = if access.policy().is_private_upstream(repository) {
             Self::Forwarded
+        } else if is_docker || !access.policy().private_upstreams().is_empty() {
+            Self::Ignored
         } else {
-            agent.filter(|agent| agent.as_bytes().starts_with(b"docker/")).map(|_| Self::Ignored)?
+            return None;
         };
         let pull = RequestedAction { action: RepositoryAction::Read, repository, reference };
         let decision = access.policy().decide_by_rules(&Identity::anonymous(), asked, &pull);

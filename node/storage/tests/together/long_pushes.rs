@@ -17,7 +17,7 @@ async fn upload_hourly(
     client: &SuiteClient,
     engine: &Engine,
     hours: u64,
-) -> Vec<u64> {
+) -> Vec<usize> {
     let mut removed = Vec::new();
     for hour in 1..=hours {
         scene.pass(1);

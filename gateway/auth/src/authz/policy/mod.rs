@@ -82,6 +82,15 @@ impl AccessPolicy {
         Self { private, ..self }
     }
 
+    /// Keeps guarding the repositories that were private in the `previous` policy.
+    pub(crate) fn keep_private_upstreams(&mut self, previous: &Self) {
+        if self.private.keep(&previous.private) {
+            tracing::warn!(
+                "an upstream with `clientCredentials` was changed or removed: its previous repositories stay private only until the next restart, so delete their cached images first"
+            );
+        }
+    }
+
     /// The upstreams that decide who may read their repositories.
     pub fn private_upstreams(&self) -> &PrivateUpstreams {
         &self.private
@@ -99,10 +108,20 @@ impl AccessPolicy {
         asked: &AuthRequestParts<'_>,
         wish: &RequestedAction<'_>,
     ) -> AccessDecision {
-        if wish.action == RepositoryAction::Read && self.is_private_upstream(wish.repository) {
-            return AccessDecision::Denied(None);
+        match wish.action {
+            RepositoryAction::Read if self.is_private_upstream(wish.repository) => {
+                AccessDecision::Denied(None)
+            }
+            // A pushed tag would replace the upstream's for all clients.
+            RepositoryAction::Create | RepositoryAction::Update
+                if self.is_private_upstream(wish.repository) =>
+            {
+                let reason =
+                    "this repository is a cache of a private upstream: push to the upstream";
+                AccessDecision::Denied(Some(reason.into()))
+            }
+            _ => self.decide_by_rules(who, asked, wish),
         }
-        self.decide_by_rules(who, asked, wish)
     }
 
     /// Decides like [`Self::decide`], for a caller that asks a private upstream itself.

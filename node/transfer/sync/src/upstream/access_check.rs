@@ -13,7 +13,9 @@ use zot_oci::{ManifestKind, RepositoryName};
 
 use super::{
     Sources, UpstreamDeadlines, UpstreamRepository,
-    host::{DIGEST, UpstreamHost},
+    host::{DIGEST, UpstreamHost, is_passing},
+    host_failure::{HostFailure, HostFailureScope},
+    repository::read_manifest,
     request::UpstreamRequestKind,
 };
 use crate::failure::UpstreamFailure;
@@ -65,6 +67,9 @@ impl UpstreamRepository {
         if kind != UpstreamRequestKind::Tags {
             match self.send_probe(host, UpstreamRequestKind::Digest, &path, deadlines).await? {
                 Some(response) if is_served(&response, kind) => return Ok(UpstreamAccess::Granted),
+                Some(response) if is_busy(response.status()) => {
+                    return Err(failure(host, &response));
+                }
                 Some(response) if response.status() != StatusCode::UNAUTHORIZED => {}
                 Some(_) | None => return Ok(UpstreamAccess::Denied),
             }
@@ -72,14 +77,21 @@ impl UpstreamRepository {
         let Some(response) = self.send_probe(host, kind, &path, deadlines).await? else {
             return Ok(UpstreamAccess::Denied);
         };
-        match response.status() {
+        match (response.status(), probe) {
             _ if is_served(&response, kind) => Ok(UpstreamAccess::Granted),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Ok(UpstreamAccess::Denied),
-            StatusCode::NOT_FOUND => Ok(UpstreamAccess::NotFound),
-            status => Err(UpstreamFailure::unavailable(format!(
-                "{} responds to an access check with {status} and none of its {kind}",
-                host.name()
-            ))),
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Ok(UpstreamAccess::Denied),
+            (StatusCode::NOT_FOUND, _) => Ok(UpstreamAccess::NotFound),
+            // Only the body shows whether it is a manifest.
+            (StatusCode::OK, UpstreamProbe::Manifest(reference)) => {
+                let unexpected = failure(host, &response);
+                match timeout_at(deadlines.until, read_manifest(response, reference)).await {
+                    Ok(Ok(read)) if ManifestKind::of(&read.info.media_type).is_some() => {
+                        Ok(UpstreamAccess::Granted)
+                    }
+                    _ => Err(unexpected),
+                }
+            }
+            _ => Err(failure(host, &response)),
         }
     }
 
@@ -100,9 +112,20 @@ impl UpstreamRepository {
             Err(failed) if failed.is_refusal() => Ok(None),
             // The token service issues no token for the repository.
             Err(failed) if matches!(failed.failure, UpstreamFailure::Absent) => Ok(None),
-            Err(failed) => Err(failed.failure),
+            Err(failed) => Err(failed.for_one_client()),
         }
     }
+}
+
+fn is_busy(status: StatusCode) -> bool {
+    status == StatusCode::TOO_MANY_REQUESTS || is_passing(status)
+}
+
+/// The failure of a check whose response neither grants nor denies access.
+fn failure(host: &UpstreamHost, response: &Response) -> UpstreamFailure {
+    let (name, status) = (host.name(), response.status());
+    let reason = format!("{name} responds to an access check with {status}, without the content");
+    HostFailure::answered(HostFailureScope::Kind, response.headers(), reason).for_one_client()
 }
 
 /// Whether a response has the requested resource. The login page of a proxy has the status 200 too.

@@ -165,16 +165,16 @@ impl UpstreamHost {
         question: &UpstreamRequest<'_>,
         trouble: HostFailure,
     ) -> UpstreamFailure {
+        // One client's rate limit or revoked password must not hold up the others.
+        if question.trail.login().is_some()
+            && (trouble.extent == HostFailureScope::Kind || trouble.is_refusal())
+        {
+            return trouble.for_one_client();
+        }
         let UpstreamFailure::Unavailable { source, .. } = trouble.failure else {
             return trouble.failure;
         };
-        // One client's rate limit or revoked password must not hold up all repositories.
-        let is_of_client = question.trail.login().is_some();
-        let extent = match trouble.extent {
-            HostFailureScope::Kind if is_of_client => HostFailureScope::Repository,
-            extent => extent,
-        };
-        let (host, part) = (self.name(), BackoffScope::of(question, extent));
+        let (host, part) = (self.name(), BackoffScope::of(question, trouble.extent));
         let what = part.to_string();
         let pause = self.rests.begin(part, trouble.pause);
         if pause.is_first {
@@ -361,7 +361,7 @@ impl UpstreamHost {
 }
 
 /// Returns whether a status comes from a proxy whose server is away for the moment.
-fn is_passing(status: StatusCode) -> bool {
+pub(super) fn is_passing(status: StatusCode) -> bool {
     matches!(
         status,
         StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT

@@ -58,6 +58,16 @@ impl HostFailure {
         Self { extent, pause: Some(REFUSED_PAUSE), failure }
     }
 
+    /// Returns the failure for one client, which is told to wait while the host gets no pause.
+    pub(super) fn for_one_client(self) -> UpstreamFailure {
+        match (self.failure, self.pause) {
+            (UpstreamFailure::Unavailable { source, .. }, Some(retry_after)) => {
+                UpstreamFailure::Unavailable { retry_after, source }
+            }
+            (failure, _) => failure,
+        }
+    }
+
     /// Whether the host or its token service refused the credentials.
     pub(super) fn is_refusal(&self) -> bool {
         matches!(&self.failure, UpstreamFailure::Unavailable { source, .. } if source.is::<RefusedCredentials>())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{DOCKER_HUB, InvalidPrefix, RepositoryNames, SyncConfig};
+use super::{DOCKER_HUB, InvalidPrefix, RepositoryNames, SyncConfig, SyncContent};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 
@@ -21,8 +21,22 @@ pub struct PrivateUpstream {
 /// Finds the upstream that decides who may read a repository.
 #[derive(Debug, Clone, Default)]
 pub struct PrivateUpstreams {
-    /// The local names of every upstream, private or not; empty if none is private.
-    upstreams: Vec<(RepositoryNames, Option<PrivateUpstream>)>,
+    /// The upstreams of each version of the configuration that had a private one, the oldest first.
+    versions: Vec<Vec<NamedUpstream>>,
+}
+
+/// An upstream, private or not, with its local names.
+#[derive(Debug, Clone)]
+struct NamedUpstream {
+    content: Vec<SyncContent>,
+    names: RepositoryNames,
+    private: Option<PrivateUpstream>,
+}
+
+impl PartialEq for NamedUpstream {
+    fn eq(&self, other: &Self) -> bool {
+        self.content == other.content && self.private == other.private
+    }
 }
 
 impl PrivateUpstream {
@@ -45,25 +59,52 @@ impl PrivateUpstreams {
                     namespace: namespace.to_ascii_lowercase(),
                     cached_for: registry.client_credentials_cache,
                 });
-                upstreams.push((RepositoryNames::new(&registry.content)?, private));
+                let names = RepositoryNames::new(&registry.content)?;
+                upstreams.push(NamedUpstream { content: registry.content, names, private });
             }
         }
-        Ok(Self { upstreams })
+        Ok(Self { versions: (!upstreams.is_empty()).then_some(upstreams).into_iter().collect() })
+    }
+
+    /// Keeps guarding the repositories that were private before a reload: their images are still
+    /// stored, and the nodes may not have applied the change. Returns whether the reload changed or
+    /// removed a private upstream's `content`.
+    pub fn keep(&mut self, previous: &Self) -> bool {
+        let is_kept = |old: &NamedUpstream| {
+            let host = |it: &NamedUpstream| it.private.as_ref().map(|it| it.namespace.clone());
+            let mut current = self.versions.iter().flatten();
+            current.any(|new| new.content == old.content && host(new) == host(old))
+        };
+        let mut last = previous.versions.last().into_iter().flatten();
+        let is_changed = last.any(|old| old.private.is_some() && !is_kept(old));
+        let current = std::mem::replace(&mut self.versions, previous.versions.clone());
+        for version in current {
+            if self.versions.last() != Some(&version) {
+                self.versions.push(version);
+            }
+        }
+        is_changed
     }
 
     /// Whether no upstream is private.
     pub fn is_empty(&self) -> bool {
-        self.upstreams.is_empty()
+        self.versions.is_empty()
     }
 
-    /// Returns the upstream that guards a local repository. If several have the name, the longest
-    /// `destination` decides, and among equal ones the first private upstream.
+    /// Returns the upstream that guards a local repository. A reload does not hand it to another.
     pub fn of(&self, repository: &str) -> Option<&PrivateUpstream> {
-        let covering = self.upstreams.iter().rev().filter_map(|(names, private)| {
-            Some((names.destination_of(repository)?.len(), private.as_ref()))
-        });
-        covering.max_by_key(|(length, private)| (*length, private.is_some()))?.1
+        let guards = self.versions.iter().filter_map(|version| guard(version, repository));
+        guards.reduce(|first, later| if later.namespace == first.namespace { later } else { first })
     }
+}
+
+/// If several upstreams have a name, the longest `destination` decides, and among equal ones the
+/// first private upstream.
+fn guard<'a>(upstreams: &'a [NamedUpstream], repository: &str) -> Option<&'a PrivateUpstream> {
+    let covering = upstreams.iter().rev().filter_map(|upstream| {
+        Some((upstream.names.destination_of(repository)?.len(), upstream.private.as_ref()))
+    });
+    covering.max_by_key(|(length, private)| (*length, private.is_some()))?.1
 }
 
 impl SyncConfig {
