@@ -1,6 +1,7 @@
 //! The cluster of `deploy/compose.yaml` in normal use. docker-compose starts it, clients push and
 //! pull through its load balancer, and some of its containers are killed meanwhile.
 
+mod distribution;
 mod engine;
 mod others;
 mod stand_in;

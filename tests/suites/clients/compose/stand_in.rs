@@ -15,7 +15,19 @@ use crate::program::{Program, build_directory, built, locate};
 /// image from the Dockerfile. If a program is missing, reports it and returns `None`.
 pub(super) async fn make_images(engine: &Engine, scratch: &Path) -> Option<()> {
     let services = [load_balancer(scratch)?, s3(scratch)?, postgres(scratch)?];
-    for image in services.into_iter().chain([debian(scratch)?, trivy(scratch)?, rust(scratch)?]) {
+    for image in services.into_iter().chain([rust(scratch)?]) {
+        image.make(engine).await;
+    }
+    make_our_image(engine, scratch).await?;
+    // The image that compiles the programs itself, as far as a test has time for it.
+    let dockerfile = super::deploy().join("Dockerfile");
+    engine.build("skeleton", &dockerfile, &stage("skeleton"), &super::deploy().join("..")).await;
+    Some(())
+}
+
+/// Builds `localhost/zot` with the binary under test.
+pub(super) async fn make_our_image(engine: &Engine, scratch: &Path) -> Option<()> {
+    for image in [debian(scratch)?, trivy(scratch)?] {
         image.make(engine).await;
     }
     let programs = scratch.join("programs");
@@ -25,12 +37,13 @@ pub(super) async fn make_images(engine: &Engine, scratch: &Path) -> Option<()> {
         Command::new("strip").arg("-o").arg(programs.join("zot")).arg(built("zot")).status();
     assert!(stripped.expect("strip runs").success(), "zot is built");
     let dockerfile = super::deploy().join("Dockerfile");
-    // No stand-in has the digest that the Dockerfile pins.
-    let stage = |name: &str| format!("--target {name} --build-arg TRIVY_IMAGE={TRIVY}");
     engine.build("localhost/zot", &dockerfile, &stage("prebuilt"), &programs).await;
-    // The image that compiles the programs itself, as far as a test has time for it.
-    engine.build("skeleton", &dockerfile, &stage("skeleton"), &super::deploy().join("..")).await;
     Some(())
+}
+
+/// The options that build a stage. No stand-in has the digest that the Dockerfile pins.
+fn stage(name: &str) -> String {
+    format!("--target {name} --build-arg TRIVY_IMAGE={TRIVY}")
 }
 
 const TRIVY: &str = "localhost/trivy:stand-in";

@@ -5,6 +5,7 @@
 mod access_control;
 mod azure;
 mod cluster;
+mod distribution;
 mod environment;
 mod examples;
 mod hostile;
