@@ -35,6 +35,7 @@ use crate::{
     events::{self, EventReceiver},
     guarded_registry::GuardedRegistry,
     jobs,
+    reserved_names::ReservedNames,
     retention::ForecastCache,
     routed_registry::{RoutedRegistry, route_of},
     scans::ImageScanner,
@@ -140,6 +141,8 @@ impl StorageNode {
         let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
         let guards = stores.iter().filter_map(|store| store.writer_guard.clone()).collect();
         let registry = GuardedRegistry::around(registry, guards);
+        let has_tree = stores.iter().any(|store| store.adoption.is_some());
+        let registry = ReservedNames::around(registry, has_tree);
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
         let (ownership, forecasts) = (ownership.cloned(), ForecastCache::new(tasks.clone()));

@@ -24,6 +24,7 @@ mod quotas;
 mod rebuild;
 mod reload;
 mod repositories;
+mod reserved_names;
 mod retention;
 mod routed_registry;
 mod scans;

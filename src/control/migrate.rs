@@ -216,7 +216,7 @@ fn draw_release(request: ReleaseRequest, released: &ReleasedContent) -> String {
     let verb = if request.is_dry_run { "would release" } else { "released" };
     match request.subject {
         ReleaseSubject::Untagged => format!(
-            "{verb} {}: garbage collection and retention treat them like pushed ones\n",
+            "{verb} {}: garbage collection and retention treat them like pushed ones, and remove untagged ones unless `deleteUntagged` is off, as it is with Distribution's `config.yml`\n",
             counted(released.manifests, "manifest")
         ),
         ReleaseSubject::Storage => format!(

@@ -59,7 +59,24 @@ async fn find(
             }
         }
     }
+    if store.adopt_distribution && !has_begun && bucket.is_none() {
+        warn_of_wrong_level(store);
+    }
     Ok(has_begun.then(|| Arc::clone(first)))
+}
+
+/// Warns if the root directory is a part of Distribution's tree, instead of its `rootdirectory`.
+fn warn_of_wrong_level(store: &StoreConfig) {
+    let mut levels =
+        ["", "v2", "registry/v2"].into_iter().map(|below| store.root_directory.join(below));
+    if let Some(tree) =
+        levels.find(|it| it.join("repositories").is_dir() && it.join("blobs/sha256").is_dir())
+    {
+        tracing::warn!(
+            directory = %tree.display(),
+            "this looks like Distribution's storage, and is not adopted: set `rootDirectory` to the directory that contains `docker/registry/v2`"
+        );
+    }
 }
 
 /// Prepares the adoption of Distribution's storage, if a store has any.

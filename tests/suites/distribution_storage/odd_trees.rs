@@ -148,6 +148,52 @@ async fn metadata_that_is_lost_before_the_layouts_are_written_loses_no_image() {
 }
 
 #[tokio::test]
+async fn a_release_never_removes_the_last_copy() {
+    let mut zot = Sandbox::builder().prepare();
+    let (root, tree) = (zot.root().to_owned(), TreeBuilder::new(zot.root()));
+    tree.image("app", "v1", &large(1));
+    let (blobs, away) = (root.join("docker/registry/v2/blobs"), zot.directory().join("away"));
+    fs::rename(&blobs, &away).unwrap();
+    for arguments in [&[][..], &["--release", "storage"][..]] {
+        assert_eq!(zot.run_with("migrate", arguments).code, Some(1), "{arguments:?}");
+    }
+    fs::rename(&away, &blobs).unwrap();
+    let unplanned = zot.run_with("migrate", &["--release", "storage", "--dry-run"]);
+    assert!(unplanned.stderr.contains("not adopted yet"), "{unplanned:?}");
+    report(zot.run_with("migrate", &["--json"]));
+    for lost in ["_blobs", "app"] {
+        fs::remove_dir_all(root.join(lost)).unwrap();
+    }
+    report(zot.run_with("migrate", &["--release", "storage", "--json"]));
+    zot.restart().await;
+    assert_image(&zot.client(), "app", "v1", &large(1)).await;
+}
+
+#[tokio::test]
+async fn a_repeated_push_to_distribution_wins_and_a_copy_of_its_files_does_not() {
+    let mut zot = Sandbox::builder().prepare();
+    let tree = TreeBuilder::new(zot.root());
+    let tags = [("pushed", 1), ("deleted", 2), ("copied", 3)];
+    tags.iter().for_each(|(tag, seed)| tree.image("app", tag, &large(*seed)));
+    zot.restart().await;
+    let client = zot.client();
+    for tag in ["pushed", "copied"] {
+        client.push_image("app", tag, &large(4)).await;
+    }
+    client.delete(&format!("/v2/app/manifests/{}", large(2).digest())).await.expect(202);
+    client.post("/v2/docker/registry/v2/blobs/x/blobs/uploads/").await.expect(404);
+    let later = std::time::SystemTime::now() + Duration::from_secs(1);
+    let links = tags.map(|(tag, _)| tree.path(&format!("app/_manifests/tags/{tag}/current/link")));
+    for file in links.into_iter().chain([tree.data(&large(3).digest())]) {
+        fs::File::open(file).unwrap().set_modified(later).unwrap();
+    }
+    report(zot.run_with("migrate", &["--json"]));
+    for (tag, seed) in [("pushed", 1), ("deleted", 2), ("copied", 4)] {
+        assert_image(&client, "app", tag, &large(seed)).await;
+    }
+}
+
+#[tokio::test]
 async fn push_times_quotas_and_the_hold_apply_to_adopted_images() {
     let policy = json!({"repositories": ["**"], "deleteUntagged": true, "keepTags": [{"pushedWithin": "24h"}]});
     let builder =

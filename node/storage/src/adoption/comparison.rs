@@ -7,11 +7,16 @@ use zot_graph::{FindingKind, MigrationReport};
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::{
+    images::TreeBlob,
     listing::TreeRepository,
     pass::{AdoptionPass, REPOSITORIES_AT_A_TIME},
-    tree::fingerprint,
+    sizes::TreeBytes,
+    tree::{data_path, digest_of_data, fingerprint},
 };
-use crate::{ContentStore, Result};
+use crate::{
+    BlobKey, ContentStore, Result,
+    metadata::{RowKey, RowKind, rows::BlobRow},
+};
 
 const CHANGED: &str = "Distribution has changed it since it was read; run the command again";
 
@@ -29,7 +34,50 @@ pub(super) async fn compare(
         done += 1;
         (pass.cx.progress)("comparing all tags and digests", done, all);
     }
+    check_bytes(pass, content, &mut report).await?;
     Ok(report)
+}
+
+/// Checks that adopted blobs still have their bytes. On a disk, restores the store's hard links, so
+/// that a release never removes the last one.
+async fn check_bytes(
+    pass: &AdoptionPass<'_>,
+    content: &ContentStore,
+    report: &mut MigrationReport,
+) -> Result<()> {
+    (pass.cx.progress)("checking the blobs", 0, 0);
+    let (tree, mut after) = (pass.tree, None);
+    loop {
+        let (rows, next) = content.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
+        let (mut blobs, mut stored) = (Vec::new(), Vec::new());
+        for (key, row) in rows {
+            let RowKey::Blob(digest) = key else { continue };
+            let blob: BlobRow = row.read(&key)?;
+            let stored_as =
+                if tree.is_local() { Some(digest) } else { digest_of_data(&blob.place) };
+            if let Some(stored_as) = stored_as
+                && blob.address(&digest).is_some()
+                && !blob.damaged
+            {
+                blobs.push(TreeBlob { digest, stored_as, size: blob.size });
+                stored.push(stored_as);
+            }
+        }
+        let (sizes, mut files) = (pass.sizes.of(tree, &stored).await?, Vec::new());
+        for (blob, bytes) in blobs.into_iter().zip(sizes) {
+            if bytes == TreeBytes::Size(blob.size) {
+                files.push((data_path(&blob.stored_as), BlobKey::shared(&blob.digest)));
+            } else if !tree.is_local() {
+                let detail = "its object is gone or has changed, perhaps by Distribution's garbage collection: `zot scrub` names the images to push again";
+                report.note(FindingKind::Failed, blob.digest, detail);
+            }
+        }
+        tree.keep(files).await?;
+        after = next;
+        if after.is_none() {
+            return tree.sync().await;
+        }
+    }
 }
 
 async fn compare_repository(

@@ -127,7 +127,7 @@ impl TreeRepository {
             match tag.map(str::parse::<Tag>) {
                 Some(Ok(tag)) => match adopted.tags.get(&tag) {
                     Some(known)
-                        if known.modified_unix_ms == modified_unix_ms && modified_unix_ms > 0 =>
+                        if known.is_settled && known.modified_unix_ms == modified_unix_ms =>
                     {
                         found.tags.insert(tag, TreeLink { target: known.digest, modified_unix_ms });
                     }

@@ -58,7 +58,7 @@ use notes::TreeOwnership;
 pub use pass::AdoptionContext;
 use pass::AdoptionPass;
 pub use release::ReleasedContent;
-pub use tree::{DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile};
+pub use tree::{DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile, is_inside_tree};
 use writer::{ADOPTION_MARK, put};
 
 /// How long a later start looks for new images before it serves. A job finishes a longer pass.
@@ -215,11 +215,17 @@ impl DistributionAdoption {
             if AdoptionState::read(tree).await?.is_none() {
                 return Ok(None);
             }
-            if is_dry_run {
-                return release::remove_tree(content, tree, cx, true).await.map(Some);
+            let report = match is_dry_run {
+                true => survey_tree(tree, cx).await?,
+                false => self.pass(cx, true).await?.unwrap_or_default(),
+            };
+            if is_dry_run && report.added_manifests > 0 {
+                return Err(Error::remote(
+                    format!("plan the release of `{}`", tree.place()),
+                    "it has images that are not adopted yet: run `zot migrate` first",
+                ));
             }
-            let lost =
-                self.pass(cx, true).await?.map_or(0, |report| report.count(&LOST_BY_RELEASE));
+            let lost = report.count(&LOST_BY_RELEASE);
             if lost > 0 && !is_forced {
                 return Err(Error::remote(
                     format!("release `{}`", tree.place()),
@@ -227,6 +233,9 @@ impl DistributionAdoption {
                         "the content of {lost} findings is not adopted and would be lost: `zot migrate` lists them, and `--force` deletes them"
                     ),
                 ));
+            }
+            if is_dry_run {
+                return release::remove_tree(content, tree, cx, true).await.map(Some);
             }
             content.expect_sole_writer().await?;
             let state = AdoptionState::read(tree).await?.unwrap_or_default();
@@ -304,6 +313,13 @@ impl DistributionAdoption {
         }
         if compares {
             report.merge(comparison::compare(&pass, content).await?);
+            // A few dangling links are normal.
+            if report.count(&[FindingKind::DanglingLink, FindingKind::MissingBlob])
+                > report.equal_manifests
+            {
+                let detail = "most links name bytes that are absent: check that `blobs` is mounted and complete";
+                report.note(FindingKind::Failed, tree.place(), detail);
+            }
         }
         Ok(Some(report))
     }

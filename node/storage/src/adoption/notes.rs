@@ -85,8 +85,10 @@ pub(super) struct AdoptedManifest {
 pub(super) struct AdoptedTag {
     pub(super) pass: u32,
     pub(super) digest: Digest,
-    /// The time of its link, which need not be read while that is the same; zero if it has to be.
+    /// The time of its link.
     pub(super) modified_unix_ms: u64,
+    /// Whether the link need not be read while it has that time.
+    pub(super) is_settled: bool,
 }
 
 /// The stored form of [`AdoptedContent`].
@@ -111,6 +113,8 @@ struct AdoptedEntryField {
     modified_unix_ms: u64,
     #[prost(bool, tag = "5")]
     is_incomplete: bool,
+    #[prost(bool, tag = "6")]
+    is_settled: bool,
 }
 
 impl AdoptedContent {
@@ -127,7 +131,14 @@ impl AdoptedContent {
         let note =
             AdoptedContentNote::decode(bytes).map_err(|error| Error::damaged(what(), error))?;
         for entry in note.entries {
-            let AdoptedEntryField { digest, pass, tag, modified_unix_ms, is_incomplete } = entry;
+            let AdoptedEntryField {
+                digest,
+                pass,
+                tag,
+                modified_unix_ms,
+                is_incomplete,
+                is_settled,
+            } = entry;
             let digest = Digest::try_from(&digest)?;
             if note.lineage != lineage && pass > projected {
                 continue;
@@ -136,7 +147,7 @@ impl AdoptedContent {
                 content.manifests.insert(digest, AdoptedManifest { pass, is_incomplete });
             } else {
                 let tag = tag.parse::<Tag>().map_err(|error| Error::damaged(what(), error))?;
-                content.tags.insert(tag, AdoptedTag { pass, digest, modified_unix_ms });
+                content.tags.insert(tag, AdoptedTag { pass, digest, modified_unix_ms, is_settled });
             }
         }
         Ok(content)
@@ -156,6 +167,7 @@ impl AdoptedContent {
             tag: tag.to_string(),
             modified_unix_ms: adopted.modified_unix_ms,
             is_incomplete: false,
+            is_settled: adopted.is_settled,
         });
         let note = AdoptedContentNote { lineage, entries: manifests.chain(tags).collect() };
         (note_name(name), note.encode_to_vec().into())

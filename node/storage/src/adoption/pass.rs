@@ -18,7 +18,7 @@ use super::{
     listing::{LayerLinks, TreeRepository},
     notes::{AdoptedContent, AdoptedManifest, AdoptedTag, AdoptionState},
     sizes::{TreeBytes, TreeSizes},
-    tree::{CACHE_SIGN, DistributionTree, GITLAB_SIGN, fingerprint},
+    tree::{CACHE_SIGN, DistributionTree, GITLAB_SIGN, data_path, fingerprint, is_inside_tree},
     writer::AdoptionWriter,
 };
 use crate::{Engine, Error, Result, metadata::rows::ImageOrigin, wall::unix_ms};
@@ -56,7 +56,7 @@ pub(super) struct AdoptionPass<'a> {
     /// The state with the number of this pass, and the lineage of the rows.
     pub(super) state: AdoptionState,
     is_cache: bool,
-    sizes: TreeSizes,
+    pub(super) sizes: TreeSizes,
     begun_unix_ms: u64,
     /// The manifests that were reported instead of adopted.
     pub(super) rejected: Mutex<HashSet<u128>>,
@@ -106,6 +106,13 @@ impl<'a> AdoptionPass<'a> {
         let mut names = Vec::new();
         for name in self.tree.repositories(usize::MAX).await? {
             match name.parse::<RepositoryName>() {
+                Ok(name) if is_inside_tree(&name) => {
+                    report.note(
+                        FindingKind::InvalidName,
+                        name,
+                        "names below `docker/registry/v2` are reserved",
+                    );
+                }
                 Ok(name) if (self.cx.serves)(&name) => names.push(name),
                 Ok(_) => {
                     let detail = "`storage.subPaths` routes this repository to another store";
@@ -179,6 +186,7 @@ impl<'a> AdoptionPass<'a> {
         report.repositories = (!found.manifests.is_empty()).into();
         report.tags = found.tags.len() as u64;
         report.untagged_manifests = (found.manifests.len() - tagged.len()) as u64;
+        self.forget_pushed_again(&name, &found, &mut adopted).await?;
         let mut is_changed = self.update_times(&found, &mut adopted);
         let (mut wanted, mut steps) = (wanted_manifests(&found, &adopted), STEPS);
         if !wanted.is_empty() {
@@ -208,10 +216,37 @@ impl<'a> AdoptionPass<'a> {
         Ok((report, is_changed.then(|| adopted.to_note(&name, self.state.lineage))))
     }
 
-    /// Returns the time by which a later pass recognizes an unchanged link; zero if it cannot.
-    fn settled(&self, modified_unix_ms: u64) -> u64 {
-        let is_settled = modified_unix_ms.saturating_add(SETTLED_AFTER_MS) < self.begun_unix_ms;
-        if is_settled { modified_unix_ms } else { 0 }
+    /// Whether a later pass can recognize an unchanged link by this time.
+    fn is_settled(&self, modified_unix_ms: u64) -> bool {
+        modified_unix_ms > 0
+            && modified_unix_ms.saturating_add(SETTLED_AFTER_MS) < self.begun_unix_ms
+    }
+
+    /// Forgets the tags that were changed here and that Distribution got again with their adopted
+    /// image, so that the newer push wins. A copy of the tree renews the times of links too, but a
+    /// push leaves the manifest's bytes as old as they were.
+    async fn forget_pushed_again(
+        &self,
+        name: &RepositoryName,
+        found: &TreeRepository,
+        adopted: &mut AdoptedContent,
+    ) -> Result<()> {
+        let Some(engine) = self.engine else { return Ok(()) };
+        for (tag, link) in &found.tags {
+            let Some(known) = adopted.tags.get(tag).copied() else { continue };
+            if known.digest != link.target
+                || link.modified_unix_ms <= known.modified_unix_ms
+                || engine.content.tagged_digest(name, tag).await? == Some(link.target)
+            {
+                continue;
+            }
+            let data = data_path(&link.target);
+            let files = self.tree.list(data.trim_end_matches("/data"), "data").await?;
+            if files.first().is_some_and(|file| file.modified_unix_ms <= known.modified_unix_ms) {
+                adopted.tags.remove(tag);
+            }
+        }
+        Ok(())
     }
 
     /// Notes the new times of tags that have not moved. Returns whether there are any.
@@ -221,8 +256,10 @@ impl<'a> AdoptionPass<'a> {
             if let Some(known) =
                 adopted.tags.get_mut(tag).filter(|known| known.digest == link.target)
             {
-                let time = self.settled(link.modified_unix_ms);
-                is_changed |= std::mem::replace(&mut known.modified_unix_ms, time) != time;
+                let (modified_unix_ms, is_settled) =
+                    (link.modified_unix_ms, self.is_settled(link.modified_unix_ms));
+                let updated = AdoptedTag { modified_unix_ms, is_settled, ..*known };
+                is_changed |= std::mem::replace(known, updated) != updated;
             }
         }
         is_changed
@@ -267,8 +304,10 @@ impl<'a> AdoptionPass<'a> {
                 manifest.or_insert(AdoptedManifest { pass, is_incomplete }).is_incomplete =
                     is_incomplete;
                 for WantedTag { tag, modified_unix_ms, .. } in tags {
-                    let modified_unix_ms = self.settled(modified_unix_ms);
-                    adopted.tags.insert(tag, AdoptedTag { pass, digest, modified_unix_ms });
+                    let is_settled = self.is_settled(modified_unix_ms);
+                    adopted
+                        .tags
+                        .insert(tag, AdoptedTag { pass, digest, modified_unix_ms, is_settled });
                 }
             }
         }

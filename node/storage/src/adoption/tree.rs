@@ -16,7 +16,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use zot_oci::{Digest, DigestAlgorithm};
+use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
 use crate::{BlobKey, Result};
 
@@ -97,6 +97,12 @@ pub trait DistributionTree: Debug + Send + Sync {
 
     /// Replaces notes, durably.
     async fn set_notes(&self, notes: Vec<(String, Bytes)>) -> Result<()>;
+}
+
+/// Whether the image layout of a repository would be inside the tree.
+pub fn is_inside_tree(name: &RepositoryName) -> bool {
+    let rest = name.as_str().strip_prefix("docker/registry/v2");
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Returns the path of the bytes with a digest.
