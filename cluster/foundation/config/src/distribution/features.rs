@@ -137,7 +137,7 @@ fn sink(settings: &mut SettingsTranslator<'_>, endpoint: &str, references: bool)
         "format": "distribution",
         "address": settings.text(&key("url")),
         "headers": settings.take(&key("headers")).map(joined),
-        "timeout": settings.take(&key("timeout")),
+        "timeout": settings.duration(&key("timeout")),
         "ignoreActions": actions,
         "ignoreMediaTypes": media_types,
         "includeReferences": references,

@@ -26,7 +26,9 @@ pub(super) fn translate(settings: &mut SettingsTranslator<'_>) {
     settings.set("", "http.compat", json!([DOCKER_SCHEMA_2, DISTRIBUTION]));
     settings.rename("http.host", "http.externalUrl");
     settings.rename("http.headers", "http.headers");
-    settings.rename("http.draintimeout", "http.limits.drainTimeout");
+    if let Some(timeout) = settings.duration("http.draintimeout") {
+        settings.set("http.draintimeout", "http.limits.drainTimeout", timeout);
+    }
     if settings.text("http.prefix").is_some_and(|prefix| prefix != "/") {
         let message = "is not supported: the API is always at /v2/. Remove it, and let the proxy remove the prefix";
         settings.refuse("http.prefix", message);

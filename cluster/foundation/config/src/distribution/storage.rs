@@ -107,7 +107,7 @@ pub(super) fn translate(settings: &mut SettingsTranslator<'_>) -> bool {
     settings.set("", POLICIES, keep_all);
     translate_maintenance(settings);
     settings.ignore(&["storage.cache", "storage.tag", "redis"]);
-    let deletes = settings.flag("storage.delete.enabled");
+    let deletes = settings.permission("storage.delete.enabled");
     settings.set("", "http.allowDelete", deletes);
     deletes
 }

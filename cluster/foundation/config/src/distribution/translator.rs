@@ -99,6 +99,22 @@ impl<'a> SettingsTranslator<'a> {
         flag
     }
 
+    /// Takes a boolean that grants something. Distribution reads `"true"` in quotes as false.
+    pub(super) fn permission(&mut self, path: &str) -> bool {
+        if self.find(path).is_some_and(|value| *value == "true") {
+            self.take(path);
+            self.warn(path, "is off, as in Distribution, because `true` is in quotes: remove them");
+        }
+        self.flag(path)
+    }
+
+    /// Takes a duration. A number without a unit is in nanoseconds, also in a variable.
+    pub(super) fn duration(&mut self, path: &str) -> Option<Value> {
+        let value = self.take(path)?;
+        let nanoseconds = value.as_str().and_then(|text| text.parse::<i64>().ok());
+        Some(nanoseconds.map_or(value, Value::from))
+    }
+
     /// The keys of a section, which stays.
     pub(super) fn keys(&mut self, path: &str) -> Vec<String> {
         match self.find(path) {

@@ -178,13 +178,14 @@ fn place<'t>(tree: &'t mut Value, path: &[String]) -> Result<&'t mut Value, &'st
     place(next, rest)
 }
 
-/// A value is YAML. Numbers and booleans stay text, so that a password such as `007` is unchanged.
+/// A value is YAML. Numbers stay text, so that a password such as `007` is unchanged.
 fn value_of(text: &str) -> Value {
     if text.trim().is_empty() {
         return Value::Null;
     }
     match ConfigFormat::Yaml.value_of(text) {
         Some(value @ (Value::Object(_) | Value::Array(_))) => value,
+        Some(Value::Bool(on)) if text.trim() == on.to_string() => on.into(),
         Some(Value::String(unquoted)) if text.trim_start().starts_with(['"', '\'']) => {
             unquoted.into()
         }

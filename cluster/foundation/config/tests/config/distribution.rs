@@ -126,6 +126,15 @@ fn a_cache_expires_images_only_if_distribution_would_or_a_ttl_is_set() {
 }
 
 #[test]
+fn odd_values_mean_what_they_mean_in_distribution() {
+    for (value, deletes) in [("true", true), ("True", true), ("on", true), ("\"true\"", false)] {
+        let http = &file(&[&format!("STORAGE_DELETE_ENABLED={value}")])["http"];
+        assert_eq!(http["allowDelete"], deletes, "{value}");
+    }
+    assert_eq!(file(&["HTTP_DRAINTIMEOUT=60"])["http"]["limits"]["drainTimeout"], 60);
+}
+
+#[test]
 fn what_cannot_be_honoured_is_refused_by_name() {
     let tls = ["HTTP_TLS_CERTIFICATE=/c", "HTTP_TLS_KEY=/k"];
     for (variable, setting) in [
