@@ -59,9 +59,9 @@ impl ClusterPeers {
 #[async_trait::async_trait]
 impl SegmentPeers for ClusterPeers {
     async fn read(&self, source: &SegmentSource, range: ByteRange) -> Option<BlobBody> {
-        let (id, earlier) = source.nodes.split_last()?;
-        let (address, peer) = self.peer(*id)?;
-        let role = SegmentRole::Holder { sources: earlier.to_vec() };
+        let mut nodes = source.nodes.iter().enumerate().rev();
+        let (position, (address, peer)) = nodes.find_map(|(position, id)| Some((position, self.peer(*id)?)))?;
+        let role = SegmentRole::Holder { sources: source.nodes[..position].to_vec() };
         let request = BlobRequest { range: Some(range), accepts_url: false, role };
         match peer.fetch_blob(&source.cx, &source.repository, &source.digest, &request).await {
             Ok(FetchedBlob::Here(body)) => Some(body),

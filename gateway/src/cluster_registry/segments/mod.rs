@@ -22,7 +22,7 @@ use self::load::SegmentLoad;
 use super::{
     ClusterRegistry,
     failover_download::{DownloadRequest, continued},
-    members::MemberBackend,
+    members::{MemberBackend, MemberHealth},
     unavailable,
 };
 
@@ -104,7 +104,9 @@ impl SegmentedDownload {
     async fn open_at_holder(&self, range: ByteRange) -> Result<BlobStream> {
         let DownloadRequest { cx, repository, digest, .. } = &self.wanted;
         let placement = self.registry.directory.placement()?;
-        let holders = self.holders(&placement, range);
+        let ring = self.ring(&placement, range);
+        let responsive = ring.iter().filter(|(_, node)| !node.is_lost());
+        let holders: Vec<&Member> = responsive.map(|(member, _)| *member).collect();
         let ids: Vec<NodeId> = holders.iter().map(|member| member.id).collect();
         let chosen = self.registry.segments.load.choose((*digest, segment_number(range)), &ids);
         let (position, counted) = chosen.ok_or_else(|| unavailable("no storage node responds"))?;
@@ -114,11 +116,15 @@ impl SegmentedDownload {
             self.registry.candidates(&placement, order.into_iter(), CallEffect::Read)?;
         let view = placement.view().number;
         let fetch = |node: Arc<MemberBackend>, cx: CallContext| {
-            // Only a replica is filled from other nodes. One that stands in for a failed node is not.
-            let is_chosen =
-                node.address == holders[position].address && range.length() <= SEGMENT_BYTES;
-            let sources =
-                ids[..if is_chosen { position } else { 0 }].iter().map(|id| id.0).collect();
+            // An earlier node that is only slow still saves a read of the bucket.
+            let earlier = ring.iter().take_while(|(_, other)| other.address != node.address);
+            // The ring is that of one segment. For others, it could make two nodes wait for each other.
+            let is_one_segment = range == first_segment_of(range);
+            let sources = earlier
+                .filter(|_| is_one_segment)
+                .filter(|(_, other)| other.prospect(false) != MemberHealth::NoStore)
+                .map(|(member, _)| member.id.0)
+                .collect();
             let role = SegmentRole::Holder { sources };
             let request = BlobRequest { range: Some(range), accepts_url: false, role };
             let cx = cx.routed(CallRouting { view, failover: true });
@@ -136,16 +142,17 @@ impl SegmentedDownload {
             .boxed())
     }
 
-    /// Returns the responsive members that may hold the segment in which `range` begins, in order.
-    fn holders<'a>(&self, placement: &'a RepositoryPlacement, range: ByteRange) -> Vec<&'a Member> {
-        let responds = |member: &&Member| {
-            self.registry
-                .members
-                .backend(member, placement.view())
-                .is_ok_and(|node| !node.is_lost())
-        };
+    /// Returns the members that may hold the segment in which `range` begins, in order.
+    fn ring<'a>(
+        &self,
+        placement: &'a RepositoryPlacement,
+        range: ByteRange,
+    ) -> Vec<(&'a Member, Arc<MemberBackend>)> {
         let all = placement.holders_of_segment(&self.wanted.digest, segment_number(range));
-        all.into_iter().filter(responds).take(REPLICAS_MAX).collect()
+        let reachable = all.into_iter().filter_map(|member| {
+            Some((member, self.registry.members.backend(member, placement.view()).ok()?))
+        });
+        reachable.take(REPLICAS_MAX).collect()
     }
 
     /// Returns the bytes of `range`, which continue on another member if `node` fails.

@@ -2,6 +2,7 @@
 
 pub(super) mod base;
 pub(super) mod blobs;
+pub(super) mod cache_control;
 pub(super) mod catalog;
 pub(super) mod last_modified;
 pub(super) mod manifests;

@@ -1,6 +1,5 @@
 //! The parts of a response that do not depend on its resource.
 
-pub(super) mod cache_control;
 pub(super) mod configured;
 pub(super) mod cors;
 pub(super) mod exact_body;
