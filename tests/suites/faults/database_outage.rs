@@ -60,7 +60,7 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
     client.delete(&format!("/v2/app/manifests/{}", deleted.digest())).await.expect(202);
     // The node reads the manifest, so that the policy can be checked.
     client.push_image("signed", "v1", &pulled).await;
-    client.get_manifest("signed", &pulled.digest()).await.expect(403);
+    client.get_manifest("signed", &pulled.digest()).await.expect(401);
 
     server.kill();
     let replies = pull(client, "app", &pulled.digest(), &pulled).await;
@@ -76,7 +76,7 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
         reply.expect_error(503, "UNAVAILABLE");
     }
     let unsigned = client.get_manifest("signed", &pulled.digest()).await;
-    assert!([403, 503].contains(&unsigned.status.as_u16()), "{unsigned:?}");
+    assert!([401, 503].contains(&unsigned.status.as_u16()), "{unsigned:?}");
 
     server.restart().await;
     wait::until("responses are current again", async || {
