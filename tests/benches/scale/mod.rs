@@ -170,13 +170,11 @@ fn endpoints(s3: &S3, postgres: &Postgres) -> anyhow::Result<Endpoints> {
     })
 }
 
-/// Counts a request to the bucket if it reads a blob. Heartbeats and lists have no range.
+/// Counts a request to the bucket if it reads a blob, and not a heartbeat or an image layout.
 fn count_blob_read(request: &[u8]) {
-    if request.starts_with(b"GET ") {
-        let head = String::from_utf8_lossy(request).to_ascii_lowercase();
-        if head.contains("\r\nrange:") && !head.contains("/_zot/") {
-            BUCKET_READS.fetch_add(1, Ordering::Relaxed);
-        }
+    let target = request.strip_prefix(b"GET ").map(String::from_utf8_lossy);
+    if target.is_some_and(|target| target.contains("/_uploaded/")) {
+        BUCKET_READS.fetch_add(1, Ordering::Relaxed);
     }
 }
 
