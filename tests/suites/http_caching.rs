@@ -86,6 +86,16 @@ async fn through_the_cache(client: &Client, image: &Image) {
         }
     }
     client.get_blob("closed/app", &digest).await.expect(401);
+    for (range, agent) in [("bytes=0-4", "soci"), ("bytes=5-9", "ollama/0.33")] {
+        let get = client.get_blob("closed/app", &digest).basic("bob", "secret");
+        let part = get.header("range", range).header("user-agent", agent).await;
+        assert_eq!(part.expect(206).body.len(), 5);
+    }
+    let new = client.push_blob("open/app", b"for containerd").await;
+    for expected in ["MISS", "HIT"] {
+        let all = client.get_blob("open/app", &new).header("range", "bytes=0-").await.expect(206);
+        assert_eq!((all.header("x-cache"), &all.body[..]), (expected, &b"for containerd"[..]));
+    }
 
     // A tag moves at once, and a push through the cache is visible at once.
     let newer = Image::small(2);

@@ -3,7 +3,13 @@
 
 mod load;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{StreamExt as _, future::join_all};
 use parking_lot::Mutex;
@@ -11,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use zot_cluster::{Member, NodeId, RepositoryPlacement};
 use zot_contract::{
     BlobBody, BlobRequest, BlobStream, CallContext, CallEffect, CallRouting, DigestCheck,
-    DigestCheckError, FetchedBlob, OpenedSegment, RegistryError, Result, SEGMENT_BYTES,
+    DigestCheckError, FetchedBlob, OpenedSegment, OutOfReach, RegistryError, Result, SEGMENT_BYTES,
     SegmentRole, first_segment_of, read_segments, segment_number,
 };
 use zot_oci::{ByteRange, Digest, RepositoryName};
@@ -46,6 +52,8 @@ struct SegmentedDownload {
     wanted: DownloadRequest,
     size: u64,
     begun: Instant,
+    /// Whether its next call uses the rows that nodes remember, instead of the database.
+    allows_stale: AtomicBool,
 }
 
 impl SegmentedDownloads {
@@ -75,7 +83,8 @@ pub(super) async fn read(
     let range = wanted.range.or_else(|| ByteRange::full(size));
     let range = range.ok_or_else(|| RegistryError::internal("an empty blob has no segments"))?;
     let (registry, begun) = (registry.clone(), Instant::now());
-    let download = Arc::new(SegmentedDownload { registry, wanted, size, begun });
+    let allows_stale = AtomicBool::new(wanted.cx.allows_stale);
+    let download = Arc::new(SegmentedDownload { registry, wanted, size, begun, allows_stale });
     let opening = Arc::clone(&download);
     let open = move |rest| Arc::clone(&opening).open(rest);
     let stream = read_segments(range, open, RegistryError::internal).await?;
@@ -84,25 +93,50 @@ pub(super) async fn read(
     Ok(BlobBody { size, stream: if needs_check { download.checked(stream) } else { stream } })
 }
 
+fn is_database_outage(error: &RegistryError) -> bool {
+    OutOfReach::caused(error)
+        && matches!(error, RegistryError::Unavailable { what: "metadata", .. })
+}
+
 impl SegmentedDownload {
-    /// Opens the first segment of the bytes that are missing. If its holders fail, the owner sends
-    /// all of these bytes: it may have rows in memory that they cannot read, or an upstream.
+    /// Opens the first segment of the bytes that are missing. A download that has begun outlives a
+    /// database outage with the rows that nodes remember.
     async fn open(self: Arc<Self>, rest: ByteRange) -> Result<OpenedSegment<RegistryError>> {
+        let has_begun = rest.first() > self.wanted.range.map_or(0, ByteRange::first);
+        let allows_stale = self.allows_stale.load(Ordering::Relaxed);
+        match self.open_with(allows_stale, rest).await {
+            // If stale rows did not help, the database may be back.
+            Err(error) if has_begun && is_database_outage(&error) => {
+                self.allows_stale.store(!allows_stale, Ordering::Relaxed);
+                self.open_with(!allows_stale, rest).await
+            }
+            opened => opened,
+        }
+    }
+
+    /// If the holders of the segment fail, the owner sends all missing bytes: it may have rows in
+    /// memory that they cannot read, or an upstream.
+    async fn open_with(
+        &self,
+        allows_stale: bool,
+        rest: ByteRange,
+    ) -> Result<OpenedSegment<RegistryError>> {
+        let DownloadRequest { cx, repository, digest, .. } = &self.wanted;
+        let cx = &CallContext { allows_stale, ..cx.clone() };
         let range =
             if self.begun.elapsed() < SEGMENTED_FOR { first_segment_of(rest) } else { rest };
-        match self.open_at_holder(range).await {
+        match self.open_at_holder(cx, range).await {
             Ok(pieces) => return Ok(OpenedSegment { range, pieces }),
             Err(error) => {
                 tracing::debug!(error = %chain(&error), "could not read a segment: asking the owner of the repository");
             }
         }
-        let DownloadRequest { cx, repository, digest, .. } = &self.wanted;
         let (body, node) = self.registry.read_of(cx, repository, digest, Some(rest)).await?;
-        Ok(OpenedSegment { range: rest, pieces: self.with_failover(rest, body, node)? })
+        Ok(OpenedSegment { range: rest, pieces: self.with_failover(cx, rest, body, node)? })
     }
 
-    async fn open_at_holder(&self, range: ByteRange) -> Result<BlobStream> {
-        let DownloadRequest { cx, repository, digest, .. } = &self.wanted;
+    async fn open_at_holder(&self, cx: &CallContext, range: ByteRange) -> Result<BlobStream> {
+        let DownloadRequest { repository, digest, .. } = &self.wanted;
         let placement = self.registry.directory.placement()?;
         let ring = self.ring(&placement, range);
         let responsive = ring.iter().filter(|(_, node)| !node.is_lost());
@@ -134,7 +168,7 @@ impl SegmentedDownload {
         let (FetchedBlob::Here(body), node) = fetched.await? else {
             return Err(RegistryError::internal("a node did not send the bytes of a segment"));
         };
-        let pieces = self.with_failover(range, body, node)?;
+        let pieces = self.with_failover(cx, range, body, node)?;
         Ok(pieces
             .inspect(move |_| {
                 let _until_the_end = &counted;
@@ -158,6 +192,7 @@ impl SegmentedDownload {
     /// Returns the bytes of `range`, which continue on another member if `node` fails.
     fn with_failover(
         &self,
+        cx: &CallContext,
         range: ByteRange,
         body: BlobBody,
         node: Arc<MemberBackend>,
@@ -168,7 +203,7 @@ impl SegmentedDownload {
                 self.size, body.size
             )));
         }
-        let wanted = DownloadRequest { range: Some(range), ..self.wanted.clone() };
+        let wanted = DownloadRequest { cx: cx.clone(), range: Some(range), ..self.wanted.clone() };
         Ok(continued(self.registry.clone(), wanted, body, node).stream)
     }
 

@@ -154,9 +154,11 @@ impl SegmentFetch {
         if !is_wanted {
             return blocking(move || remove(&path)).await.map(drop);
         }
-        blocking(move || {
+        let modified = blocking(move || {
             file.write_all_at(checksum.as_bytes(), end).map_err(Error::file("write", &path))?;
-            cache.directory.publish(&file, &path, &key)
+            let modified = file.metadata().and_then(|file| file.modified());
+            cache.directory.publish(&file, &path, &key)?;
+            modified.map_err(Error::file("stat", path))
         })
         .await?;
         self.kept = {
@@ -164,7 +166,7 @@ impl SegmentFetch {
             let keep = state.flights.land(&key, self.number);
             if keep {
                 state.shelf.keep(key, self.segment.file_bytes());
-                state.verified.insert(key, (), VERIFIED_FOR);
+                state.verified.insert(key, modified, VERIFIED_FOR);
             }
             keep
         };

@@ -24,7 +24,7 @@ mod tests;
 use std::{
     path::PathBuf,
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use parking_lot::Mutex;
@@ -39,7 +39,7 @@ use zot_timing::ExpiringCache;
 
 use super::{Opened, filesystem::read};
 use crate::{
-    Result,
+    Error, Result,
     error::{blocking, chain},
 };
 pub use cached_blobs::CachedBlobs;
@@ -85,8 +85,9 @@ struct CacheState {
     shelf: EvictionPolicy,
     flights: SharedFetches,
     rest: BlobCachePause,
-    /// The files that were written or compared with their checksum recently.
-    verified: ExpiringCache<SegmentKey, ()>,
+    /// The files that were written or compared with their checksum recently, with the time of their
+    /// last change.
+    verified: ExpiringCache<SegmentKey, SystemTime>,
 }
 
 /// How to read a segment.
@@ -260,12 +261,15 @@ impl BlobCache {
 
     async fn open_verified(&self, segment: &BlobSegment, range: ByteRange) -> Result<Opened> {
         let path = self.directory.path(&segment.key);
-        let is_verified = self.state.lock().verified.get(&segment.key).is_some();
+        // This rarely waits: the kernel has the inodes of hot files in memory.
+        let modified = path.metadata().and_then(|file| file.modified());
+        let modified = modified.map_err(Error::file("stat", &path))?;
+        let is_verified = self.state.lock().verified.get(&segment.key) == Some(&modified);
         // The whole blobs of older releases are too large to be hashed before the first byte.
         if !is_verified && segment.span.length() <= SEGMENT_BYTES {
             let (verified, file) = (segment.clone(), path.clone());
             blocking(move || verified.verify(&file)).await?;
-            self.state.lock().verified.insert(segment.key, (), VERIFIED_FOR);
+            self.state.lock().verified.insert(segment.key, modified, VERIFIED_FOR);
         }
         read::read(path, segment.file_bytes(), segment.in_file(range)).await
     }
