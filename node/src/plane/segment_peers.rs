@@ -60,7 +60,8 @@ impl ClusterPeers {
 impl SegmentPeers for ClusterPeers {
     async fn read(&self, source: &SegmentSource, range: ByteRange) -> Option<BlobBody> {
         let mut nodes = source.nodes.iter().enumerate().rev();
-        let (position, (address, peer)) = nodes.find_map(|(position, id)| Some((position, self.peer(*id)?)))?;
+        let (position, (address, peer)) =
+            nodes.find_map(|(position, id)| Some((position, self.peer(*id)?)))?;
         let role = SegmentRole::Holder { sources: source.nodes[..position].to_vec() };
         let request = BlobRequest { range: Some(range), accepts_url: false, role };
         match peer.fetch_blob(&source.cx, &source.repository, &source.digest, &request).await {
