@@ -1,10 +1,7 @@
 //! `verify`: checks a configuration, and the files and services that it names, without changing
 //! anything.
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use zot_config::{Config, ConfigError, ConfigProblem, ConfigWarning, KeyPath, ServerProgram};

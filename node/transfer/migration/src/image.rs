@@ -106,7 +106,7 @@ impl GraphSource for ImageTransfer<'_> {
         let manifest = match self.ends.destination.manifest(self.name, listed.digest).await? {
             Some(here) => here,
             None => match self.ends.source.manifest(self.name, &listed.digest.into()).await? {
-                SourceManifest::Found(found) => GraphManifest::try_from(found)?,
+                SourceManifest::Found(found) => GraphManifest::try_from(*found)?,
                 SourceManifest::Schema1 | SourceManifest::Absent => return Ok(None),
             },
         };

@@ -213,7 +213,7 @@ impl<'a> RepositoryMigration<'a> {
         report: &mut MigrationReport,
     ) -> Result<Option<Finding>, PeerError> {
         let mut root = match self.ends.source.manifest(self.name, reference).await? {
-            SourceManifest::Found(found) => GraphManifest::try_from(found)?,
+            SourceManifest::Found(found) => GraphManifest::try_from(*found)?,
             SourceManifest::Absent => return Ok(Some((FindingKind::Failed, ABSENT.to_owned()))),
             SourceManifest::Schema1 => {
                 let advice = "convert it with `skopeo copy --format v2s2`";

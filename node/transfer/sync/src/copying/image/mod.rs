@@ -83,7 +83,7 @@ enum TagComparison {
     /// The image is here, with these manifests. Its own is the last.
     Here(Vec<GraphManifest>),
     ListsReferrers,
-    New(StoredManifest),
+    New(Box<StoredManifest>),
     /// The image waits. The one that is here has these manifests.
     Waiting(Vec<GraphManifest>),
 }
@@ -123,7 +123,7 @@ impl ImageCopies<'_> {
             TagComparison::New(manifest) => {
                 // It has no referrers here yet.
                 self.unfinished.begin(self.repository, tag, UNIX_EPOCH);
-                let root = GraphManifest::try_from(manifest)?.tagged(tag.clone());
+                let root = GraphManifest::try_from(*manifest)?.tagged(tag.clone());
                 self.copy_image(&root, RootWrite::AfterAttachments).await?;
                 Ok(TagCopyOutcome::Copied)
             }
@@ -249,7 +249,7 @@ impl ImageCopies<'_> {
             Ok(None) => {}
             // `cooldownServeReplaced` has found an image that is old enough.
             Ok(Some(aged)) if kept != Some(aged.info.digest) => {
-                return Ok(TagComparison::New(aged));
+                return Ok(TagComparison::New(Box::new(aged)));
             }
             Ok(Some(former)) => {
                 let manifests = self.complete_manifests(former).await?;
@@ -268,7 +268,7 @@ impl ImageCopies<'_> {
             self.unfinished.note_list_of_referrers(digest);
             return Ok(TagComparison::ListsReferrers);
         }
-        Ok(TagComparison::New(manifest))
+        Ok(TagComparison::New(Box::new(manifest)))
     }
 
     /// Fetches a manifest.

@@ -25,7 +25,7 @@ use crate::{
 #[derive(Debug)]
 pub enum SourceManifest {
     /// The manifest.
-    Found(StoredManifest),
+    Found(Box<StoredManifest>),
     /// It has Docker's schema 1.
     Schema1,
     /// The registry does not have it, or does not let this account have it.
@@ -125,7 +125,7 @@ impl SourceClient {
         }
         let read =
             timeout_at(UpstreamDeadlines::scheduled().until, read_manifest(answer, reference));
-        Ok(SourceManifest::Found(read.await.map_err(PeerError::failed)??))
+        Ok(SourceManifest::Found(Box::new(read.await.map_err(PeerError::failed)??)))
     }
 
     /// Returns the referrers of a manifest.
