@@ -212,7 +212,11 @@ impl ClusterRegistry {
         match about {
             // These have served the repository, whether or not they reach the database now.
             OwnerKey::Repository(repository) if cx.allows_stale => {
-                self.candidates(placement, placement.candidates(repository).take(TRIED_MAX), act)
+                let members = placement.candidates(repository).take(TRIED_MAX);
+                let mut candidates = self.candidates(placement, members, act)?;
+                // The owner comes first if it responds, because it knows what was deleted.
+                candidates.sort_by_key(|it| (it.prospect == MemberHealth::Silence, it.failover));
+                Ok(candidates)
             }
             OwnerKey::Repository(repository) => {
                 self.candidates(placement, placement.candidates(repository), act)

@@ -50,14 +50,19 @@ fn with_policy() -> [(&'static str, Value); 2] {
 }
 
 async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_stale_tags: bool) {
-    let [pulled, unpulled, deleted] =
-        [1, 2, 3].map(|seed| Image::with_layers(seed, vec![bytes(seed, 100_000)]));
+    let [pulled, unpulled] =
+        [1, 2].map(|seed| Image::with_layers(seed, vec![bytes(seed, 100_000)]));
+    // Other nodes than the owner serve its segments, and keep its link in memory.
+    let large = bytes(3, 13 << 20);
+    let large_digest = digest_of(&large);
+    let deleted = Image::with_layers(3, vec![large]);
     for (tag, image) in [("pulled", &pulled), ("unpulled", &unpulled), ("deleted", &deleted)] {
         client.patient().push_image("app", tag, image).await;
     }
     assert!(!pull(client, "app", "pulled", &pulled).await.iter().any(is_stale));
     pull(client, "app", "deleted", &deleted).await;
     client.delete(&format!("/v2/app/manifests/{}", deleted.digest())).await.expect(202);
+    client.delete(&format!("/v2/app/blobs/{large_digest}")).await.expect(202);
     // The node reads the manifest, so that the policy can be checked.
     client.push_image("signed", "v1", &pulled).await;
     client.get_manifest("signed", &pulled.digest()).await.expect(401);
@@ -75,6 +80,7 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
     for reply in join_all(refusals).await {
         reply.expect_error(503, "UNAVAILABLE");
     }
+    client.get_blob("app", &large_digest).await.expect_error(503, "UNAVAILABLE");
     let unsigned = client.get_manifest("signed", &pulled.digest()).await;
     assert!([401, 503].contains(&unsigned.status.as_u16()), "{unsigned:?}");
 
@@ -92,7 +98,12 @@ async fn a_cluster_serves_recent_content_by_digest() {
     let Some((mut server, endpoints)) = database(test).await else { return };
     let builder = Cluster::builder().sized(1, 3).shared(&endpoints);
     let builder = with_policy().into_iter().fold(builder, |all, (key, value)| all.set(key, value));
-    let cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).start().await;
+    let mut cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).prepare();
+    for number in 0..3 {
+        let node = cluster.node(number);
+        node.set("/storage/blobCache", json!({"directory": node.directory().join("cache")}));
+    }
+    cluster.start().await;
     cluster.all_nodes_up().await;
     recent_content_is_served(&cluster.gateways()[0].client(), &mut server, false).await;
 }

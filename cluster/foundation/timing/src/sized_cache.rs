@@ -44,7 +44,7 @@ impl<K: Hash + Eq, V> SizedCache<K, V> {
     }
 
     /// Removes the value under a key.
-    pub fn remove(&mut self, key: &K) {
+    fn remove(&mut self, key: &K) {
         if let Some((_, bytes)) = self.values.pop(key) {
             self.bytes -= bytes;
         }

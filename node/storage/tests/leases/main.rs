@@ -267,7 +267,8 @@ async fn only_recent_content_that_was_not_deleted_outlives_the_database() {
     };
     assert!(!is_served(&holder, &cx(), &new).await);
     assert!(is_served(&holder, &stale, &new).await);
-    assert!(!is_served(&holder, &stale, &old).await);
+    let deleted = holder.engine.get_manifest(&stale, &app(), &old).await.unwrap_err();
+    assert!(!OutOfReach::caused(&deleted), "the gateway must not ask other nodes");
     assert!(!is_served(&holder, &stale, &latest()).await);
     assert!(is_served(&with_tags, &stale, &latest()).await);
     sleep(STALE_FOR).await;

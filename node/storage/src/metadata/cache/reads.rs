@@ -24,6 +24,9 @@ const REACHED_WITHIN: Duration = Duration::from_millis(250);
 /// When a client should try again for content that is not in memory.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
+const NOT_IN_MEMORY: &str =
+    "the database is unreachable, and this content is not served from memory";
+
 /// A store of rows whose `get` serves the rows of a repository from a cache.
 #[derive(Debug)]
 pub(crate) struct CachedReads {
@@ -66,8 +69,12 @@ impl CachedReads {
             return Err(unreachable_database());
         }
         let cached = (self.repository.clone(), key.clone());
-        let stale = self.cache.state.lock().stale(&cached, options.stale_for);
-        stale.map(Some).ok_or_else(unreachable_database)
+        let mut state = self.cache.state.lock();
+        if state.has_tombstone(&cached) {
+            // After `out_of_reach` the gateway would ask other nodes, which may have the old row.
+            return Err(Error::unavailable("metadata", RETRY_AFTER, NOT_IN_MEMORY));
+        }
+        state.stale(&cached, options.stale_for).map(Some).ok_or_else(unreachable_database)
     }
 
     fn skips_database(&self) -> bool {
@@ -76,8 +83,7 @@ impl CachedReads {
 }
 
 fn unreachable_database() -> Error {
-    let reason = "the database is unreachable, and this content is not served from memory";
-    Error::out_of_reach("metadata", RETRY_AFTER, reason)
+    Error::out_of_reach("metadata", RETRY_AFTER, NOT_IN_MEMORY)
 }
 
 #[async_trait::async_trait]

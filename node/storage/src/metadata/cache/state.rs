@@ -48,7 +48,8 @@ pub(super) struct MetadataCacheState {
 
 #[derive(Debug)]
 struct CachedRow {
-    row: Row,
+    /// Absent in a tombstone: the row has changed or is gone, but other nodes may still have it.
+    row: Option<Row>,
     /// The lease under which the read began.
     token: Option<u64>,
     read: Instant,
@@ -166,7 +167,8 @@ impl MetadataCacheState {
         // A lease that has expired may still be renewed. That proves the rows in between too.
         let token = lease.filter(|lease| lease.renewed.is_some()).map(|lease| lease.token);
         let mut miss = CacheMiss { token, forgettings: self.forgettings, acquires: None };
-        let Some(cached) = self.rows.get_mut(key) else { return Err(miss) };
+        let known = self.rows.get_mut(key).filter(|cached| cached.row.is_some());
+        let Some(cached) = known else { return Err(miss) };
         let is_valid = lease.is_some_and(|lease| lease.remaining(losses).is_some());
         let is_current = is_valid && cached.token == token && now - cached.read < ROW_AGE_MAX;
         let found = is_current.then(|| {
@@ -176,7 +178,7 @@ impl MetadataCacheState {
         if self.count_read(name, now) {
             miss.acquires = self.begin_lease(name, losses, now);
         }
-        found.ok_or(miss)
+        found.flatten().ok_or(miss)
     }
 
     fn count_read(&mut self, name: &RepositoryName, now: Instant) -> bool {
@@ -205,30 +207,43 @@ impl MetadataCacheState {
     /// Stores the result of a read that began after `miss`.
     pub(super) fn store(&mut self, key: CachedRowKey, miss: CacheMiss, found: Option<&Row>) {
         let Some(row) = found.filter(|row| is_cached(&key.1, &row.value)) else {
-            return self.rows.remove(&key);
+            if self.rows.get_mut(&key).is_some() {
+                self.insert(key, None, None);
+            }
+            return;
         };
         let lease = self.repositories.get(&key.0).and_then(|repository| repository.lease);
         let is_leased = lease.is_some_and(|lease| Some(lease.token) == miss.token);
         if is_leased || miss.forgettings == self.forgettings {
             // The value may be a part of a much larger response.
             let row = Row { value: Bytes::copy_from_slice(&row.value), version: row.version };
-            let bytes = row.value.len() + key.0.as_str().len() + key.1.encode().len();
-            let (read, confirmed) = (Instant::now(), LeaseStopwatch::start());
-            self.rows.insert(key, CachedRow { row, token: miss.token, read, confirmed }, bytes);
+            self.insert(key, Some(row), miss.token);
         }
+    }
+
+    fn insert(&mut self, key: CachedRowKey, row: Option<Row>, token: Option<u64>) {
+        let value_bytes = row.as_ref().map_or(0, |row| row.value.len());
+        let bytes = value_bytes + key.0.as_str().len() + key.1.encode().len();
+        let (read, confirmed) = (Instant::now(), LeaseStopwatch::start());
+        self.rows.insert(key, CachedRow { row, token, read, confirmed }, bytes);
     }
 
     /// Returns a row that was current less than `age_max` ago.
     pub(super) fn stale(&mut self, key: &CachedRowKey, age_max: Duration) -> Option<Row> {
         let cached = self.rows.get_mut(key)?;
-        (cached.confirmed.elapsed() < age_max).then(|| cached.row.clone())
+        cached.row.clone().filter(|_| cached.confirmed.elapsed() < age_max)
     }
 
-    /// Removes a row that is no longer true.
+    /// Returns whether the last that this process saw of a row is that it changed or is gone.
+    pub(super) fn has_tombstone(&mut self, key: &CachedRowKey) -> bool {
+        self.rows.get_mut(key).is_some_and(|cached| cached.row.is_none())
+    }
+
+    /// Replaces a row that is no longer true with a tombstone.
     pub(super) fn forget(&mut self, key: &RowKey) {
         if let Some(name) = repository_of(key) {
             self.forgettings += 1;
-            self.rows.remove(&(name.clone(), key.clone()));
+            self.insert((name.clone(), key.clone()), None, None);
         }
     }
 
