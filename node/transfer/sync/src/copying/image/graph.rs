@@ -88,7 +88,7 @@ impl GraphSource for UpstreamGraph<'_> {
             match copies.find(tag).await {
                 // An ordinary image is no signature, whatever its tag.
                 Ok(TagComparison::New(found)) if copies.may_be_attached(&found, tag).await? => {
-                    changed.push(GraphManifest::try_from(found)?.tagged(tag.clone()));
+                    changed.push(GraphManifest::try_from(*found)?.tagged(tag.clone()));
                 }
                 Ok(_) | Err(RegistryError::ManifestUnknown { .. }) => {}
                 Err(error) => return Err(error),
