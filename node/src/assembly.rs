@@ -35,6 +35,7 @@ use crate::{
     events::{self, EventReceiver},
     guarded_registry::GuardedRegistry,
     jobs,
+    private_copies::PrivateCopies,
     reserved_names::ReservedNames,
     retention::ForecastCache,
     routed_registry::{RoutedRegistry, route_of},
@@ -58,6 +59,8 @@ pub struct StorageNode {
     routes: BTreeMap<String, usize>,
     /// The upstreams. There may be none, until the configuration changes.
     pull_through: Arc<PullThrough>,
+    /// Marks the repositories of private upstreams.
+    private_copies: Arc<PrivateCopies>,
     /// The replication with other sites and targets, if that is configured.
     replicator: Option<Arc<Replicator>>,
     /// The sinks of events.
@@ -129,6 +132,12 @@ impl StorageNode {
         routed.warn_of_hidden(config).await;
         let registry: Arc<dyn Registry> =
             if has_routes { Arc::clone(&routed) as _ } else { Arc::new(registry) };
+        let private_copies = PrivateCopies::around(registry, Arc::clone(&routed), config)?;
+        if user == StoreUser::Server {
+            let guarded = private_copies.expect_guarded().await;
+            guarded.map_err(|error| OpenStoreError::new("extensions.sync", error))?;
+        }
+        let registry: Arc<dyn Registry> = Arc::clone(&private_copies) as _;
         // Outside, so that fetched content is stored like a push, in the store that its
         // repository belongs to.
         let pull_through = Arc::new(upstreams::open(registry, Arc::clone(&routed), config, tasks)?);
@@ -152,6 +161,7 @@ impl StorageNode {
             stores,
             routes: numbers,
             pull_through,
+            private_copies,
             replicator,
             receivers: Mutex::new(receivers),
             ownership,
@@ -214,6 +224,11 @@ impl StorageNode {
     /// The upstreams, with the copies of their repositories.
     pub(crate) fn pull_through(&self) -> &PullThrough {
         &self.pull_through
+    }
+
+    /// Marks the repositories of private upstreams.
+    pub(crate) fn private_copies(&self) -> &PrivateCopies {
+        &self.private_copies
     }
 
     /// The replication with other sites and targets, if that is configured.

@@ -19,6 +19,7 @@ mod open_store_error;
 mod owned_registry;
 mod plane;
 mod plane_revoker;
+mod private_copies;
 mod program;
 mod quotas;
 mod rebuild;

@@ -134,6 +134,7 @@ impl ReloadedPart {
     ) -> Result<(), BoxError> {
         match self {
             Self::Upstreams => {
+                node.private_copies().configure(config)?;
                 upstreams::configure(node.pull_through(), config, tasks)?;
                 let is_on = config.extensions.sync.as_ref().is_some_and(|sync| sync.enable);
                 node.stores().iter().for_each(|store| store.collector.remember_deletions(is_on));

@@ -177,6 +177,55 @@ impl Registry {
         }
     }
 
+    /// Kills all its processes, changes settings, starts them again and waits until they are ready.
+    pub async fn restart(&mut self, changes: &[(&str, Value)]) {
+        self.kill_and_set(changes);
+        match &mut self.holder {
+            Holder::AllInOne(sandbox) => sandbox.restart().await,
+            Holder::Own(cluster) => {
+                cluster.start().await;
+                cluster.all_nodes_up().await;
+            }
+            Holder::Standing(_) => unreachable!("other tests use this cluster too"),
+        }
+    }
+
+    /// Kills all its processes, changes settings, and expects that a process with storage refuses to
+    /// start. Accepts logged errors that contain `reason`.
+    pub async fn expect_refused_restart(&mut self, changes: &[(&str, Value)], reason: &str) {
+        self.kill_and_set(changes);
+        match &mut self.holder {
+            Holder::AllInOne(sandbox) => {
+                sandbox.tolerate_errors(reason);
+                sandbox.spawn();
+                assert!(sandbox.ready_or_ended().await.is_some_and(|status| !status.success()));
+            }
+            Holder::Own(cluster) => {
+                cluster.tolerate_errors(reason);
+                let count = cluster.nodes().len();
+                (0..count).for_each(|number| cluster.node(number).spawn());
+                let has_ended = async || (0..count).any(|number| cluster.node(number).has_ended());
+                wait::until("a node ends", has_ended).await;
+                cluster.kill9();
+            }
+            Holder::Standing(_) => unreachable!("other tests use this cluster too"),
+        }
+    }
+
+    fn kill_and_set(&mut self, changes: &[(&str, Value)]) {
+        match &mut self.holder {
+            Holder::AllInOne(sandbox) => {
+                sandbox.kill9();
+                changes.iter().for_each(|(path, value)| sandbox.set(path, value.clone()));
+            }
+            Holder::Own(cluster) => {
+                cluster.kill9();
+                changes.iter().for_each(|(path, value)| cluster.set(path, value.clone()));
+            }
+            Holder::Standing(_) => unreachable!("other tests use this cluster too"),
+        }
+    }
+
     /// Runs a command of `zot` with the configuration file of one of its processes and these
     /// arguments, and waits for its end.
     pub fn run(&self, subcommand: &str, arguments: &[&str]) -> Output {

@@ -7,24 +7,26 @@ use zot_services::{
     Ldap,
     ldap::{PEOPLE, SERVICE, SERVICE_PASSWORD},
 };
-use zot_tests::{Image, PASSWORDS, Sandbox, skip::skip};
+use zot_tests::{
+    Image, PASSWORDS, Sandbox, in_each_shape,
+    shapes::{Settings, Shape},
+    skip::skip,
+};
 
 const DOCKER: &str = "docker/28.2.2 go/go1.24";
 
-#[tokio::test]
-async fn docker_gets_what_anonymous_clients_get_and_nothing_else() {
+async fn treats_docker_as_anonymous(shape: Shape) {
     let push = json!(["read", "create"]);
     let rules = json!({"metrics": {"users": ["alice"]}, "repositories": {
         "open": {"anonymousPolicy": push, "defaultPolicy": push},
         "**": {"defaultPolicy": push},
     }});
-    let registry = Sandbox::builder()
+    let settings = Settings::default()
         .set("/http/externalUrl", "http://registry.test")
         .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "failDelay": 1}))
         .set("/http/accessControl", rules)
-        .set("/extensions/metrics", json!({"enable": true}))
-        .start()
-        .await;
+        .set("/extensions/metrics", json!({"enable": true}));
+    let registry = shape.start(settings).await;
     let client = registry.client();
     client.push_image("open", "v1", &Image::small(1)).await;
     let get = |path: &str, password: &str| {
@@ -51,9 +53,17 @@ async fn docker_gets_what_anonymous_clients_get_and_nothing_else() {
     for refusal in refusals.into_iter().chain([other_client]) {
         refusal.expect(401);
     }
-    let metrics = get("/metrics", "secret").await.expect(200).text();
-    assert!(metrics.contains("zot_http_foreign_logins_total 2"), "{metrics}");
+    let mut counted = 0;
+    for gateway in registry.gateways() {
+        let metrics = gateway.get("/metrics").basic("alice", "secret").await.expect(200).text();
+        let count =
+            metrics.lines().find_map(|it| it.strip_prefix("zot_http_foreign_logins_total "));
+        counted += count.map_or(0, |count| count.parse::<u32>().unwrap());
+    }
+    assert_eq!(counted, 2);
 }
+
+in_each_shape!(docker_gets_what_anonymous_clients_get_and_nothing_else, treats_docker_as_anonymous);
 
 #[tokio::test]
 async fn a_docker_hub_token_never_reaches_the_directory() {

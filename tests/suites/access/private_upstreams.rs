@@ -107,6 +107,41 @@ async fn guards_everything(shape: Shape) {
 
 in_each_shape!(the_upstream_decides_about_every_way_to_a_cached_image, guards_everything);
 
+async fn refuses_to_expose(shape: Shape) {
+    const SYNC: &str = "/extensions/sync";
+    let image = Image::small(1);
+    let upstream = upstream(&image).await;
+    let (private, none) = (sync(&upstream, "1h"), json!({"enable": false}));
+    let mut moved = private.clone();
+    moved["registries"][0]["content"][0]["destination"] = "/moved".into();
+    let mut cache = shape.start(Settings::default().set(SYNC, private.clone())).await;
+    cache.client().get_manifest("team/app", "v1").basic("alice", "secret").await.expect(200);
+    wait::until("the image is stored", async || cache.logs().contains("from an upstream")).await;
+
+    let reason = "cached private images would become readable";
+    cache.expect_refused_restart(&[(SYNC, moved)], reason).await;
+    assert!(cache.logs().contains(reason) && cache.logs().contains("`team/app` from 127.0.0.1"));
+    cache.restart(&[(SYNC, private.clone())]).await;
+    let manifest = format!("/v2/team/app/manifests/{}", image.digest());
+    cache.client().get(&manifest).await.expect(401);
+    cache.client().delete(&manifest).await.expect(202);
+    // The layers are still there.
+    cache.expect_refused_restart(&[(SYNC, none.clone())], reason).await;
+    cache.restart(&[(SYNC, private)]).await;
+    for blob in image.blobs() {
+        cache.client().delete(&format!("/v2/team/app/blobs/{}", digest_of(blob))).await.expect(202);
+    }
+
+    cache.restart(&[(SYNC, none)]).await;
+    cache.client().get(&manifest).await.expect(404);
+    cache.client().get_blob("team/app", &digest_of(&image.layers[0])).await.expect(404);
+    cache.client().push_image("team/app", "own", &Image::small(2)).await;
+    cache.restart(&[]).await;
+    cache.client().get_manifest("team/app", "own").await.expect(200);
+}
+
+in_each_shape!(an_entry_can_be_removed_only_after_its_cached_images, refuses_to_expose);
+
 #[tokio::test]
 async fn a_permission_is_cached_and_local_passwords_stay_here() {
     let image = Image::small(1);

@@ -5,19 +5,21 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
-use zot_tests::{Image, PASSWORDS, Sandbox, digest_of};
+use zot_tests::{
+    Image, PASSWORDS, digest_of, in_each_shape,
+    shapes::{Settings, Shape},
+    wait,
+};
 
 const URL: &str = "https://registry.test";
 
-#[tokio::test]
-async fn a_download_signature_is_for_one_blob_and_ends_with_its_key() {
+async fn signs_downloads(shape: Shape) {
     let rules = json!({"repositories": {"**": {"anonymousPolicy": ["create"], "defaultPolicy": ["read", "delete"]}}});
-    let mut registry = Sandbox::builder()
+    let settings = Settings::default()
         .set("/http/externalUrl", URL)
         .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "apikey": true}))
-        .set("/http/accessControl", rules)
-        .start()
-        .await;
+        .set("/http/accessControl", rules);
+    let mut registry = shape.start(settings).await;
     let (client, model) = (registry.client(), Image::small(1));
     client.push_image("ml/a", "v1", &model).await;
     client.push_image("ml/b", "v1", &model).await;
@@ -47,7 +49,7 @@ async fn a_download_signature_is_for_one_blob_and_ends_with_its_key() {
     let url = found.header("location").to_owned();
     let signature = url.split_once("?signature=").unwrap().1;
 
-    registry.restart().await;
+    registry.restart(&[]).await;
     let client = registry.client();
     assert_eq!(
         client.get(&url).header("range", "bytes=0-9").await.expect(206).body,
@@ -65,9 +67,13 @@ async fn a_download_signature_is_for_one_blob_and_ends_with_its_key() {
     client.get_manifest("ml/a", "v1").header("authorization", as_token.as_str()).await.expect(401);
     let revoke = format!("/zot/auth/apikey?id={}", key["uuid"].as_str().unwrap());
     client.delete(&revoke).basic("alice", "secret").await.expect(200);
-    client.get(&url).await.expect(401);
+    for gateway in registry.gateways() {
+        wait::until("the key is revoked", async || gateway.get(&url).await.status == 401).await;
+    }
     let again = json!({"publicKey": format!("ssh-ed25519 {public}")}).to_string();
     client.post("/zot/auth/apikey").basic("alice", "secret").body(again).await.expect(201);
     client.get(&url).await.expect(401);
-    assert!(!registry.logs().text().contains(signature));
+    assert!(!registry.logs().contains(signature));
 }
+
+in_each_shape!(a_download_signature_is_for_one_blob_and_ends_with_its_key, signs_downloads);

@@ -7,6 +7,7 @@
 //! | `untagged.rs` | the manifests that no tag points to |
 //! | `untagged_copies.rs` | how long cached images stay without a tag |
 //! | `deletions.rs` | what clients deleted, after its rows are gone |
+//! | `private_copies.rs` | which repositories have content from a private upstream |
 //! | `image_layouts.rs` | the image layouts that show the same content to other tools |
 //! | `places.rs`, `names.rs` | what keeps pushes and removals of the same bytes apart |
 
@@ -18,6 +19,7 @@ mod links;
 mod manifests;
 mod names;
 mod places;
+mod private_copies;
 mod probe;
 mod references;
 mod untagged;

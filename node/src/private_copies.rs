@@ -1,0 +1,109 @@
+//! Keeps the cached images of upstreams with `clientCredentials` private across restarts: marks
+//! their repositories in the store, and refuses a configuration that would expose them.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use zot_config::{Config, extensions::PrivateUpstreams};
+use zot_contract::{
+    BoxError, CallContext, Registry, RegistryCall, RegistryError, RegistryGate, RegistryMethod,
+    Work,
+};
+
+use crate::{OpenStoreError, routed_registry::RoutedRegistry};
+
+/// The most repositories that a refusal names.
+const NAMED_MAX: usize = 20;
+
+/// A registry that marks a repository of a private upstream before it stores content there.
+#[derive(Debug)]
+pub(crate) struct PrivateCopies {
+    registry: Arc<dyn Registry>,
+    stores: Arc<RoutedRegistry>,
+    upstreams: Mutex<PrivateUpstreams>,
+}
+
+impl PrivateCopies {
+    /// Wraps `registry`, which serves the `stores`.
+    pub(crate) fn around(
+        registry: Arc<dyn Registry>,
+        stores: Arc<RoutedRegistry>,
+        config: &Config,
+    ) -> Result<Arc<Self>, OpenStoreError> {
+        let copies = Self { registry, stores, upstreams: Mutex::default() };
+        copies.configure(config)?;
+        Ok(Arc::new(copies))
+    }
+
+    /// Adds the private upstreams of a configuration. Earlier ones stay, as they do in gateways.
+    pub(crate) fn configure(&self, config: &Config) -> Result<(), OpenStoreError> {
+        let Some(sync) = &config.extensions.sync else { return Ok(()) };
+        let mut next = PrivateUpstreams::new(sync)
+            .map_err(|error| OpenStoreError::new("extensions.sync", error))?;
+        let mut upstreams = self.upstreams.lock();
+        next.keep(&upstreams);
+        *upstreams = next;
+        Ok(())
+    }
+
+    /// Fails if a marked repository has content, and its upstream no longer guards it. Removes the
+    /// marks of such repositories that are empty.
+    pub(crate) async fn expect_guarded(&self) -> Result<(), BoxError> {
+        let upstreams = self.upstreams.lock().clone();
+        let contents: Vec<_> = self.stores.stores().map(|store| store.content.clone()).collect();
+        let mut exposed = Vec::new();
+        for content in contents {
+            for (name, host) in content.private_repositories().await? {
+                let is_guarded = upstreams.of(name.as_str()).is_some_and(|it| it.namespace == host);
+                if !is_guarded && !content.unmark_private_if_empty(&name).await? {
+                    exposed.push(format!("`{name}` from {host}"));
+                }
+            }
+        }
+        if exposed.is_empty() {
+            return Ok(());
+        }
+        // Routes may share a store.
+        exposed.sort();
+        exposed.dedup();
+        let count = exposed.len();
+        exposed.truncate(NAMED_MAX);
+        let message = format!(
+            "cached private images would become readable without the upstream's permission, because \
+             no `clientCredentials` entry for their upstream covers their repositories ({count} in \
+             all): {}. Restore the entry. Before you remove it again, delete the images, and wait \
+             until garbage collection has removed their blobs",
+            exposed.join(", ")
+        );
+        Err(message.into())
+    }
+}
+
+impl RegistryGate for PrivateCopies {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry, RegistryError> {
+        Ok(&*self.registry)
+    }
+
+    fn accompany<'w, T: Send + 'w>(
+        &self,
+        _: &CallContext,
+        call: RegistryCall<'_>,
+        work: Work<'w, T>,
+    ) -> Work<'w, T> {
+        let adds_content = matches!(
+            call.method,
+            RegistryMethod::AcceptImage
+                | RegistryMethod::FinishUpload
+                | RegistryMethod::MountBlob
+                | RegistryMethod::PutManifest
+        );
+        let Some(name) = call.scope.repository().filter(|_| adds_content) else { return work };
+        let host = self.upstreams.lock().of(name.as_str()).map(|it| it.namespace.clone());
+        let Some(host) = host else { return work };
+        let (content, name) = (self.stores.store(name).content.clone(), name.clone());
+        Box::pin(async move {
+            content.mark_private(&name, &host).await.map_err(RegistryError::from)?;
+            work.await
+        })
+    }
+}
