@@ -15,14 +15,16 @@ pub(super) struct RolloutResult {
     pub(super) busiest: f64,
     pub(super) bucket_reads: u64,
     pub(super) database_calls: u64,
+    /// The requests that failed, and were repeated.
+    pub(super) retries: u64,
     /// The share of this machine's processor time that was in use.
     pub(super) cpu: f64,
 }
 
 /// The heading of the table.
 pub(super) const HEADING: &str = "\
-| rollout | nodes and gateways | duration | speedup | busiest node | bucket reads | database calls | CPU in use |
-|---|---|---|---|---|---|---|---|";
+| rollout | nodes and gateways | duration | speedup | busiest node | bucket reads | database calls | retries | CPU in use |
+|---|---|---|---|---|---|---|---|---|";
 
 impl RolloutResult {
     /// Returns how much faster it was than on the first cluster in `all`.
@@ -34,10 +36,10 @@ impl RolloutResult {
 
     /// Returns its row of the table.
     pub(super) fn row(&self, all: &[Self]) -> String {
-        let Self { name, nodes, seconds, bucket_reads, database_calls, .. } = self;
+        let Self { name, nodes, seconds, bucket_reads, database_calls, retries, .. } = self;
         let (speedup, busiest, cpu) = (self.speedup(all), self.busiest * 100.0, self.cpu * 100.0);
         format!(
-            "| {name} | {nodes} | {seconds:.1} s | {speedup:.1}x | {busiest:.0} % | {bucket_reads} | {database_calls} | {cpu:.0} % |"
+            "| {name} | {nodes} | {seconds:.1} s | {speedup:.1}x | {busiest:.0} % | {bucket_reads} | {database_calls} | {retries} | {cpu:.0} % |"
         )
     }
 }

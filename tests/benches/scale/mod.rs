@@ -15,7 +15,7 @@ use std::{
     process::Command,
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -27,8 +27,14 @@ use self::{cluster::ScaledCluster, curve::RolloutResult, network::NetworkHost};
 use crate::{
     content::{BenchImage, BlobFamily},
     plan::MIB,
+    session::Session,
 };
 
+/// How often a machine repeats a request.
+const RETRIES_MAX: u32 = 5;
+
+/// The requests that machines had to repeat.
+static RETRIES: AtomicU64 = AtomicU64::new(0);
 /// The reads of blobs that have reached the bucket.
 static BUCKET_READS: AtomicU64 = AtomicU64::new(0);
 
@@ -205,6 +211,7 @@ fn measure(
         busiest: sent.iter().copied().max().unwrap_or(0) as f64 / sent.iter().sum::<u64>() as f64,
         bucket_reads: BUCKET_READS.load(Ordering::Relaxed),
         database_calls: cluster.database_calls()? - calls,
+        retries: RETRIES.swap(0, Ordering::Relaxed),
         cpu: 1.0 - (idle - ticks[1]) / (all - ticks[0]),
     })
 }
@@ -217,18 +224,30 @@ fn pull(
     image: &BenchImage,
     downloads: usize,
 ) -> anyhow::Result<()> {
-    let manifest = cluster.session(machine).get(&format!("/v2/{repository}/manifests/v1"))?;
+    let manifest = get(&mut cluster.session(machine), &format!("/v2/{repository}/manifests/v1"))?;
     let (digests, next) = (image.digests().collect::<Vec<_>>(), AtomicUsize::new(0));
     let bytes = concurrently(downloads, |_| {
         let (mut session, mut bytes) = (cluster.session(machine), 0_u64);
         while let Some(digest) = digests.get(next.fetch_add(1, Ordering::Relaxed)) {
-            bytes += session.get(&format!("/v2/{repository}/blobs/{digest}"))?;
+            bytes += get(&mut session, &format!("/v2/{repository}/blobs/{digest}"))?;
         }
         Ok(bytes)
     })?;
     let bytes = manifest + bytes.iter().sum::<u64>();
     ensure!(bytes == image.size(), "a machine got {bytes} bytes of {}", image.size());
     Ok(())
+}
+
+/// Reads a resource, and retries after a failure like real clients. Returns its length.
+fn get(session: &mut Session, target: &str) -> anyhow::Result<u64> {
+    for _ in 0..RETRIES_MAX {
+        if let Ok(bytes) = session.get(target) {
+            return Ok(bytes);
+        }
+        RETRIES.fetch_add(1, Ordering::Relaxed);
+        thread::sleep(Duration::from_secs(1));
+    }
+    session.get(target)
 }
 
 /// Runs `work` on so many threads, each with its number.
