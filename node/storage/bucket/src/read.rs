@@ -89,7 +89,11 @@ pub(crate) async fn open_within(
             Ok(Some((found.size, pieces(store, key, found, range.first(), last))))
         }
         // Services give the same response for an absent object and for an empty one.
-        None => Ok(store.bucket.size(&key).await?.map(|size| (size, stream::empty().boxed()))),
+        None => {
+            // An object that has bytes in the range was created after the first request.
+            let size = store.bucket.size(&key).await?.filter(|size| *size <= range.first());
+            Ok(size.map(|size| (size, stream::empty().boxed())))
+        }
     }
 }
 
