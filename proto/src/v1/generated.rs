@@ -4930,7 +4930,7 @@ pub mod manifest_service_server {
     }
 }
 /// A request over a lane: a connection for the bytes of blobs and for frequent small requests (see `src/lanes/`).
-/// The response to a ReadBlobRequest is a ReadBlobHeader and the data, or a BlobElsewhere. Other requests get the response of the call with the same
+/// The response to a ReadBlobRequest is a ReadBlobHeader and the data, a BlobElsewhere, or a StatBlobResponse. Other requests get the response of the call with the same
 /// name. If a request fails, its response is Details.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LaneRequest {
