@@ -103,7 +103,10 @@ impl CooldownRecords for RememberedCooldowns {
         digest: &Digest,
     ) -> Result<bool, RegistryError> {
         let registry = self.registry.lock().clone().unwrap();
-        let tags = registry.list_tags(&cx(), repository, &PageRequest::first(100)).await?;
+        let tags = match registry.list_tags(&cx(), repository, &PageRequest::first(100)).await {
+            Err(RegistryError::NameUnknown { .. }) => return Ok(false),
+            listed => listed?,
+        };
         for tag in tags.entries {
             let index = registry.get_manifest(&cx(), repository, &tag.into()).await?;
             let parsed = Manifest::parse_served(&index.info.media_type, &index.bytes).unwrap();
