@@ -1,7 +1,7 @@
 //! Sets `Cache-Control` on the responses to pulls, for CDNs and caching proxies.
 
 use axum::{
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderValue, Method, StatusCode, header},
     response::Response,
 };
 use zot_auth::{
@@ -66,7 +66,7 @@ fn is_pull(call: &HandlerContext<'_>, route: &Route) -> bool {
             | Route::Referrers { .. }
             | Route::Catalog
     );
-    is_content && call.method().is_safe()
+    is_content && matches!(*call.method(), Method::GET | Method::HEAD)
 }
 
 /// Returns whether every client would get this response. A browser's may renew its session cookie,

@@ -90,7 +90,7 @@ async fn every_answer_is_what_its_type_says_and_nothing_about_credentials_stays(
                 } else {
                     // Pulls tell caches what they may store.
                     let is_pull = path.starts_with("/v2/")
-                        && ["GET", "HEAD", "OPTIONS"].contains(&method)
+                        && ["GET", "HEAD"].contains(&method)
                         && ["no-store", "private, no-cache"].contains(&told[2].as_str());
                     let caching = if is_pull { told[2].clone() } else { String::new() };
                     assert_eq!(
