@@ -96,6 +96,7 @@ impl RegistryGate for PrivateCopies {
                 | RegistryMethod::FinishUpload
                 | RegistryMethod::MountBlob
                 | RegistryMethod::PutManifest
+                | RegistryMethod::RestorePastTag
         );
         let Some(name) = call.scope.repository().filter(|_| adds_content) else { return work };
         let host = self.upstreams.lock().of(name.as_str()).map(|it| it.namespace.clone());

@@ -15,11 +15,12 @@ pub(super) fn refuse(
     let (is_content, writable) = match route {
         Route::Manifest { .. } => (true, "GET, HEAD, PUT"),
         Route::Blob { .. } => (true, "GET, HEAD"),
-        Route::Uploads { .. } | Route::Upload { .. } => (false, ""),
+        Route::Uploads { .. } | Route::Upload { .. } | Route::RestoredTag { .. } => (false, ""),
         _ => return Ok(()),
     };
     let (reason, allow) = if options.is_read_only && !method.is_safe() {
-        let readable = if matches!(route, Route::Uploads { .. }) { "" } else { "GET, HEAD" };
+        let has_none = matches!(route, Route::Uploads { .. } | Route::RestoredTag { .. });
+        let readable = if has_none { "" } else { "GET, HEAD" };
         ("the registry is read-only", readable)
     } else if !options.allows_delete && is_content && method == Method::DELETE {
         ("deletion is disabled in the registry's configuration", writable)

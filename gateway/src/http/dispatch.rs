@@ -87,6 +87,9 @@ async fn answer(
         (Route::Manifest { repository, reference }, &Method::DELETE) => {
             manifests::delete(call, repository, reference).await?
         }
+        (Route::RestoredTag { repository, reference }, &Method::PUT) => {
+            manifests::restore(call, repository, reference).await?
+        }
         (Route::AcceptedImage { repository, digest }, &Method::PUT) => {
             manifests::accept(call, repository, digest).await?
         }

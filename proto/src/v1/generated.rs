@@ -4417,6 +4417,24 @@ pub struct DeleteManifestRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteManifestResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorePastTagRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(string, tag = "2")]
+    pub repository: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub tag: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub digest: ::prost::alloc::string::String,
+    /// At least one of these is set.
+    #[prost(bool, tag = "5")]
+    pub may_create: bool,
+    #[prost(bool, tag = "6")]
+    pub may_move: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestorePastTagResponse {}
 /// Generated client implementations.
 pub mod manifest_service_client {
     #![allow(
@@ -4596,6 +4614,30 @@ pub mod manifest_service_client {
                 .insert(GrpcMethod::new("zot.v1.ManifestService", "DeleteManifest"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn restore_past_tag(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestorePastTagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePastTagResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.ManifestService/RestorePastTag",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.ManifestService", "RestorePastTag"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4628,6 +4670,13 @@ pub mod manifest_service_server {
             request: tonic::Request<super::DeleteManifestRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteManifestResponse>,
+            tonic::Status,
+        >;
+        async fn restore_past_tag(
+            &self,
+            request: tonic::Request<super::RestorePastTagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePastTagResponse>,
             tonic::Status,
         >;
     }
@@ -4874,6 +4923,52 @@ pub mod manifest_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteManifestSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.ManifestService/RestorePastTag" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestorePastTagSvc<T: ManifestService>(pub Arc<T>);
+                    impl<
+                        T: ManifestService,
+                    > tonic::server::UnaryService<super::RestorePastTagRequest>
+                    for RestorePastTagSvc<T> {
+                        type Response = super::RestorePastTagResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestorePastTagRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ManifestService>::restore_past_tag(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestorePastTagSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

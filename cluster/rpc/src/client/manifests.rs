@@ -2,9 +2,9 @@
 
 use zot_contract::{
     CallContext, ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, PushedManifest,
-    RegistryError, Result, StoredManifest,
+    RegistryError, Result, StoredManifest, TagPush, TagRule,
 };
-use zot_oci::{InvalidManifest, ManifestReference, RepositoryName};
+use zot_oci::{Digest, InvalidManifest, ManifestReference, RepositoryName};
 use zot_proto::v1::{self, lane_request::Kind as Question};
 
 use super::RemoteRegistry;
@@ -81,6 +81,28 @@ impl Manifests for RemoteRegistry {
         self.answer(self.manifests().delete_manifest(self.request(message)))
             .await
             .map(|v1::DeleteManifestResponse {}| ())
+    }
+
+    async fn restore_past_tag(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        tag: &TagPush,
+        digest: &Digest,
+    ) -> Result<()> {
+        let message = v1::RestorePastTagRequest {
+            context: Some(cx.into()),
+            repository: repository.to_string(),
+            tag: tag.tag.to_string(),
+            digest: digest.to_string(),
+            may_create: tag.rule != TagRule::Existing,
+            may_move: tag.rule != TagRule::New,
+        };
+        let patient = self.patient();
+        patient
+            .answer(patient.manifests().restore_past_tag(patient.request(message)))
+            .await
+            .map(|v1::RestorePastTagResponse {}| ())
     }
 }
 

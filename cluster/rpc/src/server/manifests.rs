@@ -1,7 +1,7 @@
 //! The server for manifests.
 
 use tonic::{Request, Response};
-use zot_contract::{CallContext, ManifestCollisionPolicy};
+use zot_contract::{CallContext, ManifestCollisionPolicy, TagPush, TagRule};
 use zot_proto::{
     convert::{parse, required},
     v1::{self, manifest_service_server::ManifestService},
@@ -79,5 +79,26 @@ impl ManifestService for GrpcRegistry {
             .await
             .map_err(|error| refusal(&error))?;
         Ok(Response::new(v1::DeleteManifestResponse {}))
+    }
+
+    async fn restore_past_tag(
+        &self,
+        request: Request<v1::RestorePastTagRequest>,
+    ) -> Answer<v1::RestorePastTagResponse> {
+        let asked = request.into_inner();
+        let (repository, digest) =
+            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
+        let rule = match (asked.may_create, asked.may_move) {
+            (true, true) => TagRule::Any,
+            (false, true) => TagRule::Existing,
+            (_, false) => TagRule::New,
+        };
+        let tag = TagPush { tag: parse("tag", &asked.tag)?, rule };
+        let cx = required("context", asked.context)?;
+        self.registry
+            .restore_past_tag(&cx, &repository, &tag, &digest)
+            .await
+            .map_err(|error| refusal(&error))?;
+        Ok(Response::new(v1::RestorePastTagResponse {}))
     }
 }

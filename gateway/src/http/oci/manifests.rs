@@ -6,7 +6,7 @@ use axum::{
 };
 use bytes::Bytes;
 use zot_contract::{
-    CallContext, ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest, RegistryError,
+    CallContext, ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest, RegistryError, TagRule,
 };
 use zot_oci::{Digest, ErrorCode, ManifestReference, MediaType, RepositoryName, Tag, media_types};
 
@@ -159,6 +159,42 @@ pub(crate) async fn delete(
     let collisions = call.permit.collisions(repository);
     call.registry.delete_manifest(call.cx, repository, reference, collisions).await?;
     Ok(empty(StatusCode::ACCEPTED))
+}
+
+/// `PUT /v2/<name>/_zot/restored/<tag>?digest=`: points a tag to an image in its history again.
+/// With `If-None-Match: *`, only if the tag does not exist.
+pub(crate) async fn restore(
+    call: &HandlerContext<'_>,
+    repository: &RepositoryName,
+    reference: &ManifestReference,
+) -> Result<Response, HttpRefusal> {
+    let invalid = |reason: &str| HttpRefusal::bad_request(ErrorCode::DigestInvalid, reason);
+    let query = call.query()?;
+    let digest = query.one("digest")?.and_then(|digest| digest.parse::<Digest>().ok());
+    let digest = digest
+        .ok_or_else(|| invalid("parameter `digest` must be a digest in the tag's history"))?;
+    let ManifestReference::Tag(tag) = reference else { return Err(invalid("expected a tag")) };
+    let is_new = call.headers().get(header::IF_NONE_MATCH).is_some_and(|value| value == "*");
+    for mut tag in call.permit.pushes(repository, reference, vec![tag.clone()])? {
+        if is_new && tag.rule == TagRule::Any {
+            tag.rule = TagRule::New;
+        }
+        let restored = call.registry.restore_past_tag(call.cx, repository, &tag, &digest).await;
+        restored.map_err(|error| match error {
+            RegistryError::TagExists { .. } if is_new => {
+                HttpRefusal::new(StatusCode::PRECONDITION_FAILED, ErrorCode::Denied)
+                    .detail("reason", "the tag was pushed again after its deletion")
+            }
+            RegistryError::ManifestUnknown { .. } | RegistryError::ManifestBlobUnknown { .. } => {
+                HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::ManifestUnknown).detail(
+                    "reason",
+                    "the image is not in the tag's history, or garbage collection has removed it",
+                )
+            }
+            error => call.permit.challenge_if_login_helps(error.into()),
+        })?;
+    }
+    Ok(empty(StatusCode::NO_CONTENT))
 }
 
 /// `PUT /v2/<name>/_zot/accepted/<digest>`: accepts an upstream image that is in cooldown.

@@ -49,6 +49,7 @@ fn methods(route: &Route) -> Option<HeaderValue> {
         | Route::Upload { .. }
         | Route::Replication { .. }
         | Route::AcceptedImage { .. }
+        | Route::RestoredTag { .. }
         | Route::Live
         | Route::Ready
         | Route::Started => None,

@@ -85,6 +85,13 @@ pub(crate) enum Route {
         /// The image.
         digest: Digest,
     },
+    /// `/v2/<name>/_zot/restored/<tag>`: a tag to point to an image in its history again.
+    RestoredTag {
+        /// The repository.
+        repository: RepositoryName,
+        /// The tag; never a digest.
+        reference: ManifestReference,
+    },
     /// `/zot/auth/login`: sends the browser to an identity provider.
     Login,
     /// `/zot/auth/callback/<provider>`: the browser returns here.
@@ -196,6 +203,10 @@ impl Route {
                 subject: last.parse().map_err(RouteError::Digest)?,
             }),
             "_zot" if last == "replication" => Ok(Self::Replication { repository: named(name)? }),
+            "restored" => Ok(Self::RestoredTag {
+                repository: named(name.strip_suffix("/_zot").ok_or(RouteError::Unknown)?)?,
+                reference: ManifestReference::Tag(last.parse().map_err(RouteError::Tag)?),
+            }),
             "accepted" => Ok(Self::AcceptedImage {
                 repository: named(name.strip_suffix("/_zot").ok_or(RouteError::Unknown)?)?,
                 digest: last.parse().map_err(RouteError::Digest)?,
@@ -231,7 +242,7 @@ impl Route {
             Self::Blob { .. } => "GET, HEAD, DELETE",
             Self::Uploads { .. } | Self::Replication { .. } => "POST",
             Self::Upload { .. } => "GET, HEAD, PATCH, PUT, DELETE",
-            Self::AcceptedImage { .. } => "PUT",
+            Self::AcceptedImage { .. } | Self::RestoredTag { .. } => "PUT",
             Self::Home => "GET",
             // They change something, so HEAD must not do it.
             Self::Login | Self::Callback { .. } => "GET",
@@ -254,7 +265,9 @@ impl Route {
             Self::Catalog => "catalog",
             Self::Discover => "discover",
             Self::Tags { .. } => "tags",
-            Self::Manifest { .. } | Self::AcceptedImage { .. } => "manifests",
+            Self::Manifest { .. } | Self::AcceptedImage { .. } | Self::RestoredTag { .. } => {
+                "manifests"
+            }
             Self::Blob { .. } => "blobs",
             Self::Uploads { .. } | Self::Upload { .. } => "uploads",
             Self::Referrers { .. } => "referrers",
@@ -279,6 +292,7 @@ impl Route {
             | Self::Upload { repository, .. }
             | Self::Replication { repository }
             | Self::AcceptedImage { repository, .. }
+            | Self::RestoredTag { repository, .. }
             | Self::Referrers { repository, .. } => Some(repository),
             Self::Home | Self::Page(_) | Self::Base | Self::Catalog | Self::Discover => None,
             Self::Login | Self::Callback { .. } | Self::Logout | Self::Sessions => None,
@@ -314,6 +328,9 @@ impl fmt::Display for Route {
             Self::Replication { repository } => write!(f, "/v2/{repository}/_zot/replication"),
             Self::AcceptedImage { repository, digest } => {
                 write!(f, "/v2/{repository}/_zot/accepted/{digest}")
+            }
+            Self::RestoredTag { repository, reference } => {
+                write!(f, "/v2/{repository}/_zot/restored/{reference}")
             }
             Self::Login => f.write_str("/zot/auth/login"),
             Self::Callback { provider } => write!(f, "{CALLBACK}{provider}"),

@@ -148,6 +148,9 @@ impl<'r> AccessRequirement<'r> {
                 only(verb == HttpVerb::Put, Self::Guest)
             }
             Route::Page(page) => only(verb == HttpVerb::Read, Self::of_page(page)),
+            Route::RestoredTag { repository, reference } => {
+                only(verb == HttpVerb::Put, on(repository, Some(reference), PUSH))
+            }
             Route::AcceptedImage { .. } => only(verb == HttpVerb::Put, Self::AdministrativeChange),
             Route::Metrics => only(verb == HttpVerb::Read, Self::Metrics),
             Route::TrustedKeys(_) if verb == HttpVerb::Read => Self::Administrator,

@@ -3,7 +3,8 @@
 
 use futures::{FutureExt, future::try_join_all};
 use zot_contract::{
-    CallContext, Images as _, RegistryError,
+    CallContext, CallSubject, Images as _, Manifests as _, PageRequest, RegistryError, RequestId,
+    TagPush, TagRule, TaggedImage,
     suite::{
         SuiteClient,
         content::{ManifestBuilder, blob_of, describe},
@@ -151,6 +152,40 @@ async fn an_image_that_is_deleted_during_a_collection_can_be_restored() {
             pull(&client, "v1").await;
         }
     }
+}
+
+#[tokio::test]
+async fn an_undone_deletion_keeps_the_pusher_and_leaves_no_history() {
+    let scene = Scene::new(usize::MAX).await;
+    let (client, engine) = (scene.client("a"), scene.engine());
+    let (name, page) = (&client.repository, PageRequest::first(10));
+    let bob = CallContext::new(CallSubject::of_name("bob"), RequestId::new("undo"));
+    let tag = |rule| TagPush { tag: "v1".parse().unwrap(), rule };
+    let current = async || engine.list_images(&bob, name, &page).await.unwrap().entries.remove(0);
+    let (old, _) = push(&client, 1, "v1").await;
+    scene.pass(1);
+    let (new, _) = push(&client, 2, "v1").await;
+    let before = current().await;
+    scene.pass(1);
+    client.delete("v1").await.unwrap();
+    scene.pass(1);
+
+    engine.restore_past_tag(&bob, name, &tag(TagRule::Any), &new).await.unwrap();
+    let after = current().await;
+    assert_eq!(TaggedImage { arrived_unix_ms: 0, ..after }, before);
+    let past = engine.list_past_tags(&bob, name, None).await.unwrap();
+    assert_eq!(past.iter().map(|past| past.digest).collect::<Vec<_>>(), [old]);
+
+    // Going back to an earlier image moves the tag, which needs the permission, and is a change by bob.
+    let refused = engine.restore_past_tag(&bob, name, &tag(TagRule::New), &old).await;
+    assert!(matches!(refused, Err(RegistryError::TagExists { .. })), "{refused:?}");
+    engine.restore_past_tag(&bob, name, &tag(TagRule::Any), &old).await.unwrap();
+    let after = current().await;
+    assert_eq!((after.digest, after.pushed_by.as_str()), (old, "bob"));
+
+    let (other, _) = push(&client, 3, "other").await;
+    let refused = engine.restore_past_tag(&bob, name, &tag(TagRule::Any), &other).await;
+    assert!(matches!(refused, Err(RegistryError::ManifestUnknown { .. })), "{refused:?}");
 }
 
 #[tokio::test]

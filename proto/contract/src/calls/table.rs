@@ -16,9 +16,9 @@ use super::{
 use crate::{
     BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
     LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
-    ManifestPush, PageRequest, PastTag, PushedManifest, Result, StoredManifest, TaggedImage,
-    UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName, UserRecord,
-    UserRevision,
+    ManifestPush, PageRequest, PastTag, PushedManifest, Result, StoredManifest, TagPush,
+    TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName,
+    UserRecord, UserRevision,
 };
 #[cfg(doc)]
 use crate::{
@@ -220,6 +220,21 @@ declare_calls! {
             repository: &RepositoryName,
             reference: &ManifestReference,
             collisions: ManifestCollisionPolicy,
+        ) -> Result<()>;
+
+        /// Points a tag to a manifest in its [history](Images::list_past_tags) again, under the
+        /// rules of a push. If that undoes the tag's deletion, the tag keeps its pusher and its push
+        /// time, and the deletion leaves the history.
+        ///
+        /// Returns [`RegistryError::ManifestUnknown`] if the tag's history does not have the
+        /// manifest, or if garbage collection has removed it.
+        #[call(RestorePastTag, scope = Repository(repository), effect = Change, needs = Push)]
+        async fn restore_past_tag(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            tag: &TagPush,
+            digest: &Digest,
         ) -> Result<()>;
     }
 

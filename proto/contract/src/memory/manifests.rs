@@ -62,6 +62,18 @@ impl Manifests for MemoryRegistry {
     ) -> Result<()> {
         self.state.lock().once(cx, |state| state.delete(repository, reference, collisions))
     }
+
+    /// This registry keeps no tag history.
+    async fn restore_past_tag(
+        &self,
+        _: &CallContext,
+        repository: &RepositoryName,
+        _: &TagPush,
+        digest: &Digest,
+    ) -> Result<()> {
+        self.state.lock().repository(repository)?;
+        Err(manifest_unknown(repository, &(*digest).into()))
+    }
 }
 
 impl RegistryState {

@@ -38,6 +38,7 @@ const TABLE: &[Row] = &[
     ),
     ("blob", "/v2/$/blobs/DIGEST", &[("GET", "read"), ("HEAD", "read"), ("DELETE", "delete")]),
     ("replication", "/v2/$/_zot/replication", &[("POST", "read")]),
+    ("restored", "/v2/$/_zot/restored/v1", &[("PUT", "create update")]),
     ("uploads", "/v2/$/blobs/uploads/", &[("POST", "create")]),
     (
         "upload",
@@ -89,6 +90,7 @@ words! {
     Route::Extension(_) => "search",
     Route::TrustedKeys(_) => "trustedkeys",
     Route::AcceptedImage { .. } => "accepted",
+    Route::RestoredTag { .. } => "restored",
     Route::Base => "base",
     Route::Discover => "discover",
     Route::Catalog => "catalog",

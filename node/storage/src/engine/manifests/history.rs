@@ -79,6 +79,20 @@ impl Engine {
         digest: &Digest,
         tags: Vec<TagPush>,
     ) -> Result<()> {
+        for push in self.restoring_pushes(repository, digest, tags).await? {
+            self.put_manifest(cx, repository, push).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the pushes that restore a manifest with its deleted images. Its own is the last.
+    #[boxed]
+    pub(super) async fn restoring_pushes(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+        tags: Vec<TagPush>,
+    ) -> Result<Vec<ManifestPush>> {
         let row = match self.content.manifest_row(repository, digest).await? {
             Some((row, _)) => row,
             None => self.content.deleted_manifest(repository, digest).await?.ok_or_else(|| {
@@ -106,10 +120,8 @@ impl Engine {
             }
         }
         // An index comes after its images, so that its tag never leads to one that is missing.
-        for push in pushes.into_iter().rev() {
-            self.put_manifest(cx, repository, push).await?;
-        }
-        Ok(())
+        pushes.reverse();
+        Ok(pushes)
     }
 
     /// Returns the push that stores a manifest of the repository again.

@@ -10,12 +10,14 @@ mod received;
 mod referrer;
 mod restore;
 mod rows;
+mod undo;
 
 use bytes::Bytes;
 use zot_contract::{
     CallContext, ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, PushedManifest,
-    RegistryError, Result, StoredManifest,
+    RegistryError, Result, StoredManifest, TagPush,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
 use super::{Engine, uploads::detached};
@@ -88,7 +90,21 @@ impl Manifests for Engine {
         push: ManifestPush,
     ) -> Result<PushedManifest> {
         let (engine, cx, repository) = (self.clone(), cx.clone(), repository.clone());
-        detached(async move { engine.push_manifest(&cx, &repository, push).await }).await
+        let pusher = cx.subject.name().to_owned();
+        detached(async move { engine.push_manifest(&cx, &repository, push, pusher).await }).await
+    }
+
+    async fn restore_past_tag(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        tag: &TagPush,
+        digest: &Digest,
+    ) -> Result<()> {
+        let (engine, cx, repository) = (self.clone(), cx.clone(), repository.clone());
+        let (tag, digest) = (tag.clone(), *digest);
+        detached(async move { engine.restore_from_history(&cx, &repository, tag, &digest).await })
+            .await
     }
 
     async fn delete_manifest(
@@ -106,11 +122,13 @@ impl Manifests for Engine {
 }
 
 impl Engine {
+    #[boxed]
     async fn push_manifest(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         push: ManifestPush,
+        pushed_by: String,
     ) -> Result<PushedManifest> {
         let manifest = push.parse()?;
         let found = Digest::of(push.digest.algorithm(), &push.bytes);
@@ -122,6 +140,7 @@ impl Engine {
         self.content.compare_layout(repository).await;
         let _name = self.content.storing(&push.digest).await;
         let row = self.place_manifest(cx, repository, &manifest, &push).await?;
+        let row = ManifestRow { pushed_by, ..row };
         let (mut attempts, mut push) = (ConflictRetries::default(), push);
         loop {
             let tried = self.try_push(cx, repository, &manifest, &mut push, &row).await;

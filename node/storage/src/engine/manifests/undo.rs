@@ -1,0 +1,116 @@
+//! Restores a tag from its history for a client. It is a push, so everything that holds against a
+//! push holds against it: permissions, quotas and immutable tags.
+
+use zot_contract::{CallContext, OriginalPush, PAST_TAGS_MAX, Result, TagPush, TagRule};
+use zot_macros::boxed;
+use zot_oci::{Digest, RepositoryName, Tag};
+
+use crate::{
+    Engine, RETENTION,
+    metadata::{
+        RowCondition, RowKey, RowRange, Transaction,
+        rows::{ImageOrigin, PastTagRow, SchemaRow, TagRow, is_push_time_exact},
+    },
+};
+
+/// The last entry in the history of a tag that has a manifest.
+struct HistoryEntry {
+    key: RowKey,
+    row: PastTagRow,
+    /// Whether the history has no later entry.
+    is_last: bool,
+}
+
+impl Engine {
+    #[boxed]
+    pub(super) async fn restore_from_history(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        mut tag: TagPush,
+        digest: &Digest,
+    ) -> Result<()> {
+        let Some(past) = self.find_in_history(repository, &tag.tag, digest).await? else {
+            // Another member may have made the change, and removed the entry.
+            if self.was_made(cx).await? {
+                return Ok(());
+            }
+            return Err(self.manifest_unknown(repository, &(*digest).into()).await?);
+        };
+        let is_undo = past.is_last
+            && past.row.was_deleted
+            && tag.rule != TagRule::Existing
+            && self.content.tagged_digest(repository, &tag.tag).await?.is_none();
+        let (mut cx, mut pusher, mut original) = (cx.clone(), cx.subject.name().to_owned(), None);
+        if is_undo {
+            tag.rule = TagRule::New;
+            // A copy from an upstream stays one, so that later copies may move it.
+            cx.is_internal = past.row.tag.provenance() == ImageOrigin::Copied;
+            pusher.clone_from(&past.row.tag.pushed_by);
+            original = Some(self.original_push(&past.row.tag).await?);
+        }
+        let mut pushes = self.restoring_pushes(repository, digest, vec![tag]).await?.into_iter();
+        if is_undo && past.row.replaced_by == RETENTION {
+            // Otherwise its next run would remove the tag again.
+            self.content.note_restored(repository).await?;
+        }
+        let own = pushes.next_back();
+        // Only the last push completes the operation.
+        let step = CallContext { operation: None, ..cx.clone() };
+        for image in pushes {
+            self.push_manifest(&step, repository, image, pusher.clone()).await?;
+        }
+        if let Some(mut push) = own {
+            push.original = original;
+            self.push_manifest(&cx, repository, push, pusher).await?;
+        }
+        if is_undo {
+            let mut transaction = Transaction::new();
+            transaction.delete(past.key, RowCondition::Anything);
+            // The tag is back, whatever happens to this entry.
+            if let Err(error) = self.content.metadata.commit(transaction).await {
+                tracing::warn!(%repository, %error, "an undone deletion stays in the tag history");
+            }
+        }
+        Ok(())
+    }
+
+    async fn find_in_history(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> crate::Result<Option<HistoryEntry>> {
+        let (mut found, mut after) = (None::<HistoryEntry>, Some((tag.clone(), 0)));
+        while let Some(last) = after.take() {
+            let range = RowRange::PastTags(repository.clone(), Some(last));
+            let rows = self.content.metadata.scan(&range, PAST_TAGS_MAX).await?;
+            let is_full = rows.len() == PAST_TAGS_MAX;
+            for (key, row) in rows {
+                let RowKey::PastTag(_, named, until) = &key else { continue };
+                if named != tag {
+                    return Ok(found);
+                }
+                after = is_full.then(|| (named.clone(), *until));
+                let row: PastTagRow = row.read(&key)?;
+                if Digest::try_from(&row.tag.digest)? == *digest {
+                    found = Some(HistoryEntry { key, row, is_last: true });
+                } else if let Some(found) = &mut found {
+                    found.is_last = false;
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    async fn original_push(&self, tag: &TagRow) -> crate::Result<OriginalPush> {
+        let schema = self.content.metadata.get(&RowKey::Schema).await?;
+        let schema = schema.map(|row| row.read::<SchemaRow>(&RowKey::Schema)).transpose()?;
+        let since = schema.unwrap_or_default().tags_since_unix_ms;
+        Ok(OriginalPush {
+            unix_ms: tag.pushed_unix_ms,
+            is_exact: is_push_time_exact(tag.pushed_unix_ms, tag.arrival, since),
+            is_pinned: false,
+        })
+    }
+}
