@@ -68,6 +68,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("zot-trust", &["zot-config", "zot-contract", "zot-macros", "zot-oci", "zot-runtime"]),
+    ("zot-projects", &["zot-config", "zot-contract", "zot-macros", "zot-metrics", "zot-timing"]),
     (
         "zot-auth",
         &[

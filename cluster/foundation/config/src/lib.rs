@@ -21,6 +21,7 @@ pub mod extensions;
 pub mod http;
 pub mod log;
 pub mod postgresql;
+pub mod projects;
 pub mod redis;
 pub mod scheduler;
 pub mod storage;
@@ -41,6 +42,7 @@ pub use repository_pattern::{
     InvalidRepositoryPattern, PatternUse, Placeholder, RepositoryPattern, RepositoryPatternList,
 };
 pub use setting::duration::{CheckInterval, PeerTimeout, duration};
+pub use setting::json_form::{JsonForm, join_problems};
 pub use setting::restriction::Restriction;
 pub use setting::secret::Secret;
 pub use setting::size::{ByteSize, SpaceShare};
@@ -51,6 +53,7 @@ use distribution::DistributionVariables;
 use extensions::ExtensionsConfig;
 use http::HttpConfig;
 use log::LogConfig;
+use projects::ProjectsConfig;
 use report::ConfigReport;
 use scheduler::SchedulerConfig;
 use setting::section::{ConfigSection, SectionKeys, section};
@@ -78,6 +81,8 @@ section! {
         "log" => log: LogConfig = LogConfig::default();
         /// Features beyond the distribution specification.
         "extensions" => extensions: ExtensionsConfig = ExtensionsConfig::default();
+        /// Projects, roles and robot accounts that are managed while the registry runs.
+        "projects" => projects: ProjectsConfig = ProjectsConfig::default();
         /// Limits on background work.
         "scheduler" => scheduler: SchedulerConfig = SchedulerConfig::default();
         /// The nodes and gateways of a cluster; a single process if absent.
@@ -249,6 +254,7 @@ impl Config {
         self.storage.check(report);
         self.http.check(&KeyPath::of("http"), report);
         self.extensions.check(report);
+        self.projects.check(&KeyPath::of("projects"), report);
         if let Some(cluster) = &self.cluster {
             cluster.check(&KeyPath::of("cluster"), report);
         }

@@ -1,0 +1,192 @@
+//! The entries of a snapshot: projects, roles and robots, prepared for decisions.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use zot_config::{
+    ByteSize,
+    http::pull_rules::PullRules,
+    projects::{
+        Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectsConfig, below_project,
+    },
+};
+
+use crate::{
+    action_set::ProjectActions,
+    patterns::RelativePatterns,
+    robot::{RobotAccount, robot_login},
+    time::UtcTime,
+};
+
+/// The place that defines a project or a role.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum RecordSource {
+    /// The registry itself: read-only.
+    BuiltIn,
+    /// The configuration file: read-only.
+    File,
+    /// The HTTP API.
+    #[default]
+    Api,
+}
+
+/// The origin and the last change of a project, a role or a robot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RecordInfo {
+    /// The place that defines it. The other fields are empty unless that is the API.
+    pub source: RecordSource,
+    /// The revision of its last change, for `ETag`.
+    pub revision: u64,
+    /// The revision that created it. It tells it from an earlier one of the same name.
+    pub created_revision: u64,
+    /// The time of its creation.
+    pub created_at: UtcTime,
+    /// The user who created it.
+    pub created_by: String,
+    /// The time of its last change.
+    pub updated_at: UtcTime,
+}
+
+/// A project in a snapshot. It stays the same `Arc` until it or the file changes.
+#[derive(Debug)]
+pub struct ProjectEntry {
+    /// The project as it was written.
+    pub project: Project,
+    /// Its origin.
+    pub info: RecordInfo,
+    /// Its visibility within the file's limit.
+    pub visibility: ProjectVisibility,
+    /// Its own quota, or the default one.
+    pub quota: Option<ByteSize>,
+    /// The patterns of each of `project.members`.
+    member_patterns: Vec<RelativePatterns>,
+    pull_policies: Vec<(RelativePatterns, Arc<PullRules>)>,
+}
+
+/// A role in a snapshot.
+#[derive(Debug)]
+pub struct RoleEntry {
+    /// The role as it was written.
+    pub role: ProjectRole,
+    /// Its origin.
+    pub info: RecordInfo,
+    /// Its actions, without those that the file denies.
+    pub actions: ProjectActions,
+}
+
+/// A robot in a snapshot.
+#[derive(Debug)]
+pub struct RobotEntry {
+    /// The name of its project.
+    pub project: String,
+    /// The name with which it logs in.
+    pub login: Arc<str>,
+    /// The robot as it was written.
+    pub robot: RobotAccount,
+    /// Its origin.
+    pub info: RecordInfo,
+    scopes: Vec<(ProjectActions, RelativePatterns)>,
+}
+
+/// Actions on some repositories of a project.
+#[derive(Clone, Copy, Debug)]
+pub struct ProjectGrant<'a> {
+    /// The actions, without those that the file denies. With patterns, only those on repositories.
+    pub actions: ProjectActions,
+    /// The repositories.
+    pub repositories: &'a RelativePatterns,
+}
+
+impl<'a> ProjectGrant<'a> {
+    pub(crate) fn new(actions: ProjectActions, repositories: &'a RelativePatterns) -> Self {
+        let is_whole = repositories.is_whole_project();
+        Self { actions: if is_whole { actions } else { actions.on_repositories() }, repositories }
+    }
+}
+
+fn allowed(actions: ProjectActions, config: &ProjectsConfig) -> ProjectActions {
+    actions.without(ProjectActions::of(&config.limits.denied_actions))
+}
+
+impl ProjectEntry {
+    pub(crate) fn new(project: Project, info: RecordInfo, config: &ProjectsConfig) -> Self {
+        let visibility = match info.source {
+            RecordSource::Api => project.visibility.min(config.limits.max_visibility),
+            RecordSource::BuiltIn | RecordSource::File => project.visibility,
+        };
+        let personal = config.personal.quota.filter(|_| project.personal_of.is_some());
+        let members = project.members.iter();
+        let policies = project.pull_policies.iter();
+        Self {
+            visibility,
+            quota: project.quota.or(personal).or(config.default_quota),
+            member_patterns: members
+                .map(|member| RelativePatterns::new(&member.repositories))
+                .collect(),
+            pull_policies: policies
+                .map(|policy| {
+                    (RelativePatterns::new(&policy.repositories), Arc::new(policy.rules()))
+                })
+                .collect(),
+            project,
+            info,
+        }
+    }
+
+    /// The name of the project.
+    pub fn name(&self) -> &str {
+        &self.project.name
+    }
+
+    /// The part of a repository's name below the project, if the repository is in it.
+    pub fn relative<'a>(&self, repository: &'a str) -> Option<&'a str> {
+        below_project(self.name(), repository)
+    }
+
+    /// The members, each with its patterns.
+    pub fn members(&self) -> impl Iterator<Item = (&ProjectMember, &RelativePatterns)> {
+        self.project.members.iter().zip(&self.member_patterns)
+    }
+
+    /// The rules of the first pull policy that matches the part of a name below the project, unless
+    /// that policy has none.
+    pub fn pull_rules(&self, relative: &str) -> Option<&Arc<PullRules>> {
+        let (_, rules) =
+            self.pull_policies.iter().find(|(patterns, _)| patterns.matches(relative))?;
+        rules.set().next().map(|_| rules)
+    }
+}
+
+impl RoleEntry {
+    pub(crate) fn new(role: ProjectRole, info: RecordInfo, config: &ProjectsConfig) -> Self {
+        Self { actions: allowed(ProjectActions::of(&role.actions), config), role, info }
+    }
+}
+
+impl RobotEntry {
+    pub(crate) fn new(
+        project: &str,
+        robot: RobotAccount,
+        info: RecordInfo,
+        config: &ProjectsConfig,
+    ) -> Self {
+        let scopes = robot.scopes.iter().map(|scope| {
+            let actions = allowed(ProjectActions::of(&scope.actions), config);
+            (actions, RelativePatterns::new(&scope.repositories))
+        });
+        Self {
+            project: project.to_owned(),
+            login: robot_login(project, &robot.name).into(),
+            scopes: scopes.collect(),
+            robot,
+            info,
+        }
+    }
+
+    /// Its permissions in its project, also if it is disabled or has expired.
+    pub fn grants(&self) -> impl Iterator<Item = ProjectGrant<'_>> {
+        self.scopes.iter().map(|(actions, patterns)| ProjectGrant::new(*actions, patterns))
+    }
+}

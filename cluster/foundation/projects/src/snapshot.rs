@@ -1,0 +1,266 @@
+//! All projects, roles and robots at one revision.
+
+use std::{
+    collections::BTreeMap,
+    ops::Bound,
+    sync::{Arc, OnceLock},
+};
+
+use zot_config::projects::{
+    PROJECT_COMPONENTS_MAX, Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectsConfig,
+    below_project,
+};
+
+use crate::{
+    action_set::ProjectActions,
+    change::ProjectChange,
+    entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry},
+    robot::{robot_login, split_robot_login},
+};
+
+/// A map that snapshots share until one of them changes it.
+type SharedMap<T> = Arc<BTreeMap<Arc<str>, Arc<T>>>;
+
+/// All projects, roles and robots at one revision, with those of the file. It never changes, and
+/// no method does I/O.
+#[derive(Clone, Debug)]
+pub struct ProjectSnapshot {
+    revision: u64,
+    config: Arc<ProjectsConfig>,
+    projects: SharedMap<ProjectEntry>,
+    roles: SharedMap<RoleEntry>,
+    /// By login name, so the robots of a project are neighbours.
+    robots: SharedMap<RobotEntry>,
+    widest_visibility: OnceLock<ProjectVisibility>,
+    robots_by_issuer: OnceLock<Arc<BTreeMap<String, Vec<Arc<RobotEntry>>>>>,
+}
+
+impl ProjectSnapshot {
+    /// The snapshot with only what the file defines. It has no project if they are off.
+    pub fn of_file(config: &ProjectsConfig) -> Self {
+        let config = if config.enable { config.clone() } else { ProjectsConfig::default() };
+        let info = |source| RecordInfo { source, ..RecordInfo::default() };
+        let built_in =
+            ProjectRole::built_in().into_iter().map(|role| (role, RecordSource::BuiltIn));
+        let of_file = config.roles.iter().map(|role| (role.clone(), RecordSource::File));
+        let roles = built_in.chain(of_file).map(|(role, source)| {
+            (Arc::from(role.name.as_str()), Arc::new(RoleEntry::new(role, info(source), &config)))
+        });
+        let projects = config.fixed.iter().map(|project| {
+            let entry = ProjectEntry::new(project.clone(), info(RecordSource::File), &config);
+            (Arc::from(project.name.as_str()), Arc::new(entry))
+        });
+        Self {
+            revision: 0,
+            projects: Arc::new(projects.collect()),
+            roles: Arc::new(roles.collect()),
+            robots: Arc::default(),
+            widest_visibility: OnceLock::new(),
+            robots_by_issuer: OnceLock::new(),
+            config: Arc::new(config),
+        }
+    }
+
+    /// The snapshot as it would be after some changes, without checking or storing them: for dry
+    /// runs, previews and tests.
+    #[must_use]
+    pub fn with(&self, changes: &[ProjectChange]) -> Self {
+        let mut next = self.successor(self.revision + 1);
+        for change in changes {
+            let mut info = self.info_before(change).cloned().unwrap_or_else(|| RecordInfo {
+                created_revision: next.revision,
+                ..RecordInfo::default()
+            });
+            info.revision = next.revision;
+            if let ProjectChange::DeleteProject(name) = change {
+                let robots: Vec<_> = next.robots_of(name).cloned().collect();
+                for robot in robots {
+                    Arc::make_mut(&mut next.robots).remove(&robot.login);
+                }
+            }
+            next.apply(change.clone(), info);
+        }
+        next
+    }
+
+    /// A copy for another revision, to which its changes are then applied.
+    pub(crate) fn successor(&self, revision: u64) -> Self {
+        let (widest_visibility, robots_by_issuer) = (OnceLock::new(), OnceLock::new());
+        Self { revision, widest_visibility, robots_by_issuer, ..self.clone() }
+    }
+
+    /// The origin of the record that a change concerns, if it exists.
+    pub(crate) fn info_before(&self, change: &ProjectChange) -> Option<&RecordInfo> {
+        match change {
+            ProjectChange::PutProject(project) => self.project(&project.name).map(|it| &it.info),
+            ProjectChange::DeleteProject(name) => self.project(name).map(|it| &it.info),
+            ProjectChange::PutRole(role) => self.role(&role.name).map(|it| &it.info),
+            ProjectChange::DeleteRole(name) => self.role(name).map(|it| &it.info),
+            ProjectChange::PutRobot { project, robot } => {
+                self.robots.get(robot_login(project, &robot.name).as_str()).map(|it| &it.info)
+            }
+            ProjectChange::DeleteRobot { project, name } => {
+                self.robots.get(robot_login(project, name).as_str()).map(|it| &it.info)
+            }
+        }
+    }
+
+    /// Changes one record. The file hides a stored project or role of the same name.
+    pub(crate) fn apply(&mut self, change: ProjectChange, info: RecordInfo) {
+        if self.info_before(&change).is_some_and(|info| info.source != RecordSource::Api) {
+            return;
+        }
+        match change {
+            ProjectChange::PutProject(project) => {
+                let entry = ProjectEntry::new(*project, info, &self.config);
+                Arc::make_mut(&mut self.projects).insert(entry.name().into(), Arc::new(entry));
+            }
+            ProjectChange::DeleteProject(name) => {
+                Arc::make_mut(&mut self.projects).remove(name.as_str());
+            }
+            ProjectChange::PutRole(role) => {
+                let name = Arc::from(role.name.as_str());
+                let entry = RoleEntry::new(role, info, &self.config);
+                Arc::make_mut(&mut self.roles).insert(name, Arc::new(entry));
+            }
+            ProjectChange::DeleteRole(name) => {
+                Arc::make_mut(&mut self.roles).remove(name.as_str());
+            }
+            ProjectChange::PutRobot { project, robot } => {
+                let entry = RobotEntry::new(&project, robot, info, &self.config);
+                Arc::make_mut(&mut self.robots).insert(entry.login.clone(), Arc::new(entry));
+            }
+            ProjectChange::DeleteRobot { project, name } => {
+                Arc::make_mut(&mut self.robots).remove(robot_login(&project, &name).as_str());
+            }
+        }
+    }
+
+    /// The number of transactions so far. It goes back if the metadata is restored, so compare
+    /// snapshots with `Arc::ptr_eq` to notice a change.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The `projects` section of the file.
+    pub fn config(&self) -> &ProjectsConfig {
+        &self.config
+    }
+
+    /// The project of this name.
+    pub fn project(&self, name: &str) -> Option<&Arc<ProjectEntry>> {
+        self.projects.get(name)
+    }
+
+    /// All projects, by name.
+    pub fn projects(&self) -> impl ExactSizeIterator<Item = &Arc<ProjectEntry>> {
+        self.projects.values()
+    }
+
+    /// The project of a repository, and the part of its name below the project. Projects overlap
+    /// only if the file adds one, and the longer name wins then.
+    pub fn project_of<'a>(&self, repository: &'a str) -> Option<(&Arc<ProjectEntry>, &'a str)> {
+        if self.projects.is_empty() {
+            return None;
+        }
+        let ends = repository.match_indices('/').map(|(end, _)| end).chain([repository.len()]);
+        let mut found = None;
+        for end in ends.take(PROJECT_COMPONENTS_MAX) {
+            if let Some(project) = self.projects.get(&repository[..end]) {
+                found = Some((project, repository.get(end + 1..).unwrap_or_default()));
+            }
+        }
+        found
+    }
+
+    /// Another project that would share repositories with a project of this name.
+    pub fn overlapping(&self, name: &str) -> Option<&Arc<ProjectEntry>> {
+        let mut parents = name.match_indices('/').filter_map(|(end, _)| self.project(&name[..end]));
+        parents.next().or_else(|| {
+            let first = format!("{name}/");
+            let after = (Bound::Included(first.as_str()), Bound::Unbounded);
+            let (_, child) = self.projects.range::<str, _>(after).next()?;
+            below_project(name, child.name()).map(|_| child)
+        })
+    }
+
+    /// The widest visibility of any project.
+    pub fn widest_visibility(&self) -> ProjectVisibility {
+        *self.widest_visibility.get_or_init(|| {
+            let all = self.projects().map(|project| project.visibility);
+            all.max().unwrap_or(ProjectVisibility::Private)
+        })
+    }
+
+    /// The role of this name.
+    pub fn role(&self, name: &str) -> Option<&Arc<RoleEntry>> {
+        self.roles.get(name)
+    }
+
+    /// All roles, by name.
+    pub fn roles(&self) -> impl ExactSizeIterator<Item = &Arc<RoleEntry>> {
+        self.roles.values()
+    }
+
+    /// The permissions of a user as a member of a project. An unknown role grants nothing. The
+    /// visibility and `projects.auditors` are not included.
+    pub fn grants_of<'a>(
+        &'a self,
+        project: &'a ProjectEntry,
+        user: &'a str,
+        is_in_group: &'a dyn Fn(&str) -> bool,
+    ) -> impl Iterator<Item = ProjectGrant<'a>> {
+        let is_member = move |member: &ProjectMember| {
+            member.user.as_deref() == Some(user) || member.group.as_deref().is_some_and(is_in_group)
+        };
+        project.members().filter(move |(member, _)| is_member(member)).map(|(member, patterns)| {
+            let actions = self.role(&member.role).map_or(ProjectActions::NONE, |role| role.actions);
+            ProjectGrant::new(actions, patterns)
+        })
+    }
+
+    /// The personal namespace that a user would get. Whether it may be created is not checked.
+    pub fn personal_project(&self, user: &str) -> Option<Project> {
+        Some(Project {
+            personal_of: Some(user.to_owned()),
+            members: vec![ProjectMember::of_user(user, ProjectRole::OWNER)],
+            ..Project::named(&self.config.personal.name_of(user)?)
+        })
+    }
+
+    /// The robot with this login name. There is none if its project has left the file.
+    pub fn robot(&self, login: &str) -> Option<&Arc<RobotEntry>> {
+        let (project, _) = split_robot_login(login)?;
+        self.robots.get(login).filter(|_| self.projects.contains_key(project))
+    }
+
+    /// The robots of a project, by name.
+    pub fn robots_of<'a>(&'a self, project: &'a str) -> impl Iterator<Item = &'a Arc<RobotEntry>> {
+        let first = robot_login(project, "");
+        let after =
+            self.robots.range::<str, _>((Bound::Included(first.as_str()), Bound::Unbounded));
+        after.map(|(_, robot)| robot).take_while(move |robot| robot.project == project)
+    }
+
+    /// The robots of all projects.
+    pub fn robots(&self) -> impl Iterator<Item = &Arc<RobotEntry>> {
+        self.robots.values().filter(|robot| self.projects.contains_key(robot.project.as_str()))
+    }
+
+    /// The robots that accept identity tokens of an issuer.
+    pub fn robots_of_issuer(&self, issuer: &str) -> &[Arc<RobotEntry>] {
+        let index = self.robots_by_issuer.get_or_init(|| {
+            let mut index = BTreeMap::<String, Vec<Arc<RobotEntry>>>::new();
+            for robot in self.robots() {
+                for subject in &robot.robot.subjects {
+                    let robots = index.entry(subject.issuer.clone()).or_default();
+                    if !robots.last().is_some_and(|last| Arc::ptr_eq(last, robot)) {
+                        robots.push(robot.clone());
+                    }
+                }
+            }
+            Arc::new(index)
+        });
+        index.get(issuer).map(Vec::as_slice).unwrap_or_default()
+    }
+}
