@@ -1,23 +1,29 @@
 //! Serves the manifests and blob sizes of hot repositories from the gateway's memory, while it holds a
-//! read lease from their owner. `docs/design/leases.md` has the protocol.
+//! read lease from their owner. Concurrent equal reads share a call.
+//! `docs/design/leases.md` has the protocol.
 //!
 //! The HTTP layer has checked access control before a call arrives here.
 
 mod lease;
+mod sharing;
 mod state;
 
 use std::{fmt, sync::Arc};
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use zot_contract::{
     BlobInfo, Blobs as _, CallContext, ManifestInfo, Manifests as _, Registry, RegistryCall,
-    Result, StoredManifest,
+    RegistryError, Result, StoredManifest,
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_runtime::tasks::BackgroundTasks;
 
-use self::state::{CachedCall, CachedResponse, ResponseCacheState};
+use self::{
+    sharing::SharedCalls,
+    state::{CachedCall, CachedResponse, ResponseCacheState},
+};
 use crate::cluster_registry::ClusterRegistry;
 
 /// Returns the context for the gateway's own calls, with the permission to read a repository.
@@ -32,13 +38,7 @@ struct ResponseCache {
     context: LeaseContext,
     tasks: BackgroundTasks,
     state: Mutex<ResponseCacheState>,
-}
-
-/// A call that memory could not serve.
-struct MissedCall {
-    key: (RepositoryName, CachedCall),
-    /// The lease under which the call begins.
-    lease: Option<u64>,
+    calls: SharedCalls,
 }
 
 impl CachingRegistry {
@@ -50,33 +50,61 @@ impl CachingRegistry {
         tasks: BackgroundTasks,
     ) -> Self {
         let state = Mutex::new(ResponseCacheState::new(bytes_max));
-        Self(Arc::new(ResponseCache { cluster, context, tasks, state }))
+        let calls = SharedCalls::default();
+        Self(Arc::new(ResponseCache { cluster, context, tasks, state, calls }))
     }
 
-    /// Returns the cached response to a call, or what [`Self::store`] needs for that of the cluster.
-    fn look_up(
+    /// Returns the response to a call, from memory or from the cluster.
+    async fn read(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         call: CachedCall,
-    ) -> (Option<CachedResponse>, Option<MissedCall>) {
-        // These responses may not be what the rows say.
-        if cx.origin.is_some() || cx.allows_stale {
-            return (None, None);
+    ) -> Result<CachedResponse> {
+        // These responses may not be what the rows say, or not be the same for other clients.
+        if cx.origin.is_some() || cx.allows_stale || cx.upstream_login.is_some() {
+            return self.ask(cx, repository, &call, 0).boxed().await;
         }
         let key = (repository.clone(), call);
         let (found, lease) = self.0.state.lock().look_up(&key, cx);
         MeasuredCache::Responses.read(found.is_some());
-        (found, Some(MissedCall { key, lease }))
+        if let Some(response) = found {
+            return Ok(response);
+        }
+        let shared = (key.0.clone(), key.1.clone(), [cx.is_internal, cx.is_use]);
+        let call = &shared.1;
+        let ask = |others| self.ask(cx, repository, call, others).boxed();
+        let response = self.0.calls.run(&shared, &ask).await?;
+        if !response.has_warning() {
+            let begun = self.0.state.lock().store(key, lease, response.clone());
+            if let Some(id) = begun {
+                let holding = Arc::clone(&self.0).hold(repository.clone(), id);
+                self.0.tasks.spawn("hold-read-lease", holding);
+            }
+        }
+        Ok(response)
     }
 
-    fn store(&self, missed: Option<MissedCall>, response: CachedResponse) {
-        let Some(MissedCall { key, lease }) = missed else { return };
-        let repository = key.0.clone();
-        let begun = self.0.state.lock().store(key, lease, response);
-        if let Some(id) = begun {
-            self.0.tasks.spawn("hold-read-lease", Arc::clone(&self.0).hold(repository, id));
-        }
+    /// Calls the cluster, for this client and for others.
+    async fn ask(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        call: &CachedCall,
+        shared_with: u32,
+    ) -> Result<CachedResponse> {
+        let (cluster, cx) = (&self.0.cluster, &CallContext { shared_with, ..cx.clone() });
+        Ok(match call {
+            CachedCall::StatBlob(digest) => {
+                CachedResponse::BlobInfo(cluster.stat_blob(cx, repository, digest).await?)
+            }
+            CachedCall::StatManifest(name, _) => {
+                CachedResponse::ManifestInfo(cluster.stat_manifest(cx, repository, name).await?)
+            }
+            CachedCall::GetManifest(name) => {
+                CachedResponse::Manifest(cluster.get_manifest(cx, repository, name).await?)
+            }
+        })
     }
 }
 
@@ -91,13 +119,10 @@ impl zot_contract::RegistryGate for CachingRegistry {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<BlobInfo> {
-        let (found, missed) = self.look_up(cx, repository, CachedCall::StatBlob(*digest));
-        if let Some(CachedResponse::BlobInfo(info)) = found {
-            return Ok(info);
+        match self.read(cx, repository, CachedCall::StatBlob(*digest)).await? {
+            CachedResponse::BlobInfo(info) => Ok(info),
+            _ => Err(wrong_response()),
         }
-        let info = self.0.cluster.stat_blob(cx, repository, digest).await?;
-        self.store(missed, CachedResponse::BlobInfo(info));
-        Ok(info)
     }
 
     async fn stat_manifest(
@@ -107,14 +132,10 @@ impl zot_contract::RegistryGate for CachingRegistry {
         reference: &ManifestReference,
     ) -> Result<ManifestInfo> {
         let call = CachedCall::StatManifest(reference.clone(), cx.is_use);
-        let (found, missed) = self.look_up(cx, repository, call);
-        if let Some(CachedResponse::ManifestInfo(info)) = found {
-            return Ok(info);
+        match self.read(cx, repository, call).await? {
+            CachedResponse::ManifestInfo(info) => Ok(info),
+            _ => Err(wrong_response()),
         }
-        let info = self.0.cluster.stat_manifest(cx, repository, reference).await?;
-        let missed = missed.filter(|_| info.warning.is_none());
-        self.store(missed, CachedResponse::ManifestInfo(info.clone()));
-        Ok(info)
     }
 
     async fn get_manifest(
@@ -123,16 +144,15 @@ impl zot_contract::RegistryGate for CachingRegistry {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<StoredManifest> {
-        let call = CachedCall::GetManifest(reference.clone());
-        let (found, missed) = self.look_up(cx, repository, call);
-        if let Some(CachedResponse::Manifest(manifest)) = found {
-            return Ok(manifest);
+        match self.read(cx, repository, CachedCall::GetManifest(reference.clone())).await? {
+            CachedResponse::Manifest(manifest) => Ok(manifest),
+            _ => Err(wrong_response()),
         }
-        let manifest = self.0.cluster.get_manifest(cx, repository, reference).await?;
-        let missed = missed.filter(|_| manifest.info.warning.is_none());
-        self.store(missed, CachedResponse::Manifest(manifest.clone()));
-        Ok(manifest)
     }
+}
+
+fn wrong_response() -> RegistryError {
+    RegistryError::internal("the response cache returned the response to another call")
 }
 
 impl fmt::Debug for CachingRegistry {

@@ -67,6 +67,18 @@ struct GatewayLease {
     pulls: HashMap<(ManifestReference, Digest), CachedPulls>,
 }
 
+impl CachedResponse {
+    /// Whether it has a remark for the client, which the rows do not determine.
+    pub(super) fn has_warning(&self) -> bool {
+        match self {
+            Self::BlobInfo(_) => false,
+            Self::ManifestInfo(info) | Self::Manifest(StoredManifest { info, .. }) => {
+                info.warning.is_some()
+            }
+        }
+    }
+}
+
 impl GatewayLease {
     /// Whether a response may be served. This clock may run a tenth slower than the node's.
     fn covers(&self, cached: &LeasedResponse) -> bool {

@@ -42,6 +42,7 @@ impl From<&CallContext> for v1::Context {
             client,
             origin,
             allows_stale: cx.allows_stale,
+            shared_with: cx.shared_with,
         }
     }
 }
@@ -65,6 +66,7 @@ impl TryFrom<v1::Context> for CallContext {
             .traced(trace)
             .asked_by(client)
             .wanted_from(wire.origin.as_deref());
+        let cx = Self { shared_with: wire.shared_with, ..cx };
         let upstream_login = wire.upstream_login.map(Into::into);
         Ok(Self { routed, claim, operation, upstream_login, allows_stale: wire.allows_stale, ..cx })
     }

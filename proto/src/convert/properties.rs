@@ -91,6 +91,7 @@ fn context() -> v1::Context {
         }),
         origin: Some("registry.example".to_owned()),
         allows_stale: true,
+        shared_with: 3,
     }
 }
 

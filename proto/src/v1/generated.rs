@@ -32,6 +32,9 @@ pub struct Context {
     /// Whether a node that cannot reach its database may respond with what it read last.
     #[prost(bool, tag = "15")]
     pub allows_stale: bool,
+    /// The number of other clients for which the gateway makes the same read.
+    #[prost(uint32, tag = "20")]
+    pub shared_with: u32,
 }
 /// The parts of a client's request that events mention.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

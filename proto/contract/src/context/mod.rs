@@ -27,6 +27,8 @@ pub struct CallContext {
     /// Whether a node that cannot reach its database may respond with what it read last. It does not
     /// wait for the database then.
     pub allows_stale: bool,
+    /// The number of other clients for which the gateway makes the same read. Their pulls count too.
+    pub shared_with: u32,
     /// The change that the call attempts; absent if only one node is ever asked for it.
     pub operation: Option<OperationAttempt>,
     /// The client's own credentials for the upstream; absent unless the repository comes from an
@@ -55,6 +57,7 @@ impl CallContext {
             routed: None,
             claim: None,
             allows_stale: false,
+            shared_with: 0,
             operation: None,
             upstream_login: None,
             client: None,

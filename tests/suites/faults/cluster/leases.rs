@@ -215,8 +215,8 @@ async fn cached_tags_stay_linearizable_with_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pulls_from_the_memory_of_a_gateway_are_counted() {
-    let test = "cluster::leases::pulls_from_the_memory_of_a_gateway_are_counted";
+async fn shared_and_cached_pulls_of_a_gateway_are_counted() {
+    let test = "cluster::leases::shared_and_cached_pulls_of_a_gateway_are_counted";
     if !is_available(test, Postgres::available()) {
         return;
     }
@@ -230,8 +230,9 @@ async fn pulls_from_the_memory_of_a_gateway_are_counted() {
     client.patient().push_image("app", "v1", &Image::small(1)).await;
     let mut pulls = 0_u64;
     wait::until("the gateway serves from memory", async || {
-        for _ in 0..200 {
-            client.get_manifest("app", "v1").await.expect(200);
+        // Concurrent pulls share their calls.
+        for _ in 0..10 {
+            join_all((0..20).map(async |_| client.get_manifest("app", "v1").await.expect(200))).await;
         }
         pulls += 200;
         sample(&client, GATEWAY_HITS).await > 0

@@ -75,7 +75,8 @@ impl Manifests for Engine {
         let bytes = self.content.manifest_bytes(repository, &digest, &row).await?;
         let stored = StoredManifest { info: row.info(digest)?, bytes };
         if !cx.is_internal && row.subject.is_none() {
-            self.count_pulls(&cx.subject, repository, reference, &stored, 1);
+            let pulls = u64::from(cx.shared_with) + 1;
+            self.count_pulls(&cx.subject, repository, reference, &stored, pulls);
         } else if cx.is_use && row.subject.is_none() {
             self.note_use(repository, &digest);
         }
