@@ -63,6 +63,20 @@ async fn a_push_revokes_the_lease_and_takes_two_more_calls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_image_with_a_new_tag_leaves_the_lease_row_alone() {
+    let (world, holder, writer) = holder_and_writer().await;
+    world.network.0.lock().remove("holder");
+    let (cx, app, begun) = (cx(), app(), Instant::now());
+    let push = |version| writer.engine.put_manifest(&cx, &app, tagged_image(version, &["new"]));
+    push(2).await.unwrap();
+    assert!(begun.elapsed() < 10 * CALL && holder.serves_from_memory().await);
+    let new = ManifestReference::Tag("new".parse().unwrap());
+    assert_eq!(holder.engine.stat_manifest(&cx, &app, &new).await.unwrap().digest, image(2).digest);
+    push(3).await.unwrap();
+    assert_eq!(holder.engine.stat_manifest(&cx, &app, &new).await.unwrap().digest, image(3).digest);
+}
+
+#[tokio::test(start_paused = true)]
 async fn deletions_revoke_the_lease() {
     let (_world, holder, writer) = holder_and_writer().await;
     let (by_digest, policy) = (image(1).digest.into(), ManifestCollisionPolicy::Accepted);

@@ -34,7 +34,7 @@
 //!
 //! *Sinks get an event* for each change of a tag. So that the order of events is that of the
 //! changes, the push then needs each tag to be as it has read it. Without events, the last of
-//! several pushes at the same time wins, and none of them starts over.
+//! several pushes at the same time wins, and one starts over only if another created its tag or manifest.
 //!
 //! *An upstream image is copied while a client pushes one of its tags.* The client's push stays. So
 //! a copy needs its tags to be as it has read them too.
@@ -99,6 +99,7 @@ impl Engine {
         let is_pinned = row.is_pinned || before.is_some_and(|before| before.is_pinned);
         let row = &ManifestRow { is_pinned, ..row.clone() };
         let mut rows = PushRows::new(repository, manifest, push, row)?;
+        rows.expect_new(&found);
         self.take_up_blobs(&mut rows, repository, manifest, push.origin, &found).await?;
         self.take_up_manifests(&mut rows, repository, manifest, &found)?;
         self.remember_tags(cx, &mut rows, repository, push, &found)?;

@@ -116,6 +116,17 @@ impl PushRows {
         self.tags.entry(tag.clone()).or_default().changes.extend(changes);
     }
 
+    /// Makes the push conflict if another one creates the manifest or a tag that was not `found`. Rows
+    /// that are only created are in no cache, so the push needs no read lease revoked.
+    pub(super) fn expect_new(&mut self, found: &FoundRows) {
+        let tags = self.tags.values_mut().filter_map(|tag| tag.changes.first_mut());
+        for change in self.own.first_mut().into_iter().chain(tags) {
+            if change.expect == RowCondition::Anything && !found.contains_key(&change.key) {
+                change.expect = RowCondition::Absent;
+            }
+        }
+    }
+
     /// Makes the push conflict if its tags, or the manifest if it has none, are no longer as they
     /// were `found`.
     pub(super) fn pin(&mut self, found: &FoundRows) {

@@ -19,6 +19,8 @@ pub(super) struct CacheInvalidation {
     pub(super) revoked: BTreeMap<RepositoryName, Vec<RowKey>>,
     /// The rows that are written again. Other processes may keep what they have.
     pub(super) rewritten: Vec<RowKey>,
+    /// Whether a tag or a manifest is created. A cache has it only if the database has lost it.
+    pub(super) creates: bool,
 }
 
 impl CacheInvalidation {
@@ -29,6 +31,8 @@ impl CacheInvalidation {
             return found;
         }
         for RowChange { key, expect, write } in &transaction.changes {
+            found.creates |= *expect == RowCondition::Absent
+                && matches!(key, RowKey::Tag(..) | RowKey::Manifest(..));
             // Absent rows are not cached.
             let Some(name) = repository_of(key).filter(|_| *expect != RowCondition::Absent) else {
                 continue;

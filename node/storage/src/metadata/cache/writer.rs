@@ -34,11 +34,15 @@ struct RevokedRepository<'a> {
 
 impl MetadataCache {
     pub(super) async fn commit_revoking(&self, transaction: Transaction) -> Result<CommitOutcome> {
-        let CacheInvalidation { revoked, rewritten } = CacheInvalidation::of(&transaction);
+        let CacheInvalidation { revoked, rewritten, creates } = CacheInvalidation::of(&transaction);
         let repositories: Vec<RevokedRepository<'_>> =
             revoked.iter().map(|(name, rows)| RevokedRepository { name, rows }).collect();
         let outcome = if repositories.is_empty() {
-            self.observed(self.database.commit(transaction).await)
+            let outcome = self.observed(self.database.commit(transaction).await);
+            if creates && matches!(outcome, Ok(CommitOutcome::Committed)) {
+                self.wait_for_lost_leases().await;
+            }
+            outcome
         } else {
             self.commit_without_leases(&transaction, &repositories).await
         };
