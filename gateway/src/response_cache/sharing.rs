@@ -43,7 +43,7 @@ struct EqualCalls {
 struct OpenBatch {
     result: watch::Sender<BatchResult>,
     /// Tells its caller that an earlier call has ended.
-    is_due: watch::Sender<bool>,
+    is_due: watch::Sender<()>,
 }
 
 /// The part that a read takes.
@@ -51,7 +51,7 @@ enum BatchRole<'a> {
     /// No equal call is in progress.
     Alone(CountedCaller<'a>),
     /// It calls for a new batch, once that is due.
-    Caller(CountedCaller<'a>, watch::Receiver<bool>),
+    Caller(CountedCaller<'a>, watch::Receiver<()>),
     Member(watch::Receiver<BatchResult>),
 }
 
@@ -105,7 +105,7 @@ impl SharedCalls {
         if !counted.is_gathering {
             return BatchRole::Alone(counted);
         }
-        let (is_due, due) = watch::channel(false);
+        let (is_due, due) = watch::channel(());
         calls.open = Some(OpenBatch { result: watch::Sender::new(None), is_due });
         BatchRole::Caller(counted, due)
     }
@@ -129,7 +129,7 @@ impl Drop for CountedCaller<'_> {
             calls.open = None;
         }
         if let Some(batch) = &calls.open {
-            batch.is_due.send_replace(true);
+            batch.is_due.send_replace(());
         }
         if calls.callers == 0 {
             all.remove(self.key);
@@ -157,9 +157,12 @@ fn copy(result: &Result<CachedResponse>) -> Option<Result<CachedResponse>> {
         }
         // Another attempt would double the wait.
         RegistryError::Unavailable { what, retry_after, source } => {
-            let reason = chain(&**source);
-            let source =
-                if OutOfReach::caused(error) { OutOfReach::new(reason).into() } else { reason.into() };
+            let reason = chain(&**source).to_string();
+            let source = if OutOfReach::caused(error) {
+                OutOfReach::new(reason).into()
+            } else {
+                reason.into()
+            };
             RegistryError::Unavailable { what, retry_after: *retry_after, source }
         }
         _ => return None,
@@ -193,14 +196,19 @@ mod tests {
             sleep(CALL).await;
             if self.is_cut_off {
                 let source = OutOfReach::new("cut off").into();
-                return Err(RegistryError::Unavailable { what: "metadata", retry_after: CALL, source });
+                return Err(RegistryError::Unavailable {
+                    what: "metadata",
+                    retry_after: CALL,
+                    source,
+                });
             }
             Ok(CachedResponse::BlobInfo(BlobInfo { size }))
         }
 
         async fn read_after(&self, delay: Duration) -> Result<u64> {
             sleep(delay).await;
-            let key = ("app".parse().unwrap(), CachedCall::StatBlob(Digest::sha256(b"")), [false; 2]);
+            let key =
+                ("app".parse().unwrap(), CachedCall::StatBlob(Digest::sha256(b"")), [false; 2]);
             match self.calls.run(&key, &|others| self.respond(others).boxed()).await? {
                 CachedResponse::BlobInfo(info) => Ok(info.size),
                 other => panic!("{other:?}"),

@@ -102,7 +102,7 @@ impl ClusteredNode {
             noted_members::find(cluster, &starting.place().advertised, &dialer, &claims).await;
         let revoker = PlaneRevoker::new(dialer.clone(), claims.clone());
         let caches = connect_caches(node, &starting.place().advertised, revoker);
-        segment_peers::connect(node, &dialer, ownership);
+        segment_peers::connect(node, &dialer, ownership, &claims);
         let transport = Arc::new(GrpcConsensusTransport::new(PeerTransport::new(dialer)));
         let stores = node.used_stores(&process.config);
         let disk = StateDisk::new(state_directory(&process.config, cluster), node.blob_cache());

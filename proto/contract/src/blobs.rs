@@ -66,6 +66,9 @@ pub enum SegmentRole {
     },
     /// It discards its cached segments of the blob, which did not match the digest.
     Discard,
+    /// It sends a segment from its cache, for the repair of the blob. If it lacks that, it responds
+    /// with [`FetchedBlob::Segmented`].
+    CachedOnly,
 }
 
 impl BlobRequest {

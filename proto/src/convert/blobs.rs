@@ -21,12 +21,14 @@ impl From<v1::StatBlobResponse> for BlobInfo {
 /// Leaves the context, the repository and the digest empty.
 impl From<&BlobRequest> for v1::ReadBlobRequest {
     fn from(request: &BlobRequest) -> Self {
+        let plain = v1::SegmentRequest::default();
         let segment = match &request.role {
             SegmentRole::Alone | SegmentRole::Owner => None,
             SegmentRole::Holder { sources } => {
-                Some(v1::SegmentRequest { sources: sources.clone(), discard: false })
+                Some(v1::SegmentRequest { sources: sources.clone(), ..plain })
             }
-            SegmentRole::Discard => Some(v1::SegmentRequest { sources: Vec::new(), discard: true }),
+            SegmentRole::Discard => Some(v1::SegmentRequest { discard: true, ..plain }),
+            SegmentRole::CachedOnly => Some(v1::SegmentRequest { cached_only: true, ..plain }),
         };
         Self {
             range: request.range.map(Into::into),
@@ -44,6 +46,7 @@ impl TryFrom<&v1::ReadBlobRequest> for BlobRequest {
     fn try_from(wire: &v1::ReadBlobRequest) -> Result<Self, MalformedMessage> {
         let role = match &wire.segment {
             Some(segment) if segment.discard => SegmentRole::Discard,
+            Some(segment) if segment.cached_only => SegmentRole::CachedOnly,
             Some(segment) => SegmentRole::Holder { sources: segment.sources.clone() },
             None if wire.segmented => SegmentRole::Owner,
             None => SegmentRole::Alone,

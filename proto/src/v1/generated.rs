@@ -873,6 +873,9 @@ pub struct SegmentRequest {
     /// Whether the node should discard its segments of the blob instead of sending one.
     #[prost(bool, tag = "2")]
     pub discard: bool,
+    /// Whether the node should send the segment only from its cache, even if the blob is flagged as corrupt. If it has none, it sends the size.
+    #[prost(bool, tag = "3")]
+    pub cached_only: bool,
 }
 /// Both ends are inclusive.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

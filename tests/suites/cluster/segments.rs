@@ -1,6 +1,6 @@
 //! Large blobs come in segments from the blob caches of all nodes.
 
-use std::{fs, os::unix::fs::FileExt as _, path::PathBuf, time::Duration};
+use std::{fs, path::PathBuf, time::Duration};
 
 use futures::future::join_all;
 use http::Method;
@@ -10,7 +10,7 @@ use zot_services::{Fault, Postgres, Proxy};
 use zot_tests::{
     Cluster,
     cluster::{Endpoints, Member},
-    content,
+    content, digest_of,
     skip::skip,
     stall::unless_stalled,
     wait,
@@ -92,34 +92,36 @@ async fn spread_replicate_and_fail_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_corrupt_segment_aborts_the_download_and_is_fetched_again() {
+async fn wrong_segments_are_fetched_again_after_a_download_or_repeated_ranges() {
     let Some((cluster, _bucket)) = cached_cluster(None).await else { return };
     let client = cluster.gateways()[0].client();
-    let bytes = content::bytes(2, SEGMENT + 100_000);
-    let digest = client.patient().push_blob("app", &bytes).await;
-    // A range caches both segments, and leaves the digest unchecked.
-    client.get_blob("app", &digest).header("range", "bytes=1-").await.expect(206);
-    wait::until("both segments are cached", async || cached_files(&cluster).concat().len() == 2)
-        .await;
-    // A node notices a file that was written to.
-    let corrupt = |is_silent: bool| {
-        for path in cached_files(&cluster).concat() {
-            let file = fs::File::options().write(true).open(path).unwrap();
-            let modified = file.metadata().unwrap().modified().unwrap();
-            file.write_all_at(b"rot", 7).unwrap();
-            file.set_modified(modified + Duration::from_secs(u64::from(!is_silent))).unwrap();
-        }
+    let [whole, ranged] = [2, 4].map(|seed| content::bytes(seed, SEGMENT + 100_000));
+    let range = async |bytes: &[u8]| {
+        let digest = digest_of(bytes);
+        client.get_blob("app", &digest).header("range", "bytes=1-").await.expect(206).body
     };
-    corrupt(false);
-    let part = client.get_blob("app", &digest).header("range", "bytes=1-").await.expect(206);
-    assert!(part.body == bytes[1..]);
-    let is_idle = |node: &Member| {
-        fs::read_dir(node.directory().join("cache/fetching")).unwrap().next().is_none()
+    // One range caches both segments, and leaves the digest unchecked.
+    for bytes in [&whole, &ranged] {
+        client.patient().push_blob("app", bytes).await;
+        range(bytes).await;
+    }
+    let first_segments = || {
+        let mut files = cached_files(&cluster).concat();
+        files.retain(|path| path.metadata().unwrap().len() > SEGMENT as u64);
+        files
     };
-    wait::until("both are cached again", async || cluster.nodes().iter().all(is_idle)).await;
-    corrupt(true);
-    assert!(client.get_blob("app", &digest).try_send().await.is_err());
-    assert!(client.get_blob("app", &digest).await.expect(200).body == bytes);
+    wait::until("the first segments are cached", async || first_segments().len() >= 2).await;
+    // With each other's bytes, they have the checksums that wrong bytes from the bucket would have.
+    let files = first_segments();
+    let contents: Vec<_> = files.iter().map(|path| fs::read(path).unwrap()).collect();
+    for (path, own) in files.iter().zip(&contents) {
+        fs::write(path, contents.iter().find(|other| *other != own).unwrap()).unwrap();
+    }
+
+    assert!(client.get_blob("app", &digest_of(&whole)).try_send().await.is_err());
+    assert!(client.get_blob("app", &digest_of(&whole)).await.expect(200).body == whole);
+    assert!(range(&ranged).await != ranged[1..]);
+    wait::until("ranges are right again", async || range(&ranged).await == ranged[1..]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

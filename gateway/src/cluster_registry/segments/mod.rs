@@ -11,9 +11,15 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, future::join_all};
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, join_all},
+};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
 use zot_cluster::{Member, NodeId, RepositoryPlacement};
 use zot_contract::{
     BlobBody, BlobRequest, BlobStream, CallContext, CallEffect, CallRouting, DigestCheck,
@@ -44,6 +50,7 @@ const DISCARDED_WITHIN: Duration = Duration::from_secs(5);
 pub(super) struct SegmentedDownloads {
     load: Arc<SegmentLoad>,
     checks: Mutex<ExpiringCache<(RepositoryName, Digest), Arc<DigestCheck>>>,
+    background_checks: Arc<Semaphore>,
 }
 
 /// A download of a blob that its owner has found.
@@ -59,7 +66,8 @@ struct SegmentedDownload {
 impl SegmentedDownloads {
     pub(super) fn new() -> Self {
         let checks = Mutex::new(ExpiringCache::new(DigestCheck::REMEMBERED_MAX));
-        Self { load: Arc::default(), checks }
+        let background_checks = Arc::new(Semaphore::new(DigestCheck::BACKGROUND_MAX));
+        Self { load: Arc::default(), checks, background_checks }
     }
 
     /// Returns the check that the downloads of a blob share.
@@ -89,8 +97,21 @@ pub(super) async fn read(
     let open = move |rest| Arc::clone(&opening).open(rest);
     let stream = read_segments(range, open, RegistryError::internal).await?;
     // A node checks the digest of a blob with one segment.
-    let needs_check = size > SEGMENT_BYTES && range.length() == size;
-    Ok(BlobBody { size, stream: if needs_check { download.checked(stream) } else { stream } })
+    let stream = if size <= SEGMENT_BYTES {
+        stream
+    } else if range.length() == size {
+        download.checked(stream)
+    } else {
+        download.counted(stream)
+    };
+    Ok(BlobBody { size, stream })
+}
+
+/// Reads all of the blob that a download reads a range of.
+fn read_all(download: &SegmentedDownload) -> BoxFuture<'static, Result<BlobStream>> {
+    let (registry, size) = (download.registry.clone(), download.size);
+    let wanted = DownloadRequest { range: None, ..download.wanted.clone() };
+    async move { Ok(read(&registry, wanted, size).await?.stream) }.boxed()
 }
 
 fn is_database_outage(error: &RegistryError) -> bool {
@@ -212,6 +233,8 @@ impl SegmentedDownload {
         let check = self.registry.segments.check_of(&self.wanted, self.size);
         check.apply(pieces, move |error| async move {
             if matches!(error, DigestCheckError::Mismatch) {
+                let DownloadRequest { repository, digest, .. } = &self.wanted;
+                tracing::warn!(%repository, %digest, "the bytes of a blob do not match its digest: discarding its cached segments");
                 self.discard().await;
             }
             RegistryError::internal(format!(
@@ -220,6 +243,14 @@ impl SegmentedDownload {
                 chain(&error)
             ))
         })
+    }
+
+    /// Counts the pieces of a range, so that the blob is checked in the background.
+    fn counted(self: Arc<Self>, pieces: BlobStream) -> BlobStream {
+        let segments = &self.registry.segments;
+        let check = segments.check_of(&self.wanted, self.size);
+        let tasks = Arc::clone(&segments.background_checks);
+        check.count_range(pieces, tasks, move || read_all(&self))
     }
 
     /// Has every member discard its segments of the blob, so that a corrupt one is fetched again.

@@ -98,7 +98,8 @@ pub trait BlobStore: Debug + Send + Sync {
         false
     }
 
-    /// Like [`BlobStore::read`], but a cache takes what it lacks from another node.
+    /// Like [`BlobStore::read`], for one node of several: a cache takes what it lacks from another node,
+    /// if the source names one. The caller compares the blob with its digest.
     async fn read_replica(
         &self,
         at: &BlobAddress,
@@ -109,9 +110,25 @@ pub trait BlobStore: Debug + Send + Sync {
         self.read(at, size, range).await
     }
 
+    /// Reads a range that lies in one segment, if the cache of this process has it.
+    async fn read_cached(
+        &self,
+        _at: &BlobAddress,
+        _size: u64,
+        _range: ByteRange,
+    ) -> Option<Opened> {
+        None
+    }
+
     /// Reads a copy of the `size` bytes at an address, if a cache of this process has any of them.
-    /// The others come from the original.
-    async fn read_copy(&self, _at: &BlobAddress, _size: u64) -> Result<Option<Opened>> {
+    /// The others come from the caches of other nodes, which know the blob in `repository`, or from
+    /// the original.
+    async fn read_copy(
+        &self,
+        _at: &BlobAddress,
+        _size: u64,
+        _repository: Option<&RepositoryName>,
+    ) -> Result<Option<Opened>> {
         Ok(None)
     }
 

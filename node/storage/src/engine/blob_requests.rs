@@ -26,12 +26,21 @@ impl Engine {
         let (blobs, range) = (&self.content.blobs, request.range);
         let valid_for = self.links_valid_for.filter(|_| request.accepts_url);
         let is_spread = request.role != SegmentRole::Alone && blobs.is_cached();
-        let has_choice = valid_for.is_some() || is_spread;
+        let is_for_repair = request.role == SegmentRole::CachedOnly;
+        let has_choice = valid_for.is_some() || is_spread || is_for_repair;
         let link = if has_choice { self.link(repository, digest).await? } else { None };
         let Some(link) = link else {
             return self.read_blob(cx, repository, digest, range).await.map(FetchedBlob::Here);
         };
         let size = link.size;
+        if is_for_repair {
+            let cached = match link.address(repository, digest).zip(range) {
+                Some((at, range)) => blobs.read_cached(&at, size, range).await,
+                None => None,
+            };
+            let absent = FetchedBlob::Segmented(BlobInfo { size });
+            return Ok(cached.map_or(absent, |opened| FetchedBlob::Here(body(size, opened))));
+        }
         if let Some(at) = link.address(repository, digest).filter(|_| size > 0 && !link.damaged) {
             if let Some(valid_for) = valid_for
                 && let Some(url) = self.url(&at, size, valid_for).await?
@@ -46,7 +55,7 @@ impl Engine {
                     blobs.discard_copy(&at).await;
                     return Ok(FetchedBlob::Segmented(BlobInfo { size }));
                 }
-                (SegmentRole::Holder { sources }, Some(range)) if !sources.is_empty() => {
+                (SegmentRole::Holder { sources }, Some(range)) if is_spread => {
                     let (cx, repository, nodes) = (cx.clone(), repository.clone(), sources.clone());
                     let source = SegmentSource { cx, repository, digest: *digest, nodes };
                     match blobs.read_replica(&at, size, range, source).await {

@@ -19,7 +19,7 @@ const LAYOUTS_MAX: usize = 4;
 /// The copies to look for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RepairSources {
-    /// In the cache of this process, which costs nothing if it has none.
+    /// In the caches of the nodes, which costs nothing if this process has none.
     Cached,
     /// In image layouts too, which have to be read.
     Everywhere,
@@ -51,8 +51,13 @@ impl ContentStore {
         stored: &StoredContent,
         at: &BlobAddress,
     ) -> Result<Option<String>> {
+        if !self.blobs.is_cached() {
+            return Ok(None);
+        }
+        let repositories = self.repositories_with(stored).await?;
         // A cache that fails has no copy.
-        let Ok(Some(copy)) = self.blobs.read_copy(at, stored.size).await else { return Ok(None) };
+        let copy = self.blobs.read_copy(at, stored.size, repositories.first()).await;
+        let Ok(Some(copy)) = copy else { return Ok(None) };
         let mut staged = self.blobs.stage(UploadId::random()).await?;
         match stage(staged.as_mut(), copy, stored).await {
             Ok(found) if found == stored.digest => {

@@ -425,7 +425,7 @@ async fn a_damaged_object_comes_back_from_the_disk_cache_of_any_node() {
         push(&client(&node, "b"), "v1", 1).await;
         let at = client_address(&remote, &layer).await;
         // The cache stores nothing until it knows what it has.
-        while cached.read_copy(&at, LARGE as u64).await.unwrap().is_none() {
+        while cached.read_copy(&at, LARGE as u64, None).await.unwrap().is_none() {
             client(&node, "a").read(&layer).await.unwrap();
         }
         remote.blobs.damage();

@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use zot_oci::{Digest, DigestHasher};
 
 use super::PieceStream;
@@ -25,6 +26,8 @@ pub struct DigestCheck {
     hashed: AtomicU64,
     hasher: Mutex<Option<DigestHasher>>,
     matches: OnceLock<bool>,
+    /// The bytes that were served in ranges, since the last check in the background began.
+    ranged: AtomicU64,
 }
 
 /// The reason why a checked download ends early.
@@ -55,11 +58,14 @@ impl DigestCheck {
     pub const VALID_FOR: Duration = Duration::from_secs(60 * 60);
     /// The most checks that a process remembers.
     pub const REMEMBERED_MAX: usize = 16 * 1024;
+    /// The most blobs that a process reads in the background at a time, to check them.
+    pub const BACKGROUND_MAX: usize = 2;
 
     /// Creates the check of a blob of `size` bytes, which are at least one.
     pub fn new(digest: Digest, size: u64) -> Arc<Self> {
         let hasher = Mutex::new(Some(DigestHasher::new(digest.algorithm())));
-        Arc::new(Self { digest, size, hashed: AtomicU64::new(0), hasher, matches: OnceLock::new() })
+        let (hashed, matches, ranged) = Default::default();
+        Arc::new(Self { digest, size, hashed, hasher, matches, ranged })
     }
 
     /// Returns whether the bytes did not match. Later downloads need a new check.
@@ -96,6 +102,41 @@ impl DigestCheck {
             }
         })
         .boxed()
+    }
+
+    /// Counts the pieces of a range, which cannot be compared with the digest. Once ranges add up to
+    /// more than the blob, a task reads the stream that `checked` opens: all of the blob, with this
+    /// check applied. So that costs less than was served. The task needs a permit of `tasks`.
+    pub fn count_range<E, F>(
+        self: Arc<Self>,
+        pieces: PieceStream<E>,
+        tasks: Arc<Semaphore>,
+        checked: impl Fn() -> F + Send + 'static,
+    ) -> PieceStream<E>
+    where
+        E: Send + 'static,
+        F: Future<Output = Result<PieceStream<E>, E>> + Send + 'static,
+    {
+        if self.matches.get().is_some() {
+            return pieces;
+        }
+        let count = move |piece: &BlobPiece| {
+            let served = self.ranged.fetch_add(piece.length(), Ordering::Relaxed) + piece.length();
+            if served > self.size
+                && self.matches.get().is_none()
+                && let Ok(permit) = Arc::clone(&tasks).try_acquire_owned()
+            {
+                self.ranged.store(0, Ordering::Relaxed);
+                let opening = checked();
+                // If the blob cannot be read, further ranges start another task.
+                tokio::spawn(async move {
+                    let Ok(mut all) = opening.await else { return };
+                    while all.next().await.is_some_and(|piece| piece.is_ok()) {}
+                    drop(permit);
+                });
+            }
+        };
+        pieces.inspect_ok(count).boxed()
     }
 
     /// Hashes those of the bytes at `offset` that no other download has hashed.

@@ -232,7 +232,8 @@ async fn shared_and_cached_pulls_of_a_gateway_are_counted() {
     wait::until("the gateway serves from memory", async || {
         // Concurrent pulls share their calls.
         for _ in 0..10 {
-            join_all((0..20).map(async |_| client.get_manifest("app", "v1").await.expect(200))).await;
+            join_all((0..20).map(async |_| client.get_manifest("app", "v1").await.expect(200)))
+                .await;
         }
         pulls += 200;
         sample(&client, GATEWAY_HITS).await > 0

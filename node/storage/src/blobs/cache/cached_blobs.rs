@@ -3,19 +3,20 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt as _, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use zot_contract::{
     BlobUrl, DigestCheck, DigestCheckError, OpenedSegment, SEGMENT_BYTES, UploadId,
     first_segment_of, read_segments,
 };
 use zot_metrics::MeasuredCache;
-use zot_oci::ByteRange;
+use zot_oci::{ByteRange, RepositoryName};
 use zot_timing::ExpiringCache;
 
 use super::{
     BlobCache,
-    peers::SegmentSource,
+    peers::{SegmentSource, pieces_of},
     remote::RemoteBlob,
     segment::{BlobSegment, SegmentKey},
 };
@@ -25,13 +26,14 @@ use crate::{
 };
 
 /// A remote store with a cache in front of it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct CachedBlobs {
     remote: Arc<dyn BlobStore>,
     pub(super) cache: Arc<BlobCache>,
     store: String,
-    /// The checks of blobs with several segments that were read as a whole.
-    checks: Mutex<ExpiringCache<SegmentKey, Arc<DigestCheck>>>,
+    /// The checks of blobs with several segments that this process has served alone.
+    checks: Arc<Mutex<ExpiringCache<SegmentKey, Arc<DigestCheck>>>>,
+    pub(super) background_checks: Arc<Semaphore>,
 }
 
 impl CachedBlobs {
@@ -41,8 +43,9 @@ impl CachedBlobs {
         cache: Arc<BlobCache>,
         store: impl Into<String>,
     ) -> Self {
-        let checks = Mutex::new(ExpiringCache::new(DigestCheck::REMEMBERED_MAX));
-        Self { remote, cache, store: store.into(), checks }
+        let checks = Arc::new(Mutex::new(ExpiringCache::new(DigestCheck::REMEMBERED_MAX)));
+        let background_checks = Arc::new(Semaphore::new(DigestCheck::BACKGROUND_MAX));
+        Self { remote, cache, store: store.into(), checks, background_checks }
     }
 
     pub(super) fn key(&self, at: &BlobAddress) -> SegmentKey {
@@ -92,21 +95,58 @@ impl CachedBlobs {
         read_segments(range, open, |error| Error::Interrupted(error.into())).await
     }
 
-    /// Compares all pieces of a blob with its digest. After a mismatch, discards its segments.
-    fn checked(&self, at: &BlobAddress, size: u64, pieces: Opened) -> Opened {
+    /// Reads a segment from this cache, from that of another node, or else from the original.
+    async fn read_any_copy(
+        &self,
+        at: &BlobAddress,
+        size: u64,
+        segment: ByteRange,
+        repository: Option<&RepositoryName>,
+    ) -> Result<Opened> {
+        if let Some(opened) = self.read_cached(at, size, segment).await {
+            return Ok(opened);
+        }
+        if let Some((peers, repository)) = self.cache.peers.get().zip(repository)
+            && let Some(body) = peers.read_cached(repository, at.key.digest(), segment).await
+        {
+            return Ok(pieces_of(body));
+        }
+        self.remote.read(at, size, segment).await
+    }
+
+    /// Returns the check that the reads of a blob share.
+    fn check_of(&self, at: &BlobAddress, size: u64) -> Arc<DigestCheck> {
         let (key, mut checks) = (self.key(at), self.checks.lock());
         let known = checks.get(&key).filter(|check| !check.has_failed()).cloned();
-        let check = known.unwrap_or_else(|| {
+        known.unwrap_or_else(|| {
             let check = DigestCheck::new(*at.key.digest(), size);
             checks.insert(key, check.clone(), DigestCheck::VALID_FOR);
             check
-        });
-        let (cache, what) = (self.cache.clone(), format!("blob {}", at.as_str()));
-        check.apply(pieces, move |error| async move {
+        })
+    }
+
+    /// Compares all pieces of a blob with its digest. After a mismatch, discards its segments.
+    fn checked(&self, at: &BlobAddress, size: u64, pieces: Opened) -> Opened {
+        let (cache, key, blob) = (self.cache.clone(), self.key(at), at.as_str().to_owned());
+        self.check_of(at, size).apply(pieces, move |error| async move {
             if matches!(error, DigestCheckError::Mismatch) {
+                tracing::warn!(
+                    blob,
+                    "the bytes of a blob do not match its digest: discarding its cached segments"
+                );
                 cache.forget(key).await;
             }
-            Error::damaged(what, error)
+            Error::damaged(format!("blob {blob}"), error)
+        })
+    }
+
+    /// Counts the pieces of a range, so that `all` of the blob is checked in the background.
+    fn counted(&self, at: &BlobAddress, all: ByteRange, pieces: Opened) -> Opened {
+        let (check, tasks) = (self.check_of(at, all.length()), self.background_checks.clone());
+        let (blobs, at) = (self.clone(), at.clone());
+        check.count_range(pieces, tasks, move || {
+            let (blobs, at) = (blobs.clone(), at.clone());
+            async move { blobs.read(&at, all.length(), all).await }.boxed()
         })
     }
 }
@@ -141,8 +181,11 @@ impl BlobStore for CachedBlobs {
 
     async fn read(&self, at: &BlobAddress, size: u64, range: ByteRange) -> Result<Opened> {
         let pieces = self.read_range(at, size, range, None).await?;
-        let needs_check = size > SEGMENT_BYTES && range.length() == size;
-        Ok(if needs_check { self.checked(at, size, pieces) } else { pieces })
+        Ok(match ByteRange::full(size).filter(|_| size > SEGMENT_BYTES) {
+            Some(all) if range == all => self.checked(at, size, pieces),
+            Some(all) => self.counted(at, all, pieces),
+            None => pieces,
+        })
     }
 
     fn is_cached(&self) -> bool {
@@ -156,34 +199,37 @@ impl BlobStore for CachedBlobs {
         range: ByteRange,
         source: SegmentSource,
     ) -> Result<Opened> {
-        self.read_range(at, size, range, Some(source)).await
+        self.read_range(at, size, range, Some(source).filter(|it| !it.nodes.is_empty())).await
     }
 
     async fn read_original(&self, at: &BlobAddress, size: u64) -> Result<Opened> {
         self.remote.read_original(at, size).await
     }
 
-    async fn read_copy(&self, at: &BlobAddress, size: u64) -> Result<Option<Opened>> {
-        let Some(all) = ByteRange::full(size) else { return Ok(None) };
-        if let Some(whole) = self.whole_file(at, size) {
-            return Ok(self.cache.read_file(&whole, all).await);
+    async fn read_cached(&self, at: &BlobAddress, size: u64, range: ByteRange) -> Option<Opened> {
+        if range.last() >= size || range != first_segment_of(range) {
+            return None;
         }
-        let (cache, key, blob) = (self.cache.clone(), self.key(at), self.blob(at, size));
-        if cache.state.lock().shelf.segments_of(key).is_empty() {
+        let own = BlobSegment::containing(self.key(at), &self.blob(at, size), range);
+        let segment = self.whole_file(at, size).or_else(|| self.cache.has(&own).then_some(own))?;
+        self.cache.read_file(&segment, range).await
+    }
+
+    async fn read_copy(
+        &self,
+        at: &BlobAddress,
+        size: u64,
+        repository: Option<&RepositoryName>,
+    ) -> Result<Option<Opened>> {
+        if self.cache.state.lock().shelf.segments_of(self.key(at)).is_empty() {
             return Ok(None);
         }
+        let (blobs, at, repository) = (self.clone(), at.clone(), repository.cloned());
         let starts = (0..size).step_by(SEGMENT_BYTES as usize);
-        let ranges = starts.filter_map(move |first| ByteRange::new(first, all.last()));
-        let segments = stream::iter(ranges).then(move |rest| {
-            let (cache, segment) = (cache.clone(), BlobSegment::containing(key, &blob, rest));
-            async move {
-                if cache.has(&segment)
-                    && let Some(opened) = cache.read_file(&segment, segment.span).await
-                {
-                    return Ok(opened);
-                }
-                segment.blob.read(segment.span).await
-            }
+        let rests = starts.filter_map(move |first| ByteRange::new(first, size - 1));
+        let segments = stream::iter(rests.map(first_segment_of)).then(move |range| {
+            let (blobs, at, repository) = (blobs.clone(), at.clone(), repository.clone());
+            async move { blobs.read_any_copy(&at, size, range, repository.as_ref()).await }
         });
         Ok(Some(segments.try_flatten().boxed()))
     }

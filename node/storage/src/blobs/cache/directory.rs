@@ -9,10 +9,12 @@
 use std::{
     fs::{self, File, TryLockError},
     io,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
+use parking_lot::Mutex;
 use zot_metrics::DiskSpace;
 
 use super::segment::SegmentKey;
@@ -25,29 +27,29 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct BlobCacheDirectory {
     root: PathBuf,
-    _lock: File,
+    lock: Mutex<File>,
 }
 
 impl BlobCacheDirectory {
     /// Opens the directory, and removes segments whose fetch was interrupted.
     pub(super) fn open(root: PathBuf) -> Result<Self> {
-        FileDurability::new(false).create_directory(&root)?;
-        let path = root.join("lock");
-        let lock = create(&path)?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(Error::InUse { path: root }),
-            Err(TryLockError::Error(error)) => return Err(Error::file("lock", path)(error)),
-        }
-        let fetching = root.join("fetching");
-        for directory in [&fetching, &root.join("blobs")] {
-            FileDurability::new(false).create_directory(directory)?;
-        }
+        let lock = lock(&root)?;
+        create_subdirectories(&root)?;
         // The directory stays: a full disk may have no room for a new one.
-        for file in entries(&fetching)? {
+        for file in entries(&root.join("fetching"))? {
             remove(&file.path())?;
         }
-        Ok(Self { root, _lock: lock })
+        Ok(Self { root, lock: Mutex::new(lock) })
+    }
+
+    /// Creates and locks the directory again if it was removed or emptied. Waits for the disk.
+    pub(super) fn recreate_if_removed(&self) -> Result<()> {
+        let mut locked = self.lock.lock();
+        if locked.metadata().is_ok_and(|file| file.nlink() == 0) {
+            *locked = lock(&self.root)?;
+            tracing::warn!(directory = %self.root.display(), "the directory of the blob cache was removed or emptied: filling it again");
+        }
+        create_subdirectories(&self.root)
     }
 
     /// Measures the disk.
@@ -108,6 +110,23 @@ impl BlobCacheDirectory {
         found.sort_unstable_by_key(|(written, ..)| *written);
         Ok(found.into_iter().map(|(_, name, size)| (name, size)).collect())
     }
+}
+
+/// Creates the directory if it is absent, and locks it.
+fn lock(root: &Path) -> Result<File> {
+    FileDurability::new(false).create_directory(root)?;
+    let path = root.join("lock");
+    let lock = create(&path)?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(Error::InUse { path: root.to_owned() }),
+        Err(TryLockError::Error(error)) => Err(Error::file("lock", path)(error)),
+    }
+}
+
+fn create_subdirectories(root: &Path) -> Result<()> {
+    let create = |name: &str| FileDurability::new(false).create_directory(&root.join(name));
+    create("fetching").and_then(|()| create("blobs"))
 }
 
 fn entries(directory: &Path) -> Result<Vec<fs::DirEntry>> {

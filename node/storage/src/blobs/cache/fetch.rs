@@ -4,7 +4,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::PathBuf, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use rustix::{
     fs::{FallocateFlags, fallocate},
     io::Errno,
@@ -14,13 +14,15 @@ use zot_contract::GrowingFile;
 use zot_oci::DigestHasher;
 
 use super::{
-    BlobCache, VERIFIED_FOR, WAIT_MAX, peers::SegmentSource, remote::or_else_remote,
+    BlobCache, VERIFIED_FOR, WAIT_MAX,
+    peers::{SegmentSource, pieces_of},
+    remote::or_else_remote,
     segment::BlobSegment,
 };
 use crate::{
     Error, Result,
     blobs::{
-        Opened, Pieces,
+        Pieces,
         filesystem::{create, remove},
         in_memory,
     },
@@ -122,10 +124,7 @@ impl SegmentFetch {
             && let Some(body) = peers.read(&source, *span).await
             && body.size == blob.size
         {
-            let pieces: Opened = body
-                .stream
-                .map_err(|error| Error::remote("read a segment from a node", error))
-                .boxed();
+            let pieces = pieces_of(body);
             return Ok(in_memory(or_else_remote(pieces, blob.clone(), *span, |_| true)));
         }
         blob.read(*span).await.map(in_memory)
@@ -135,6 +134,7 @@ impl SegmentFetch {
         let (cache, size) = (self.cache.clone(), self.segment.file_bytes());
         let (growing, hasher) = (self.growing.clone(), self.segment.hasher());
         blocking(move || {
+            cache.directory.recreate_if_removed()?;
             if !cache.fit(size)? {
                 return Err(Error::file("write to", path)(io::ErrorKind::StorageFull.into()));
             }
@@ -166,7 +166,7 @@ impl SegmentFetch {
             let keep = state.flights.land(&key, self.number);
             if keep {
                 state.shelf.keep(key, self.segment.file_bytes());
-                state.verified.insert(key, modified, VERIFIED_FOR);
+                state.verified.insert(key, (modified, Arc::new(().into())), VERIFIED_FOR);
             }
             keep
         };

@@ -29,7 +29,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{OnceCell, Semaphore, watch},
     time::timeout,
 };
 use zot_contract::{GrowingFile, SEGMENT_BYTES};
@@ -59,8 +59,9 @@ const PENDING_FETCHES_MAX: usize = 512;
 /// How long a read waits for the listing of the directory, and a fetch for its turn. After that,
 /// the read goes to the remote store.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long a file is served before it is compared with its checksum again.
-const VERIFIED_FOR: Duration = Duration::from_secs(60 * 60);
+/// How long a file is served before it is compared with its checksum again. For that long, the
+/// kernel usually keeps the verified bytes in memory, where a failing disk cannot change them.
+const VERIFIED_FOR: Duration = Duration::from_secs(10);
 /// The most files that are remembered as verified.
 const VERIFIED_MAX: usize = 1 << 17;
 
@@ -87,8 +88,11 @@ struct CacheState {
     rest: BlobCachePause,
     /// The files that were written or compared with their checksum recently, with the time of their
     /// last change.
-    verified: ExpiringCache<SegmentKey, SystemTime>,
+    verified: ExpiringCache<SegmentKey, (SystemTime, FileVerification)>,
 }
+
+/// Is set once a file has matched its checksum. Concurrent reads wait for the same comparison.
+type FileVerification = Arc<OnceCell<()>>;
 
 /// How to read a segment.
 enum SegmentLookup {
@@ -264,14 +268,26 @@ impl BlobCache {
         // This rarely waits: the kernel has the inodes of hot files in memory.
         let modified = path.metadata().and_then(|file| file.modified());
         let modified = modified.map_err(Error::file("stat", &path))?;
-        let is_verified = self.state.lock().verified.get(&segment.key) == Some(&modified);
         // The whole blobs of older releases are too large to be hashed before the first byte.
-        if !is_verified && segment.span.length() <= SEGMENT_BYTES {
-            let (verified, file) = (segment.clone(), path.clone());
-            blocking(move || verified.verify(&file)).await?;
-            self.state.lock().verified.insert(segment.key, modified, VERIFIED_FOR);
+        if segment.span.length() <= SEGMENT_BYTES {
+            let verify = || {
+                let (verified, file) = (segment.clone(), path.clone());
+                blocking(move || verified.verify(&file))
+            };
+            self.verification(segment.key, modified).get_or_try_init(verify).await?;
         }
         read::read(path, segment.file_bytes(), segment.in_file(range)).await
+    }
+
+    /// Returns the recent verification of a file that has not changed since, or a new one.
+    fn verification(&self, key: SegmentKey, modified: SystemTime) -> FileVerification {
+        let verified = &mut self.state.lock().verified;
+        if let Some((_, known)) = verified.get(&key).filter(|(time, _)| *time == modified) {
+            return Arc::clone(known);
+        }
+        let new = FileVerification::default();
+        verified.insert(key, (modified, Arc::clone(&new)), VERIFIED_FOR);
+        new
     }
 
     /// Removes all segments of a blob. Those that are being fetched will not be kept.

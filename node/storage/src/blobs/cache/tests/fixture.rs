@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
-use zot_contract::UploadId;
+use zot_contract::{DigestCheck, UploadId};
 use zot_oci::Digest;
 
 use super::super::*;
@@ -163,10 +163,13 @@ impl Fixture {
         self.landed().await;
     }
 
-    /// Waits until nothing is being fetched any more.
+    /// Waits until nothing is being fetched or checked any more.
     pub(super) async fn landed(&self) {
         let cache = &self.blobs.cache;
-        let is_idle = || cache.fetches.available_permits() == FETCHES_MAX;
+        let is_idle = || {
+            cache.fetches.available_permits() == FETCHES_MAX
+                && self.blobs.background_checks.available_permits() == DigestCheck::BACKGROUND_MAX
+        };
         until(|| cache.state.lock().flights.count() == 0 && is_idle()).await;
     }
 

@@ -1,6 +1,7 @@
 //! The cache in front of stores that count, wait, lie and break.
 
 mod fixture;
+mod repair;
 mod segments;
 
 use std::{fs, sync::atomic::Ordering};
@@ -183,12 +184,26 @@ async fn a_cache_whose_disk_fails_is_passed_by() {
     let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
     let (held, other) = (fixture.put(1, MIB).await, fixture.put(2, MIB).await);
     fixture.warm(&held, MIB).await;
-    fs::remove_dir_all(fixture.directory.path().join("cache")).unwrap();
+    let directory = fixture.directory.path().join("cache");
+    fs::remove_dir_all(&directory).unwrap();
+    fs::write(directory, "in the way").unwrap();
     for (seed, at) in [(1, &held), (2, &other), (2, &other)] {
         assert_eq!(fixture.read(at, MIB).await.unwrap(), content(seed, MIB));
     }
     fixture.landed().await;
     assert!(fixture.blobs.cache.state.lock().rest.resting(Instant::now()));
+}
+
+#[tokio::test]
+async fn a_directory_that_is_removed_is_locked_and_filled_again() {
+    let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
+    let (at, directory) = (fixture.put(1, MIB).await, fixture.directory.path().join("cache"));
+    fixture.warm(&at, MIB).await;
+    fs::remove_dir_all(&directory).unwrap();
+    fixture.warm(&at, MIB).await;
+    assert_eq!(fixture.read(&at, MIB).await.unwrap(), content(1, MIB));
+    assert_eq!((fixture.remote.reads(), fixture.on_disk()), (2, MIB));
+    assert!(matches!(BlobCache::open(directory, MIB), Err(Error::InUse { .. })));
 }
 
 #[tokio::test]

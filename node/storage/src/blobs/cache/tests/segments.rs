@@ -1,12 +1,15 @@
 //! Blobs with several segments.
 
-use std::{fs, os::unix::fs::FileExt as _, sync::Arc};
+use std::{fs, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 
 use futures::{StreamExt, future::join_all};
 use zot_contract::SEGMENT_BYTES;
 use zot_oci::{ByteRange, Digest};
 
-use super::fixture::{Fixture, MIB, Remote, collect, content, until};
+use super::{
+    super::VERIFIED_FOR,
+    fixture::{Fixture, MIB, Remote, collect, content, until},
+};
 use crate::{
     BlobAddress, BlobKey, Error,
     blobs::{BlobStore, in_memory},
@@ -82,6 +85,49 @@ async fn a_corrupt_object_ends_no_download_and_leaves_no_segment() {
 }
 
 #[tokio::test]
+async fn wrong_bytes_of_the_bucket_are_discarded_when_ranges_are_pulled_again() {
+    let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
+    let key = BlobKey::shared(&Digest::sha256(&content(1, SIZE)));
+    fixture.blobs.put(&key, content(2, SIZE)).await.unwrap();
+    let at = BlobAddress::from(key.clone());
+    let pull = async || {
+        let parts =
+            [fixture.part(&at, SIZE, 0, 9).await, fixture.part(&at, SIZE, 10, SIZE - 1).await];
+        fixture.landed().await;
+        parts.concat()
+    };
+    assert!(pull().await == content(2, SIZE));
+    fixture.remote.blobs.delete(&at).await.unwrap();
+    fixture.blobs.put(&key, content(1, SIZE)).await.unwrap();
+    assert!(fixture.on_disk() > SIZE, "one pull is no reason for a check");
+    pull().await;
+    assert!(pull().await == content(1, SIZE));
+}
+
+#[tokio::test]
+async fn a_file_that_changes_is_fetched_again_at_once_or_within_seconds() {
+    for is_silent in [false, true] {
+        let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
+        let at = fixture.put(1, SIZE).await;
+        fixture.warm(&at, SIZE).await;
+        let cache = &fixture.blobs.cache;
+        let first = cache.state.lock().shelf.segments_of(fixture.blobs.key(&at))[0];
+        let file = fs::File::options().write(true).open(cache.directory.path(&first)).unwrap();
+        let modified = file.metadata().unwrap().modified().unwrap();
+        file.write_all_at(b"rot", 100).unwrap();
+        file.set_modified(modified + Duration::from_secs(u64::from(!is_silent))).unwrap();
+        if is_silent {
+            tokio::time::pause();
+            tokio::time::advance(VERIFIED_FOR).await;
+            tokio::time::resume();
+        }
+        for read in join_all((0..3).map(|_| fixture.read(&at, SIZE))).await {
+            assert!(read.unwrap() == content(1, SIZE));
+        }
+    }
+}
+
+#[tokio::test]
 async fn files_that_are_corrupt_after_a_restart_are_fetched_again() {
     for size in [MIB, SIZE] {
         let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
@@ -117,12 +163,12 @@ async fn a_copy_for_a_repair_combines_cached_segments_with_the_original() {
     let remote = Remote::free();
     let fixture = Fixture::new(Arc::clone(&remote), 64 * MIB).await;
     let at = fixture.put(1, SIZE).await;
-    assert!(fixture.blobs.read_copy(&at, SIZE).await.unwrap().is_none());
+    assert!(fixture.blobs.read_copy(&at, SIZE, None).await.unwrap().is_none());
     fixture.part(&at, SIZE, 0, 0).await;
     fixture.landed().await;
     // The contents differ in their first bytes only.
     remote.blobs.delete(&at).await.unwrap();
     remote.blobs.put(&at.key, content(2, SIZE)).await.unwrap();
-    let copy = fixture.blobs.read_copy(&at, SIZE).await.unwrap().unwrap();
+    let copy = fixture.blobs.read_copy(&at, SIZE, None).await.unwrap().unwrap();
     assert!(collect(in_memory(copy)).await.unwrap() == content(1, SIZE));
 }
