@@ -161,6 +161,7 @@ pub(crate) struct ReportDocument {
     pub(crate) exports: Vec<Value>,
     pub(crate) fleets: Vec<Value>,
     pub(crate) speeds: Vec<Value>,
+    pub(crate) leases: Vec<Value>,
     pub(crate) rows: Vec<Value>,
 }
 
@@ -205,6 +206,7 @@ impl Report {
             exports,
             fleets,
             speeds,
+            leases: Vec::new(),
             rows,
         };
         Ok(Self { document, scenario: "", heading: Vec::new(), failures: 0 })

@@ -17,7 +17,7 @@ use clap::ValueEnum;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zot_services::{Process, port};
+use zot_services::{Process, port, process::Signal};
 use zot_tests::cluster::{Endpoints, credentials, merge};
 
 use crate::{
@@ -173,7 +173,11 @@ impl Side {
         };
         let at = |port: &u16| json!({ "http": { "port": port.to_string() } });
         let node = |(number, plane): (usize, &String)| {
-            let own = json!({ "cluster": { "listen": plane }, "storage": { "rootDirectory": data.join(number.to_string()) } });
+            let mut own = json!({ "cluster": { "listen": plane }, "storage": { "rootDirectory": data.join(number.to_string()) } });
+            if self.services.is_some() {
+                let listen = format!("127.0.0.1:{}", port::free());
+                own["extensions"] = json!({ "metrics": { "prometheus": { "listen": listen } } });
+            }
             (self.program.with_file_name("zot-node"), config([cluster.clone(), own]))
         };
         let gateway = |port: &u16| {
@@ -310,15 +314,34 @@ impl Server {
         else {
             return Ok(None);
         };
-        let metrics = self.session().read("/metrics")?;
-        let store = format!("store=\"{name}\"");
-        let text = String::from_utf8_lossy(&metrics);
+        let (store, text) = (format!("store=\"{name}\""), self.storage_metrics()?.concat());
         let lines = text.lines().filter(|line| line.starts_with("zot_store_call_seconds_count"));
         let calls = lines.filter(|line| line.contains(&store)).filter_map(|line| {
             let name = line.split("call=\"").nth(1)?.split('"').next()?;
-            Some((name.to_owned(), line.rsplit_once(' ')?.1.parse().ok()?))
+            Some((name.to_owned(), line.rsplit_once(' ')?.1.parse::<u64>().ok()?))
         });
-        Ok(Some(calls.collect()))
+        let mut sums = DatabaseCalls::new();
+        calls.for_each(|(name, count)| *sums.entry(name).or_default() += count);
+        Ok(Some(sums))
+    }
+
+    /// Returns the metrics of each process with storage. It must have services.
+    pub(crate) fn storage_metrics(&self) -> anyhow::Result<Vec<String>> {
+        let read = |mut session: Session| -> anyhow::Result<String> {
+            Ok(String::from_utf8(session.read("/metrics")?)?)
+        };
+        let Some([nodes, _]) = self.side.members else { return Ok(vec![read(self.session())?]) };
+        let of_node = |file: &PathBuf| -> anyhow::Result<String> {
+            let config: Value = serde_json::from_slice(&fs::read(file)?)?;
+            let listen = config["extensions"]["metrics"]["prometheus"]["listen"].as_str();
+            read(Session::new(listen.context("the address of the metrics")?.parse()?, None))
+        };
+        self.configs[..nodes].iter().map(of_node).collect()
+    }
+
+    /// Sends a signal to a process. Those with storage come first.
+    pub(crate) fn signal(&self, process: usize, signal: Signal) {
+        self.processes[process].signal(signal);
     }
 
     /// Starts to measure a new peak of memory.

@@ -67,7 +67,7 @@ pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
         Ok(us.clone().with(settings).in_services(name, services.clone()))
     };
     let sides = DATABASES.into_iter().map(side).collect::<anyhow::Result<Vec<_>>>()?;
-    bench.compare(&sides, vec![manifests(bench)])?;
+    bench.compare(&sides, vec![manifests(bench), unrelated_images(bench)])?;
     growth(bench, &sides)
 }
 
@@ -90,6 +90,29 @@ fn manifests(bench: &Bench) -> CaseGroup {
         (0..few).try_for_each(|number| {
             push(session, REPOSITORY, &layer, &format!("v{number}")).map(drop)
         })
+    });
+    CaseGroup { prepare, cases }
+}
+
+/// Returns pushes to one repository of images that share no blob, so that only the lease row can make
+/// them wait for each other. Nobody pulls.
+fn unrelated_images(bench: &Bench) -> CaseGroup {
+    const REPOSITORY: &str = "bench/unrelated";
+    const IMAGES: u64 = 64;
+    let config = |number: u64| format!("{{\"image\":{}}}", number % IMAGES).into_bytes();
+    let mut cases = Vec::new();
+    for &clients in &bench.plan.clients {
+        for (name, tags) in [("unrelated, new tag", u64::MAX), ("unrelated, moved tag", IMAGES)] {
+            cases.push(Case::new(name, clients, move |session, number| {
+                let label = format!("c{clients}-{tags}-{number}");
+                let manifest = content::manifest(&[], &config(number), &label);
+                let tag = format!("c{clients}-{tags}-{}", number % tags);
+                session.put_manifest(REPOSITORY, &tag, &manifest).map(|()| 0)
+            }));
+        }
+    }
+    let prepare = Box::new(move |session: &mut Session| {
+        (0..IMAGES).try_for_each(|number| session.put_bytes(REPOSITORY, &config(number)))
     });
     CaseGroup { prepare, cases }
 }

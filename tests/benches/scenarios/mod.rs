@@ -8,6 +8,7 @@ pub(crate) mod extensions;
 pub(crate) mod fleet;
 pub(crate) mod garbage;
 pub(crate) mod guests;
+mod leases;
 mod lists;
 mod mixed;
 mod model;
@@ -67,6 +68,9 @@ scenarios! {
     "databases",
     "manifests with their metadata in PostgreSQL, DynamoDB Local and Redis: pushes and pulls, calls to the database, and pushes with ever more tags",
     databases::run;
+    "leases",
+    "clusters with PostgreSQL: a hot tag beside a local disk, its database calls, and pushes that revoke leases",
+    leases::run;
     "guests", "users by everything that they can show, and sessions in Redis by tenth", guests::run;
 }
 

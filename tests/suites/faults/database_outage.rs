@@ -4,7 +4,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use zot_services::Postgres;
 use zot_tests::{
-    Client, Cluster, Image, Reply, Sandbox,
+    Client, Cluster, Image, PASSWORDS, Reply, Sandbox,
     cluster::{Builder, Endpoints, Services},
     content::bytes,
     digest_of,
@@ -12,6 +12,8 @@ use zot_tests::{
     skip::skip,
     wait,
 };
+
+const PRIVATE: &[u8] = b"only for users who have logged in";
 
 async fn database(test: &str) -> Option<(Postgres, Endpoints)> {
     let available = Services::available().and_then(|()| Postgres::available());
@@ -39,14 +41,43 @@ fn is_stale(reply: &Reply) -> bool {
     reply.header("warning").starts_with("299 - \"the registry's database is unreachable")
 }
 
-/// Returns settings under which the repository `signed` has a pull policy.
-fn with_policy() -> [(&'static str, Value); 2] {
+/// Returns settings under which the repository `signed` has a pull policy, and `private` needs a login.
+fn with_policy() -> [(&'static str, Value); 3] {
     let open = json!({"anonymousPolicy": ["read", "create", "update", "delete"]});
     let signed = json!({"anonymousPolicy": ["read", "create"], "requireSignature": true});
+    let private = json!({"defaultPolicy": ["read", "create"]});
+    let repositories = json!({"app": open, "signed": signed, "private": private});
     [
-        ("/http/accessControl", json!({"repositories": {"app": open, "signed": signed}})),
+        ("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "apikey": true})),
+        ("/http/accessControl", json!({"repositories": repositories})),
         ("/extensions/trust", json!({"enable": true, "cosign": true})),
     ]
+}
+
+/// Has Alice push a private blob, and pull it with a new API key. Returns the key.
+async fn pull_with_a_key(client: &Client) -> String {
+    let path = format!("/v2/private/blobs/uploads/?digest={}", digest_of(PRIVATE));
+    client.post(&path).basic("alice", "secret").body(PRIVATE).await.expect(201);
+    let made = client.post("/zot/auth/apikey").basic("alice", "secret").body("{}").await;
+    let key = made.expect(201).json()["apiKey"].as_str().unwrap().to_owned();
+    client.get_blob("private", &digest_of(PRIVATE)).basic("alice", &key).await.expect(200);
+    key
+}
+
+/// A password file needs no database. A key does, because it may have been revoked.
+async fn only_logins_that_can_be_decided_succeed(client: &Client, key: &str) {
+    let get = || client.get_blob("private", &digest_of(PRIVATE));
+    let by_password = async {
+        assert!(is_stale(&get().basic("alice", "secret").await.expect(200)));
+        get().basic("alice", "wrong").await.expect(401);
+        get().await.expect(401);
+    };
+    let by_key = wait::until("the key cannot be checked", async || {
+        let status = get().basic("alice", key).await.status.as_u16();
+        assert!([200, 503].contains(&status), "{status}");
+        status == 503
+    });
+    tokio::join!(by_password, by_key);
 }
 
 async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_stale_tags: bool) {
@@ -63,9 +94,12 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
     pull(client, "app", "deleted", &deleted).await;
     client.delete(&format!("/v2/app/manifests/{}", deleted.digest())).await.expect(202);
     client.delete(&format!("/v2/app/blobs/{large_digest}")).await.expect(202);
-    // The node reads the manifest, so that the policy can be checked.
+    // The node has both manifests in memory, but only the first has been checked.
     client.push_image("signed", "v1", &pulled).await;
     client.get_manifest("signed", &pulled.digest()).await.expect(401);
+    client.push_image("signed", "v2", &unpulled).await;
+    client.head(&format!("/v2/signed/manifests/{}", unpulled.digest())).await.expect(200);
+    let key = pull_with_a_key(client).await;
 
     server.kill();
     let replies = pull(client, "app", &pulled.digest(), &pulled).await;
@@ -77,7 +111,12 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
         refused.push("pulled".to_owned());
     }
     let refusals = refused.iter().map(|it| async move { client.get_manifest("app", it).await });
-    for reply in join_all(refusals).await {
+    let (refusals, undecided, ()) = tokio::join!(
+        join_all(refusals),
+        client.get_manifest("signed", &unpulled.digest()).into_future(),
+        only_logins_that_can_be_decided_succeed(client, &key)
+    );
+    for reply in refusals.into_iter().chain([undecided]) {
         reply.expect_error(503, "UNAVAILABLE");
     }
     client.get_blob("app", &large_digest).await.expect_error(503, "UNAVAILABLE");
