@@ -230,10 +230,7 @@ impl Bench {
         let mut rows: Vec<_> = results.map(|(side, result)| self.row(case, side, result)).collect();
         let has_peer = sides.iter().any(|side| !side.is_us);
         let [rate, cpu] = match &rows[..] {
-            [us, peer] if has_peer => [
-                ratio(us.figure("rate"), peer.figure("rate")),
-                ratio(peer.figure("cpu"), us.figure("cpu")),
-            ],
+            [us, peer, ..] if has_peer => ratios(us, peer),
             _ => [f64::NAN; 2],
         };
         self.report.document.rows.push(json!({
@@ -243,11 +240,19 @@ impl Bench {
             "servers": rows.iter().map(ReportRow::document).collect::<Vec<_>>(),
             "us_over_peer": { "rate": rate, "cpu": cpu },
         }));
-        if let [us, _] = &mut rows[..]
+        if let [us, _, others @ ..] = &mut rows[..]
             && has_peer
         {
-            let ratios = [("rate ratio", "", rate), ("cpu ratio", "", cpu)];
-            us.figures.extend(ratios.map(|(name, key, ratio)| Figure::ratio(name, key, ratio)));
+            us.figures.extend([
+                Figure::ratio("rate ratio", "", rate),
+                Figure::ratio("cpu ratio", "", cpu),
+            ]);
+            for other in others {
+                let [rate, cpu] = ratios(us, other);
+                other.notes.push(format!(
+                    "against this server: rate ratio {rate:.2}x, cpu ratio {cpu:.2}x"
+                ));
+            }
         }
         rows.iter().try_for_each(|row| self.report.add(row)).context("print the report")
     }
@@ -287,6 +292,11 @@ impl Bench {
         notes.extend(database_calls.map(|calls| format!("calls to the database: {calls:?}")));
         ReportRow { case, server, figures, notes, failure, details }
     }
+}
+
+/// Returns how many times better the first server is than another, in rate and in CPU time.
+fn ratios(us: &ReportRow, peer: &ReportRow) -> [f64; 2] {
+    [ratio(us.figure("rate"), peer.figure("rate")), ratio(peer.figure("cpu"), us.figure("cpu"))]
 }
 
 /// Returns the calls to the database that an operation needs, if the server has one. Work in the

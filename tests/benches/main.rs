@@ -83,6 +83,9 @@ struct Options {
     /// Configuration format of the peer
     #[arg(long, value_enum, default_value_t = Dialect::Distribution)]
     peer_dialect: Dialect,
+    /// A binary of the zot project, which runs as a third server
+    #[arg(long, value_name = "PATH")]
+    zot: Option<PathBuf>,
     /// Directory for the servers' data during a run; it must be on a disk, not in memory
     #[arg(long, default_value = "target/bench")]
     data: PathBuf,
@@ -119,11 +122,17 @@ impl Options {
     fn sides(&self) -> Vec<Side> {
         let us = || Side::new(true, self.us.clone(), self.us_dialect);
         let peer = || Side::new(false, self.peer.clone(), self.peer_dialect);
-        match self.only {
+        let mut sides = match self.only {
             None => vec![us(), peer()],
             Some(ComparedSide::Us) => vec![us()],
             Some(ComparedSide::Peer) => vec![peer()],
+        };
+        if let Some(program) = &self.zot {
+            let mut zot = Side::new(false, program.clone(), Dialect::Zot);
+            "zot project".clone_into(&mut zot.name);
+            sides.push(zot);
         }
+        sides
     }
 }
 
