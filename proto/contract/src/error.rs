@@ -118,6 +118,18 @@ pub enum RegistryError {
         /// The tag.
         tag: Tag,
     },
+    /// An immutable tag rule forbids the change. No permission overrides it.
+    #[error("{}", immutable_tag(repository, tag, digest, *is_deletion))]
+    TagImmutable {
+        /// The repository.
+        repository: RepositoryName,
+        /// The tag.
+        tag: Tag,
+        /// The manifest that the tag points to, or pointed to until it was deleted.
+        digest: Digest,
+        /// Whether the change would delete the tag, instead of pointing it to another manifest.
+        is_deletion: bool,
+    },
     /// The manifest cannot be deleted, because it has more than one tag. The client must delete the
     /// tags first.
     #[error("manifest {digest} of repository {repository} has {tags} tags")]
@@ -231,6 +243,14 @@ pub enum RegistryError {
     /// A fault inside the registry, which should be reported.
     #[error("internal error")]
     Internal(#[source] BoxError),
+}
+
+fn immutable_tag(name: &RepositoryName, tag: &Tag, digest: &Digest, is_deletion: bool) -> String {
+    if is_deletion {
+        format!("tag {name}:{tag} is immutable: neither it nor its image can be deleted")
+    } else {
+        format!("tag {name}:{tag} is immutable and can only point to {digest}: use another tag")
+    }
 }
 
 /// The process that responded does not reach a store, which others may reach. It is the source of

@@ -37,6 +37,7 @@ mod manifests;
 mod memory;
 mod paging;
 mod piece;
+mod policies;
 mod segments;
 #[cfg(any(test, feature = "testing"))]
 pub mod suite;
@@ -74,6 +75,10 @@ pub use paging::{PageEntry, list_all, list_pages};
 pub use piece::{
     BlobPiece, FilePart, GrowingFile, GrowingFileError, GrowingFileReader, HELD_BYTES_MAX,
     KernelBytes, PipePart, PipePool, in_memory,
+};
+pub use policies::{
+    DESCRIBED_TAGS_MAX, PREVIEWED_REMOVALS_MAX, QuotaKind, QuotaStatus, RetentionPreview,
+    RetentionRemoval, TagConflict, TagProtection, TagStatus,
 };
 pub use segments::{
     DigestCheck, DigestCheckError, OpenedSegment, PieceStream, SEGMENT_BYTES, first_segment_of,

@@ -85,6 +85,11 @@ fn kind(error: &RegistryError) -> Kind {
         }
         E::TagExists { repository, tag } => texts!(TagExists { repository, tag }),
         E::TagUnknown { repository, tag } => texts!(TagUnknown { repository, tag }),
+        E::TagImmutable { repository, tag, digest, is_deletion } => {
+            let (repository, tag) = (repository.to_string(), tag.to_string());
+            let (digest, is_deletion) = (digest.to_string(), *is_deletion);
+            Kind::TagImmutable(v1::TagImmutable { repository, tag, digest, is_deletion })
+        }
         E::ManifestTagged { repository, digest, tags } => {
             let tags = u64::try_from(*tags).unwrap_or(u64::MAX);
             let (repository, digest) = (repository.to_string(), digest.to_string());
@@ -165,6 +170,12 @@ fn refused(kind: Kind) -> Result<RegistryError, MalformedMessage> {
         }
         Kind::TagExists(it) => parsed!(TagExists { repository, tag } of it),
         Kind::TagUnknown(it) => parsed!(TagUnknown { repository, tag } of it),
+        Kind::TagImmutable(it) => RegistryError::TagImmutable {
+            repository: parse("repository", &it.repository)?,
+            tag: parse("tag", &it.tag)?,
+            digest: parse("digest", &it.digest)?,
+            is_deletion: it.is_deletion,
+        },
         Kind::ManifestTagged(it) => RegistryError::ManifestTagged {
             repository: parse("repository", &it.repository)?,
             digest: parse("digest", &it.digest)?,

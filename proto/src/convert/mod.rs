@@ -10,6 +10,7 @@ mod error;
 mod images;
 mod leases;
 mod manifests;
+mod policies;
 mod reason;
 mod uploads;
 mod users;

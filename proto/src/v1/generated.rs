@@ -122,6 +122,114 @@ pub struct CheckUpstreamAccessResponse {
     pub is_not_found: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeTagsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(string, tag = "2")]
+    pub repository: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TagStatuses {
+    /// Only immutable tags.
+    #[prost(message, repeated, tag = "1")]
+    pub tags: ::prost::alloc::vec::Vec<TagStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TagStatus {
+    #[prost(string, tag = "1")]
+    pub tag: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub prevents_move: bool,
+    #[prost(bool, tag = "3")]
+    pub prevents_delete: bool,
+    #[prost(message, optional, tag = "4")]
+    pub conflict: ::core::option::Option<TagConflict>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TagConflict {
+    #[prost(string, tag = "1")]
+    pub site: ::prost::alloc::string::String,
+    /// Absent if the tag was deleted there.
+    #[prost(string, optional, tag = "2")]
+    pub digest: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub since_unix_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PreviewRetentionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(string, tag = "2")]
+    pub repository: ::prost::alloc::string::String,
+    /// The retention policies of the project, as JSON. Absent for the stored ones.
+    #[prost(string, optional, tag = "3")]
+    pub proposed: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetentionPreview {
+    /// The first ones.
+    #[prost(message, repeated, tag = "1")]
+    pub removals: ::prost::alloc::vec::Vec<RetentionRemoval>,
+    #[prost(uint64, tag = "2")]
+    pub removed_tags: u64,
+    #[prost(uint64, tag = "3")]
+    pub removed_untagged: u64,
+    #[prost(uint64, tag = "4")]
+    pub kept_tags: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+    #[prost(uint64, optional, tag = "6")]
+    pub held_until_unix_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "7")]
+    pub next_run_unix_ms: ::core::option::Option<u64>,
+    #[prost(bool, tag = "8")]
+    pub is_enabled: bool,
+    #[prost(string, repeated, tag = "9")]
+    pub file_rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "10")]
+    pub project_rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetentionRemoval {
+    /// Absent for an untagged manifest.
+    #[prost(string, optional, tag = "1")]
+    pub tag: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "2")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub pushed_unix_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetQuotasRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(string, tag = "2")]
+    pub repository: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QuotaStatuses {
+    #[prost(message, repeated, tag = "1")]
+    pub quotas: ::prost::alloc::vec::Vec<QuotaStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuotaStatus {
+    #[prost(enumeration = "QuotaKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "3")]
+    pub limit_bytes: ::core::option::Option<u64>,
+    /// Absent until the usage has been counted.
+    #[prost(uint64, optional, tag = "4")]
+    pub used_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcceptImageRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
@@ -198,6 +306,38 @@ pub struct RevokeLeaseResponse {
     /// False if the holder is another process.
     #[prost(bool, tag = "1")]
     pub is_revoked: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QuotaKind {
+    Unspecified = 0,
+    Project = 1,
+    Group = 2,
+    Repository = 3,
+}
+impl QuotaKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUOTA_KIND_UNSPECIFIED",
+            Self::Project => "QUOTA_KIND_PROJECT",
+            Self::Group => "QUOTA_KIND_GROUP",
+            Self::Repository => "QUOTA_KIND_REPOSITORY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUOTA_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUOTA_KIND_PROJECT" => Some(Self::Project),
+            "QUOTA_KIND_GROUP" => Some(Self::Group),
+            "QUOTA_KIND_REPOSITORY" => Some(Self::Repository),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -368,6 +508,72 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("zot.v1.AdminService", "CheckUpstreamAccess"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn describe_tags(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeTagsRequest>,
+        ) -> std::result::Result<tonic::Response<super::TagStatuses>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.AdminService/DescribeTags",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.AdminService", "DescribeTags"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn preview_retention(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PreviewRetentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetentionPreview>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.AdminService/PreviewRetention",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.AdminService", "PreviewRetention"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_quotas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetQuotasRequest>,
+        ) -> std::result::Result<tonic::Response<super::QuotaStatuses>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.AdminService/GetQuotas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.AdminService", "GetQuotas"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn accept_image(
             &mut self,
             request: impl tonic::IntoRequest<super::AcceptImageRequest>,
@@ -466,6 +672,21 @@ pub mod admin_service_server {
             tonic::Response<super::CheckUpstreamAccessResponse>,
             tonic::Status,
         >;
+        async fn describe_tags(
+            &self,
+            request: tonic::Request<super::DescribeTagsRequest>,
+        ) -> std::result::Result<tonic::Response<super::TagStatuses>, tonic::Status>;
+        async fn preview_retention(
+            &self,
+            request: tonic::Request<super::PreviewRetentionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RetentionPreview>,
+            tonic::Status,
+        >;
+        async fn get_quotas(
+            &self,
+            request: tonic::Request<super::GetQuotasRequest>,
+        ) -> std::result::Result<tonic::Response<super::QuotaStatuses>, tonic::Status>;
         async fn accept_image(
             &self,
             request: tonic::Request<super::AcceptImageRequest>,
@@ -639,6 +860,142 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckUpstreamAccessSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.AdminService/DescribeTags" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeTagsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeTagsRequest>
+                    for DescribeTagsSvc<T> {
+                        type Response = super::TagStatuses;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeTagsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_tags(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeTagsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.AdminService/PreviewRetention" => {
+                    #[allow(non_camel_case_types)]
+                    struct PreviewRetentionSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::PreviewRetentionRequest>
+                    for PreviewRetentionSvc<T> {
+                        type Response = super::RetentionPreview;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PreviewRetentionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::preview_retention(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PreviewRetentionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.AdminService/GetQuotas" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetQuotasSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetQuotasRequest>
+                    for GetQuotasSvc<T> {
+                        type Response = super::QuotaStatuses;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetQuotasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_quotas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetQuotasSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3389,7 +3746,7 @@ pub struct Error {
     pub retry_after_milliseconds: ::core::option::Option<u64>,
     #[prost(
         oneof = "error::Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 21, 22, 23, 24, 25, 26, 16, 17, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 21, 22, 23, 24, 25, 26, 16, 17, 27, 28"
     )]
     pub kind: ::core::option::Option<error::Kind>,
 }
@@ -3447,6 +3804,8 @@ pub mod error {
         UserTooLarge(super::UserTooLarge),
         #[prost(message, tag = "27")]
         ImageTooNew(super::ImageTooNew),
+        #[prost(message, tag = "28")]
+        TagImmutable(super::TagImmutable),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3542,6 +3901,17 @@ pub struct TagUnknown {
     pub repository: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub tag: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TagImmutable {
+    #[prost(string, tag = "1")]
+    pub repository: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tag: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub is_deletion: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ManifestTagged {

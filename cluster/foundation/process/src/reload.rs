@@ -151,7 +151,7 @@ fn taken_up(old: &Config, new: &Config) -> Config {
     }
 }
 
-/// The old stores with their new retention policies and quotas. Those of a store that has moved are
+/// The old stores with their new retention policies, quotas and immutable tags. Those of a store that has moved are
 /// meant for other content, and wait for the restart too.
 fn storage_taken_up(old: &StorageConfig, new: &StorageConfig) -> StorageConfig {
     let take_up = |store: &mut StoreConfig, new: &StoreConfig| {
@@ -164,6 +164,7 @@ fn storage_taken_up(old: &StorageConfig, new: &StorageConfig) -> StorageConfig {
         }
     };
     let mut storage = old.clone();
+    storage.all.immutable_tags.clone_from(&new.all.immutable_tags);
     take_up(&mut storage.default, &new.default);
     for (route, store) in &mut storage.sub_paths {
         new.sub_paths.get(route).into_iter().for_each(|new| take_up(store, new));

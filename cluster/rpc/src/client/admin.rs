@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, Result, UpstreamAccess,
+    Administration, QuotaStatus, RetentionPreview, TagStatus, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, Result, UpstreamAccess,
     UpstreamProbe,
 };
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::{Digest, RepositoryName, Tag};
 use zot_proto::v1::{self, admin_service_client::AdminServiceClient};
 
 use super::RemoteRegistry;
@@ -93,5 +93,42 @@ impl Administration for RemoteRegistry {
         let message = v1::RevokeLeaseRequest { context, repository, holder, rows };
         let mut client = AdminServiceClient::new(self.calls.clone());
         Ok(self.answer(client.revoke_lease(self.request(message))).await?.is_revoked)
+    }
+
+    async fn describe_tags(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        tags: &[Tag],
+    ) -> Result<Vec<TagStatus>> {
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let tags = tags.iter().map(ToString::to_string).collect();
+        let message = v1::DescribeTagsRequest { context, repository, tags };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        Ok(self.answer(client.describe_tags(self.request(message))).await?.try_into()?)
+    }
+
+    async fn preview_retention(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        proposed: Option<&str>,
+    ) -> Result<RetentionPreview> {
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let proposed = proposed.map(str::to_owned);
+        let message = v1::PreviewRetentionRequest { context, repository, proposed };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        Ok(self.answer(client.preview_retention(self.request(message))).await?.try_into()?)
+    }
+
+    async fn get_quotas(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+    ) -> Result<Vec<QuotaStatus>> {
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let message = v1::GetQuotasRequest { context, repository };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        Ok(self.answer(client.get_quotas(self.request(message))).await?.try_into()?)
     }
 }

@@ -78,4 +78,40 @@ impl AdminService for GrpcRegistry {
         let is_revoked = revoked.map_err(|error| refusal(&error))?;
         Ok(Response::new(v1::RevokeLeaseResponse { is_revoked }))
     }
+
+    async fn describe_tags(
+        &self,
+        request: Request<v1::DescribeTagsRequest>,
+    ) -> Answer<v1::TagStatuses> {
+        let asked = request.into_inner();
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let tags: Vec<_> =
+            asked.tags.iter().map(|tag| parse("tag", tag)).collect::<Result<_, _>>()?;
+        let statuses = self.registry.describe_tags(&cx, &repository, &tags).await;
+        Ok(Response::new(statuses.map_err(|error| refusal(&error))?.into()))
+    }
+
+    async fn preview_retention(
+        &self,
+        request: Request<v1::PreviewRetentionRequest>,
+    ) -> Answer<v1::RetentionPreview> {
+        let asked = request.into_inner();
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let proposed = asked.proposed.as_deref();
+        let preview = self.registry.preview_retention(&cx, &repository, proposed).await;
+        Ok(Response::new(preview.map_err(|error| refusal(&error))?.into()))
+    }
+
+    async fn get_quotas(
+        &self,
+        request: Request<v1::GetQuotasRequest>,
+    ) -> Answer<v1::QuotaStatuses> {
+        let asked = request.into_inner();
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let quotas = self.registry.get_quotas(&cx, &repository).await;
+        Ok(Response::new(quotas.map_err(|error| refusal(&error))?.into()))
+    }
 }

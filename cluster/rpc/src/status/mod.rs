@@ -120,6 +120,7 @@ fn code(error: &RegistryError) -> Code {
         | RegistryError::ManifestTagged { .. }
         | RegistryError::ManifestBlobUnknown { .. }
         | RegistryError::TagUnknown { .. }
+        | RegistryError::TagImmutable { .. }
         | RegistryError::ImageTooNew { .. }
         | RegistryError::OlderMember { .. } => Code::FailedPrecondition,
         RegistryError::TagExists { .. } => Code::AlreadyExists,

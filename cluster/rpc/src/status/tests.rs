@@ -93,7 +93,10 @@ fn after(error: &RegistryError) -> Option<RegistryError> {
         RegistryError::TagExists { .. } => {
             RegistryError::TagUnknown { repository, tag: "v1".parse().unwrap() }
         }
-        RegistryError::TagUnknown { .. } => {
+        RegistryError::TagUnknown { tag, .. } => {
+            RegistryError::TagImmutable { repository, tag: tag.clone(), digest, is_deletion: true }
+        }
+        RegistryError::TagImmutable { .. } => {
             RegistryError::ManifestTagged { repository, digest, tags: 2 }
         }
         RegistryError::ManifestTagged { .. } => {

@@ -183,6 +183,10 @@ impl From<RegistryError> for HttpRefusal {
             RegistryError::TagUnknown { tag, .. } => Self::new(S::FORBIDDEN, C::Denied)
                 .detail("tag", &tag)
                 .detail("reason", format_args!("tag {tag} does not exist, and you may not create it")),
+            RegistryError::TagImmutable { ref tag, digest, .. } => Self::new(S::FORBIDDEN, C::Denied)
+                .detail("tag", tag)
+                .detail("digest", digest)
+                .detail("reason", &error),
             // Scripts for zot look for its status and the code's own message, which a `reason`
             // would replace.
             RegistryError::ManifestTagged { digest, tags, .. } => Self::new(S::CONFLICT, C::ManifestInvalid)

@@ -123,6 +123,8 @@ pub(crate) async fn put(
                 RegistryError::AnnotationsMissing { .. } => {
                     HttpRefusal::from(error).detail("reference", reference)
                 }
+                // No login helps.
+                RegistryError::TagImmutable { .. } => HttpRefusal::from(error),
                 error => call.permit.challenge_if_login_helps(error.into()),
             },
         )?;

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
+    Administration, QuotaStatus, RetentionPreview, TagStatus, DESCRIBED_TAGS_MAX, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
     UpstreamAccess, UpstreamProbe,
 };
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::Engine;
 
@@ -54,5 +54,34 @@ impl Administration for Engine {
         revocation: LeaseRevocation,
     ) -> Result<bool> {
         Ok(self.revoke_own_lease(repository, revocation).await)
+    }
+
+    async fn describe_tags(
+        &self,
+        _: &CallContext,
+        repository: &RepositoryName,
+        tags: &[Tag],
+    ) -> Result<Vec<TagStatus>> {
+        if tags.len() > DESCRIBED_TAGS_MAX {
+            return Err(RegistryError::internal("too many tags in one call"));
+        }
+        Ok(self.content.tag_statuses(repository, tags).await?)
+    }
+
+    async fn preview_retention(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: Option<&str>,
+    ) -> Result<RetentionPreview> {
+        Ok(RetentionPreview::default())
+    }
+
+    async fn get_quotas(
+        &self,
+        _: &CallContext,
+        repository: &RepositoryName,
+    ) -> Result<Vec<QuotaStatus>> {
+        Ok(self.content.quota_statuses(repository).await?)
     }
 }

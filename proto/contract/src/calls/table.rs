@@ -14,7 +14,7 @@ use super::{
     properties::{CallEffect, CallPermission, CallScope},
 };
 use crate::{
-    BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
+    QuotaStatus, RetentionPreview, TagStatus, BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
     LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
     ManifestPush, PageRequest, PastTag, PushedManifest, Result, StoredManifest, TagPush,
     TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName,
@@ -22,7 +22,7 @@ use crate::{
 };
 #[cfg(doc)]
 use crate::{
-    ManifestOrigin, PAST_TAGS_MAX, REFERRERS_BYTES_MAX, RegistryError, USER_RECORD_BYTES_MAX,
+    DESCRIBED_TAGS_MAX, ManifestOrigin, PAST_TAGS_MAX, REFERRERS_BYTES_MAX, RegistryError, USER_RECORD_BYTES_MAX,
 };
 
 declare_calls! {
@@ -177,6 +177,8 @@ declare_calls! {
     /// - Pushes to one tag happen one after another. Of concurrent pushes, the last one stays.
     /// - The rule for a tag is checked in the same step that writes the tag. If concurrent pushes
     ///   may create a tag but not move it, exactly one of them creates it.
+    /// - A push or a deletion that an immutable tag rule forbids fails with
+    ///   [`RegistryError::TagImmutable`], whoever makes it. That is checked in the same step too.
     pub trait Manifests {
         /// Returns the properties of a manifest without its bytes.
         #[call(StatManifest, scope = Repository(repository), effect = Read, needs = Any)]
@@ -413,6 +415,36 @@ declare_calls! {
             repository: &RepositoryName,
             probe: &UpstreamProbe,
         ) -> Result<UpstreamAccess>;
+
+        /// Returns those of `tags` that exist and are immutable, in the same order. Fails for more
+        /// than [`DESCRIBED_TAGS_MAX`] tags.
+        #[call(DescribeTags, scope = Repository(repository), effect = Read, needs = Read)]
+        async fn describe_tags(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            tags: &[Tag],
+        ) -> Result<Vec<TagStatus>>;
+
+        /// Returns what retention would remove from a repository now, and changes nothing.
+        /// `proposed` is a list of retention policies as JSON, which replaces that of the
+        /// repository's project. The caller must have validated it.
+        #[call(PreviewRetention, scope = Repository(repository), effect = Read, needs = Read)]
+        async fn preview_retention(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            proposed: Option<&str>,
+        ) -> Result<RetentionPreview>;
+
+        /// Returns the quotas against which the content of a repository counts. The repository
+        /// need not exist.
+        #[call(GetQuotas, scope = Repository(repository), effect = Read, needs = Read)]
+        async fn get_quotas(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+        ) -> Result<Vec<QuotaStatus>>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
         /// the repository.

@@ -1,11 +1,11 @@
 //! Administration calls. A store is not a replication site and has no upstream.
 
 use bytes::Bytes;
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::MemoryRegistry;
 use crate::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
+    Administration, QuotaStatus, RetentionPreview, TagStatus, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
     UpstreamAccess, UpstreamProbe,
 };
 
@@ -54,5 +54,27 @@ impl Administration for MemoryRegistry {
         _: LeaseRevocation,
     ) -> Result<bool> {
         Ok(false)
+    }
+
+    async fn describe_tags(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: &[Tag],
+    ) -> Result<Vec<TagStatus>> {
+        Ok(Vec::new())
+    }
+
+    async fn preview_retention(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: Option<&str>,
+    ) -> Result<RetentionPreview> {
+        Ok(RetentionPreview::default())
+    }
+
+    async fn get_quotas(&self, _: &CallContext, _: &RepositoryName) -> Result<Vec<QuotaStatus>> {
+        Ok(Vec::new())
     }
 }

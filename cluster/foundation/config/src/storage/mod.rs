@@ -7,6 +7,7 @@ pub(crate) mod driver;
 pub(crate) mod driver_section;
 pub(crate) mod dynamodb;
 pub(crate) mod gcs;
+mod immutable_tags;
 mod metadata_cache;
 pub(crate) mod places;
 mod postgresql;
@@ -29,6 +30,7 @@ pub use cache::CacheDriver;
 pub use driver::StorageDriver;
 pub use dynamodb::DynamoDb;
 pub use gcs::GcsConfig;
+pub use immutable_tags::ImmutableTagsConfig;
 pub use metadata_cache::MetadataCacheConfig;
 pub use quota::QuotaConfig;
 pub use retention::{KeepTags, KeepUntagged, RetentionConfig, RetentionPolicyConfig};
@@ -71,6 +73,8 @@ section! {
         "uploadExpiry" => upload_expiry: Duration = Duration::from_secs(24 * 60 * 60);
         /// Cache of remote blobs on the local disk; none if absent.
         "blobCache" => blob_cache: Option<BlobCacheConfig> = None;
+        /// Immutable tag rules; all rules that match a tag apply.
+        "immutableTags" => immutable_tags: Vec<ImmutableTagsConfig> = Vec::new();
     }
 }
 
@@ -114,6 +118,8 @@ impl StorageConfig {
             let stores: Vec<&StoreConfig> = self.stores().map(|(_, store)| store).collect();
             cache.check(&stores, &KeyPath::of("storage.blobCache"), report);
         }
+        let path = KeyPath::of("storage.immutableTags");
+        immutable_tags::check(&self.all.immutable_tags, &path, report);
         if self.all.upload_expiry.is_zero() {
             report.problem(&KeyPath::of("storage.uploadExpiry"), "must be greater than zero");
         }
