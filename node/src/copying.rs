@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::RegistryError;
-use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_oci::{Tag, Digest, ManifestReference, RepositoryName};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::TrimmedCopies;
 use zot_sync::{CopyCounts, DeletedImages, RegistryCopier};
@@ -52,6 +52,15 @@ impl DeletedImages for RoutedRegistry {
         digest: &Digest,
     ) -> Result<bool, RegistryError> {
         Ok(self.store(repository).content.was_deleted(repository, reference, digest).await?)
+    }
+
+    async fn fixed_digest(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        current: Option<Digest>,
+    ) -> Result<Option<Digest>, RegistryError> {
+        Ok(self.store(repository).content.fixed_digest(repository, tag, current).await?)
     }
 }
 

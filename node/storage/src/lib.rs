@@ -59,7 +59,7 @@ pub use cleanup::{
     RetentionHold, RetentionResult, RetentionRules, RulesInForce, SweepResult, TagDecision,
     TrimmedCopies, UnreferencedBytes, UntaggedRules, rules_id,
 };
-pub use content::{ContentStore, CooldownRecord, NewWait};
+pub use content::{ComparedTag, ImmutableTagRules, ContentStore, CooldownRecord, NewWait};
 pub use engine::{
     Engine, PullStatistics, ReceivedChange, ReceivedOutcome, RestoredTags, SCANNER, ScannedImage,
 };
@@ -74,7 +74,7 @@ pub use local::{LocalEngine, LocalOptions};
 pub use lock::DirectoryLock;
 pub use metadata::{FORMAT, FormatCheck, rows::ImageArrival};
 pub use projection::Mine;
-pub use quota::{QuotaCounters, QuotaUsage, RepositoryLimit, SpaceQuota};
+pub use quota::{ProjectQuota, QuotaCounters, QuotaUsage, RepositoryLimit, SpaceQuota};
 pub use rebuild::{Progress, RebuildResult, show_all};
 pub use replication::{
     ChangeCursor, InvalidChangeCursor, KnownChange, OwnSite, ReplicationQueues, SiteClock,

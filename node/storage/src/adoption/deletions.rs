@@ -48,7 +48,7 @@ pub(super) async fn follow_deletions(
     }
 }
 
-/// Returns `false` if the content is gone, or other content needs it.
+/// Returns `false` if the content is gone, other content needs it, or it is immutable.
 async fn delete(
     engine: &Engine,
     name: &RepositoryName,
@@ -61,6 +61,7 @@ async fn delete(
             RegistryError::NameUnknown { .. }
             | RegistryError::ManifestUnknown { .. }
             | RegistryError::ManifestReferenced { .. }
+            | RegistryError::TagImmutable { .. }
             | RegistryError::ManifestTagged { .. },
         ) => Ok(false),
         Err(error) => Err(Error::remote(format!("delete {reference} from {name}"), error)),

@@ -175,7 +175,11 @@ impl AdoptionWriter<'_> {
             let (stored, deleted) = (rows.next().flatten(), rows.next().flatten());
             let mut tags = Vec::new();
             for tag in &image.wanted.tags {
-                tags.extend(self.tag_changes(image, tag, rows.next().flatten(), &mut untagged)?);
+                let current = rows.next().flatten();
+                let changes = self.tag_changes(image, tag, current, &mut untagged)?;
+                if changes.is_some() && !self.is_immutable(image, &tag.tag, report).await? {
+                    tags.extend(changes);
+                }
             }
             // The image layout needs the blobs that an incomplete image has got since.
             let is_repaired = image.wanted.was_adopted && !image.is_incomplete;
@@ -192,6 +196,24 @@ impl AdoptionWriter<'_> {
         let is_committed = self.commit(groups, report).await?;
         self.content.commit_each(candidates).await?;
         Ok(is_committed)
+    }
+
+    /// Whether a tag must not point to an image, which the report then says.
+    async fn is_immutable(
+        &self,
+        image: &TreeImage,
+        tag: &Tag,
+        report: &mut MigrationReport,
+    ) -> Result<bool> {
+        if !self.content.protection_by_name(self.name, tag)?.prevents_move {
+            return Ok(false);
+        }
+        let current = self.content.tagged_digest(self.name, tag).await?;
+        let fixed = self.content.fixed_digest(self.name, tag, current).await?;
+        let Some(fixed) = fixed.filter(|it| *it != image.wanted.digest) else { return Ok(false) };
+        let detail = format!("it is immutable, and can only point to {fixed}");
+        report.note(FindingKind::ChangedHere, format!("{}:{tag}", self.name), detail);
+        Ok(true)
     }
 
     /// Whether an absent manifest was deleted here after Distribution last got it.

@@ -243,8 +243,11 @@ impl RepositoryRestore<'_> {
         let mut restored = RestoredContent::default();
         for entry in entries {
             let Some(tag) = tag_of(entry) else { continue };
-            let is_free = match self.engine.content.tagged_digest(self.name, &tag).await? {
+            let (content, next) = (&self.engine.content, Some(manifest.digest));
+            let current = content.tagged_digest(self.name, &tag).await?;
+            let is_free = match current {
                 Some(digest) if digest == manifest.digest => continue,
+                _ if content.forbids_tag_change(self.name, &tag, current, next).await? => false,
                 Some(_) => self.options.replaces_tags,
                 None => true,
             };

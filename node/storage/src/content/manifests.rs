@@ -5,7 +5,7 @@ use prost::Message;
 use zot_contract::CallContext;
 use zot_oci::{Digest, Manifest, RepositoryName, Tag};
 
-use super::ContentStore;
+use super::{ContentStore, TagDeletion};
 use crate::{
     Error, Result,
     blobs::read_to_bytes,
@@ -29,19 +29,25 @@ impl ContentStore {
         Ok(Some((row.read(&key)?, row.version)))
     }
 
-    /// Returns the deletion of a tag in the version of `row`.
+    /// Returns the deletion of a tag in the version of `row`; nothing if the tag is immutable.
     pub(crate) async fn untagging(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         tag: &Tag,
         row: &Row,
-    ) -> Result<Transaction> {
+    ) -> Result<Option<Transaction>> {
         let key = RowKey::Tag(repository.clone(), tag.clone());
         let tagged: TagRow = row.read(&key)?;
         let digest = Digest::try_from(&tagged.digest)?;
+        let TagDeletion::Allowed(tombstone) =
+            self.decide_tag_deletion(repository, tag, &digest).await?
+        else {
+            return Ok(None);
+        };
         let mut transaction = Transaction::new();
         transaction.delete(key, RowCondition::Version(row.version));
+        transaction.changes.extend(tombstone);
         transaction.put(
             RowKey::Unprojected(repository.clone(), digest),
             RowCondition::Anything,
@@ -54,7 +60,7 @@ impl ContentStore {
             .extend(self.image_deleted(cx, repository, tag.as_str(), &digest).await?);
         let (reference, deletion) = ([tag.clone().into()], OwnChange::Deletion(cx, None));
         transaction.changes.extend(self.stamps(repository, &reference, deletion).await?.concat());
-        Ok(transaction)
+        Ok(Some(transaction))
     }
 
     pub(crate) async fn deleted_manifest(

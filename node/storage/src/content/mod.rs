@@ -3,6 +3,7 @@
 //! | file | has |
 //! |---|---|
 //! | `manifests.rs`, `links.rs` | the rows of manifests, tags and blobs |
+//! | `immutable_tags.rs`, `tag_conflicts.rs` | which tags cannot move or be deleted, and which of them differ at other sites |
 //! | `references.rs` | which manifests need some content |
 //! | `untagged.rs` | the manifests that no tag points to |
 //! | `untagged_copies.rs` | how long cached images stay without a tag |
@@ -15,6 +16,7 @@ mod adopted;
 mod cooldown;
 mod deletions;
 mod image_layouts;
+mod immutable_tags;
 mod links;
 mod manifests;
 mod names;
@@ -22,6 +24,7 @@ mod places;
 mod private_copies;
 mod probe;
 mod references;
+mod tag_conflicts;
 mod untagged;
 mod untagged_copies;
 
@@ -51,9 +54,12 @@ use crate::{
 pub(crate) use adopted::AdoptionRow;
 pub use cooldown::{CooldownRecord, NewWait};
 pub(crate) use deletions::DeletionId;
+pub use immutable_tags::ImmutableTagRules;
+pub(crate) use immutable_tags::TagDeletion;
 use names::NameLocks;
 pub(crate) use places::{too_late, uncondemned};
 pub(crate) use references::{references, referring_manifest};
+pub use tag_conflicts::ComparedTag;
 pub(crate) use untagged_copies::CopyLifetime;
 
 /// The rows, bytes and image layouts of repositories, and what keeps their concurrent writers
@@ -85,6 +91,8 @@ pub struct ContentStore {
     pub(crate) open_uploads: Arc<OnceLock<Mutex<OpenUploadLedger>>>,
     /// The space that copies of upstream images may use; any without it.
     pub(crate) copies: Arc<ArcSwapOption<QuotaCounters>>,
+    /// The rules for immutable tags; every tag may change without it.
+    immutable_tags: Arc<OnceLock<Arc<dyn ImmutableTagRules>>>,
     /// The receivers of events; none without it.
     pub(crate) events: Arc<ArcSwapOption<EventSinks>>,
     /// This registry as one of several sites; changes get no stamps without it.
@@ -113,6 +121,7 @@ impl ContentStore {
             quotas: Arc::default(),
             open_uploads: Arc::default(),
             copies: Arc::default(),
+            immutable_tags: Arc::default(),
             events: Arc::default(),
             site: None,
             source: ChangeSource::Here,

@@ -148,23 +148,27 @@ impl ContentStore {
         self.open_uploads.get().map(|ledger| ledger.lock())
     }
 
-    /// The scopes in which the content of a repository counts.
+    /// The scopes that limit the content of a repository.
     pub(crate) fn quota_scopes(&self, repository: &RepositoryName) -> Vec<QuotaScope> {
         let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
-        let group = quotas.of(repository).map(|(number, _)| QuotaScope::Group(number));
+        let limited = quotas.of(repository).into_iter().filter(|(_, it)| it.is_limited());
+        let groups = limited.map(|(number, _)| QuotaScope::Group(number));
         let own =
             quotas.repository_sizes.as_ref().map(|_| QuotaScope::Repository(repository.clone()));
-        group.into_iter().chain(own).collect()
+        groups.chain(own).collect()
     }
 
-    /// The limits for a repository that is to get `wanted` more bytes. A quota that was never
-    /// counted limits nothing.
+    /// The limits for a repository that is to get `wanted` more bytes. An entry of
+    /// `storage.quotas` that was never counted limits nothing.
     async fn budgets(&self, repository: &RepositoryName, wanted: u64) -> Result<Vec<QuotaBudget>> {
         let Some(quotas) = self.quotas.load_full() else { return Ok(Vec::new()) };
         let mut budgets = Vec::new();
-        if let Some((number, counter)) = quotas.of(repository)
-            && let Some(used) = quotas.used(counter, self.metadata.as_ref()).await
-        {
+        for (number, counter) in quotas.of(repository) {
+            if !counter.is_limited() {
+                continue;
+            }
+            let used = quotas.used(counter, self.metadata.as_ref()).await;
+            let Some(used) = used.or_else(|| counter.used_by_new_project()) else { continue };
             let (name, limit) = (counter.quota.name.clone(), counter.quota.limit);
             budgets.push(QuotaBudget { scope: QuotaScope::Group(number), name, limit, used });
         }

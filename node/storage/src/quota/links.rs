@@ -27,7 +27,10 @@ impl ContentStore {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<RowCondition> {
-        if self.quota_scopes(repository).is_empty() {
+        let is_counted = self.quotas.load().as_ref().is_some_and(|quotas| {
+            quotas.repository_sizes.is_some() || !quotas.of(repository).is_empty()
+        });
+        if !is_counted {
             return Ok(RowCondition::Anything);
         }
         Ok(if self.has_link(repository, digest).await? {
@@ -73,17 +76,18 @@ impl ContentStore {
         if let Some(sizes) = &quotas.repository_sizes {
             sizes.change(repository, change);
         }
-        let Some((number, counter)) = quotas.of(repository) else { return };
         let is_shared = link.location() != BytesLocation::Own;
-        match if is_shared {
-            self.is_in_quota(number, digest, Some(repository)).await
-        } else {
-            Ok(false)
-        } {
-            Ok(true) => {}
-            Ok(false) => quotas.gather(counter, change),
-            Err(error) => {
-                tracing::debug!(%repository, %digest, error = %chain(&error), "could not count a blob; the next recount of quotas will");
+        for (number, counter) in quotas.of(repository) {
+            match if is_shared {
+                self.is_in_quota(number, digest, Some(repository)).await
+            } else {
+                Ok(false)
+            } {
+                Ok(true) => {}
+                Ok(false) => quotas.gather(counter, change),
+                Err(error) => {
+                    tracing::debug!(%repository, %digest, error = %chain(&error), "could not count a blob; the next recount of quotas will");
+                }
             }
         }
     }
@@ -106,7 +110,7 @@ impl ContentStore {
             let is_full = page.len() == PAGE;
             for key in page {
                 let RowKey::Holder(_, name) = key else { continue };
-                if besides != Some(&name) && quotas.of(&name).is_some_and(|(of, _)| of == number) {
+                if besides != Some(&name) && quotas.counts(number, &name) {
                     return Ok(true);
                 }
                 after = Some(name);

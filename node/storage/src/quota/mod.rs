@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `repositories.rs` | limits the number of repositories (`storage.maxRepos`) |
 //! | `usage.rs` | knows how much space each quota has left (`storage.quotas`) |
+//! | `projects.rs` | counts new projects, and reports the quotas of a repository |
 //! | `repository_sizes.rs` | knows how much space each repository uses (`storage.maxRepoBytes`) |
 //! | `open_uploads.rs` | knows how much space open uploads hold |
 //! | `admission.rs` | decides whether a blob or an upload fits |
@@ -24,6 +25,7 @@
 mod admission;
 mod links;
 mod open_uploads;
+mod projects;
 mod recount;
 mod repositories;
 mod repository_sizes;
@@ -35,4 +37,4 @@ pub(crate) use admission::UploadAdmission;
 pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, OpenUploadLedger, QuotaScope};
 pub use recount::QuotaUsage;
 pub use repositories::RepositoryLimit;
-pub use usage::{QuotaCounters, SpaceQuota};
+pub use usage::{ProjectQuota, QuotaCounters, SpaceQuota};

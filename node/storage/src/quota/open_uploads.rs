@@ -18,7 +18,7 @@ pub(crate) const ABANDONED_AFTER: Duration = Duration::from_secs(5 * 60);
 /// The repositories that share a limit.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum QuotaScope {
-    /// The entry of `storage.quotas` with this number.
+    /// The project or the entry of `storage.quotas` whose counter has this number.
     Group(usize),
     /// One repository, under `storage.maxRepoBytes`.
     Repository(RepositoryName),

@@ -45,11 +45,12 @@ pub struct QuotaUsage {
 }
 
 impl ContentStore {
-    /// Returns the usage of each quota.
+    /// Returns the usage of each entry of `storage.quotas`.
     #[boxed]
     pub async fn quota_usage(&self) -> Vec<QuotaUsage> {
         let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
-        let usage = quotas.counters.iter().map(|counter| async {
+        let groups = quotas.counters.iter().filter(|counter| counter.project.is_none());
+        let usage = groups.map(|counter| async {
             let used = quotas.used(counter, self.metadata.as_ref()).await;
             QuotaUsage { quota: counter.quota.name.clone(), limit: counter.quota.limit, used }
         });
@@ -116,9 +117,8 @@ impl ContentStore {
                 let link: LinkRow = row.read(&key)?;
                 if let RowKey::Link(name, _) = &key
                     && link.location() == BytesLocation::Own
-                    && let Some((number, _)) = quotas.of(name)
                 {
-                    counted[number] += link.size;
+                    quotas.of(name).into_iter().for_each(|(number, _)| counted[number] += link.size);
                 }
             }
             after = next;
@@ -136,10 +136,10 @@ impl ContentStore {
             let is_full = page.len() == PAGE;
             for key in page {
                 let RowKey::Holder(_, name) = key else { continue };
-                if let Some((number, _)) = quotas.of(&name)
-                    && !found.contains(&number)
-                {
-                    found.push(number);
+                for (number, _) in quotas.of(&name) {
+                    if !found.contains(&number) {
+                        found.push(number);
+                    }
                 }
                 after = Some(name);
             }

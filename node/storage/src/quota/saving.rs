@@ -43,7 +43,9 @@ impl ContentStore {
 
     /// Whether open uploads count against any limit: a quota, or that of each repository.
     pub fn counts_open_uploads(&self) -> bool {
-        self.quotas.load().is_some()
+        self.quotas.load().as_ref().is_some_and(|quotas| {
+            quotas.repository_sizes.is_some() || quotas.counters.iter().any(|it| it.is_limited())
+        })
     }
 
     /// Whether copies of upstream images have a size.

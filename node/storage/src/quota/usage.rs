@@ -29,6 +29,17 @@ pub struct SpaceQuota {
     pub limit: u64,
 }
 
+/// A project whose space is counted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProjectQuota {
+    /// Its name, with which the names of its repositories begin.
+    pub name: String,
+    /// Distinguishes it from earlier projects of that name.
+    pub id: u64,
+    /// The most bytes, if there is a limit.
+    pub limit: Option<u64>,
+}
+
 /// Returns the number of a repository's quota.
 type QuotaOf = Box<dyn Fn(&RepositoryName) -> Option<usize> + Send + Sync>;
 
@@ -36,6 +47,8 @@ type QuotaOf = Box<dyn Fn(&RepositoryName) -> Option<usize> + Send + Sync>;
 pub struct QuotaCounters {
     pub(super) counters: Vec<QuotaCounter>,
     of: QuotaOf,
+    /// Returns the number of the counter of a repository's project.
+    project_of: QuotaOf,
     pub(super) repository_sizes: Option<RepositorySizes>,
     /// Whether there is something to store.
     pub(super) changed: Notify,
@@ -48,6 +61,8 @@ pub struct QuotaCounters {
 pub(crate) struct QuotaCounter {
     pub(super) quota: SpaceQuota,
     pub(super) key: RowKey,
+    /// The name of the project, if it counts one.
+    pub(super) project: Option<String>,
     known: Mutex<KnownUsage>,
 }
 
@@ -74,6 +89,7 @@ impl QuotaCounters {
             QuotaCounter {
                 key: RowKey::Usage(Digest::sha256(names.as_bytes()).to_string()),
                 quota,
+                project: None,
                 known: Mutex::default(),
             }
         };
@@ -90,10 +106,37 @@ impl QuotaCounters {
         Some(Self { repository_sizes: Some(RepositorySizes::new(limit)), ..quotas })
     }
 
+    /// Adds projects to quotas. `of` returns the place in `projects` of the project to which a
+    /// repository belongs.
+    pub fn with_projects(
+        quotas: Option<Self>,
+        projects: Vec<ProjectQuota>,
+        of: impl Fn(&RepositoryName) -> Option<usize> + Send + Sync + 'static,
+    ) -> Option<Self> {
+        if projects.is_empty() {
+            return quotas;
+        }
+        let mut quotas =
+            quotas.unwrap_or_else(|| Self::of_counters(Vec::new(), Box::new(|_| None)));
+        let first = quotas.counters.len();
+        quotas.project_of = Box::new(move |name| Some(first + of(name)?));
+        quotas.counters.extend(projects.into_iter().map(|ProjectQuota { name, id, limit }| {
+            let limit = limit.unwrap_or(u64::MAX);
+            QuotaCounter {
+                key: RowKey::Usage(format!("project/{id}/{name}")),
+                quota: SpaceQuota { name: format!("project {name}"), limit },
+                project: Some(name),
+                known: Mutex::default(),
+            }
+        }));
+        Some(quotas)
+    }
+
     fn of_counters(counters: Vec<QuotaCounter>, of: QuotaOf) -> Self {
         Self {
             counters,
             of,
+            project_of: Box::new(|_| None),
             repository_sizes: None,
             changed: Notify::new(),
             saving: AsyncMutex::default(),
@@ -107,6 +150,7 @@ impl QuotaCounters {
         let counter = QuotaCounter {
             key: RowKey::Usage("copies".to_owned()),
             quota,
+            project: None,
             known: Mutex::default(),
         };
         Self::of_counters(vec![counter], Box::new(|_| None))
@@ -117,15 +161,21 @@ impl QuotaCounters {
         self.counters.first().map(|counter| (counter, counter.quota.limit))
     }
 
-    /// The quota to which a repository belongs.
+    /// The entry of `storage.quotas` to which a repository belongs.
     pub fn quota_of(&self, repository: &RepositoryName) -> Option<&SpaceQuota> {
-        self.of(repository).map(|(_, counter)| &counter.quota)
+        self.counters.get((self.of)(repository)?).map(|counter| &counter.quota)
     }
 
-    /// The number of a repository's quota, and its usage.
-    pub(super) fn of(&self, repository: &RepositoryName) -> Option<(usize, &QuotaCounter)> {
-        let number = (self.of)(repository)?;
-        Some((number, self.counters.get(number)?))
+    /// The counters of a repository's project and of its entry of `storage.quotas`, with their
+    /// numbers.
+    pub(super) fn of(&self, repository: &RepositoryName) -> Vec<(usize, &QuotaCounter)> {
+        let numbers = (self.project_of)(repository).into_iter().chain((self.of)(repository));
+        numbers.filter_map(|number| Some((number, self.counters.get(number)?))).collect()
+    }
+
+    /// Whether the counter with this number counts a repository.
+    pub(super) fn counts(&self, number: usize, repository: &RepositoryName) -> bool {
+        (self.project_of)(repository) == Some(number) || (self.of)(repository) == Some(number)
     }
 
     /// Returns the used bytes of one quota; nothing as long as they have never been counted.
@@ -164,6 +214,18 @@ impl QuotaCounters {
 }
 
 impl QuotaCounter {
+    /// Whether it limits the space, instead of only counting it.
+    pub(super) fn is_limited(&self) -> bool {
+        self.project.is_none() || self.quota.limit < u64::MAX
+    }
+
+    /// The bytes that a project has got since it was created. It has at least these before its
+    /// first count.
+    pub(super) fn used_by_new_project(&self) -> Option<u64> {
+        let known = self.known.lock();
+        self.project.as_ref().map(|_| known.stored.plus(known.gathered).used())
+    }
+
     /// Reads the stored usage. If that fails, the known one stays.
     async fn refresh(&self, metadata: &dyn MetadataStore) {
         let stored = self.stored(metadata).await;

@@ -182,6 +182,12 @@ impl Replicator {
         };
         let is_allowed =
             known.change.reference == *reference && self.may_make(site, &known.change, current);
+        if let ManifestReference::Tag(tag) = reference {
+            let (content, next) = (&self.engine(repository).content, known.change.digest);
+            if content.forbids_tag_change(repository, tag, current, next).await.ok()? {
+                return None;
+            }
+        }
         (is_selected && is_allowed).then_some(known)
     }
 

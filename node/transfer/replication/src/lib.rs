@@ -20,6 +20,7 @@ mod answering;
 mod at_once;
 mod comparing;
 mod content;
+mod immutable_tags;
 mod message;
 mod metrics;
 mod peer;

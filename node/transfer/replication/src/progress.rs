@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
-use zot_storage::StampedChange;
+use zot_storage::{ComparedTag, StampedChange};
 use zot_sync::PeerError;
 
 use super::{message::FailedChange, metrics};
@@ -137,6 +137,28 @@ impl PeerProgress {
         let mut noted = self.noted.lock();
         noted.conflicts += 1;
         noted.last_conflict = Some(text);
+    }
+
+    /// Notes that an immutable tag differs at the site. Each comparison finds that again.
+    pub(super) fn immutable_conflict(
+        &self,
+        repository: &RepositoryName,
+        ComparedTag { tag, here, there }: &ComparedTag,
+        is_new: bool,
+    ) {
+        let [here, there] =
+            [here, there].map(|digest| digest.map_or("deleted".to_owned(), |it| it.to_string()));
+        let site = self.name.as_str();
+        if is_new {
+            tracing::warn!(site, %repository, %tag, here, there, "an immutable tag differs at another site; each site keeps its own until you resolve the conflict");
+            metrics::changed(site, "conflict");
+        }
+        let mut noted = self.noted.lock();
+        // After a restart, the status still shows that there is a conflict.
+        noted.conflicts = (noted.conflicts + u64::from(is_new)).max(1);
+        noted.last_conflict = Some(format!(
+            "{repository}:{tag} is immutable: it is {here} here, and {there} at site {site}"
+        ));
     }
 
     /// Notes the result of sending the queued changes of a repository.

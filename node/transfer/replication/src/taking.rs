@@ -209,11 +209,13 @@ impl RepositoryTaking<'_> {
             content.last_changes(self.repository, &references).await.map_err(PeerError::failed)?;
         let here: HashMap<_, _> =
             here.iter().map(|known| (&known.change.reference, known)).collect();
+        let conflicting =
+            self.replicator.conflicting_tags(self.site, self.repository, &changes, &here).await?;
         let mut news = Vec::new();
         for known in changes {
             let (change, last) = (&known.change, here.get(&known.change.reference));
             let is_removed = change.digest.is_some() && known.stored_as.is_none();
-            if is_removed {
+            if is_removed || conflicting.contains(&change.reference) {
                 continue;
             }
             let image = change.digest.and_then(|digest| here.get(&ManifestReference::from(digest)));

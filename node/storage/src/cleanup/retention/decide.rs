@@ -59,6 +59,7 @@ impl GarbageCollector {
             let with_tags = self.content.take_attached(name, &mut tags).await?;
             let mut verdicts = rules.judge_tags(name, &tags, &known);
             self.content.keep_former_tags(name, &tags, &mut verdicts).await?;
+            self.keep_immutable(name, &tags, &mut verdicts)?;
             decisions.extend(tags.into_iter().zip(verdicts));
             attached.extend(self.judge_attached(name, untagged, &known, with_tags).await?);
         }
@@ -92,6 +93,23 @@ impl GarbageCollector {
             .map(decided(false))
             .chain(attached.into_iter().map(decided(true)))
             .collect())
+    }
+
+    /// Keeps the tags that cannot be deleted. Signatures are not among `tags`.
+    fn keep_immutable(
+        &self,
+        name: &RepositoryName,
+        tags: &[ImageTimes],
+        verdicts: &mut [RetentionDecision],
+    ) -> Result<()> {
+        for (image, verdict) in tags.iter().zip(verdicts).filter(|(_, verdict)| !verdict.keeps) {
+            if let Some(tag) = &image.tag
+                && self.content.protection_by_name(name, tag)?.prevents_delete
+            {
+                *verdict = RetentionDecision::kept("immutable tag");
+            }
+        }
+        Ok(())
     }
 
     async fn known_times(&self) -> Result<KnownTimes> {

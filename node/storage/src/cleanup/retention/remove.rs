@@ -50,7 +50,8 @@ impl GarbageCollector {
         Ok(removed)
     }
 
-    /// Removes a tag, unless a client has pushed or pulled it since the decision.
+    /// Removes a tag, unless a client has pushed or pulled it since the decision, or it has become
+    /// immutable.
     async fn remove_tag(
         &self,
         cx: &CallContext,
@@ -70,9 +71,11 @@ impl GarbageCollector {
         {
             return Ok(false);
         }
+        let Some(removal) = self.content.untagging(cx, name, tag, &row).await? else {
+            return Ok(false);
+        };
         // If this fails, as on a full disk, a cached image stays until it expires or is evicted.
         self.content.release_copy(name, &decision.digest, self.content.wall.unix_ms()).await.ok();
-        let removal = self.content.untagging(cx, name, tag, &row).await?;
         let is_removed = self.content.metadata.commit(removal).await? == CommitOutcome::Committed;
         if is_removed {
             let manifest = self.content.manifest_row(name, &decision.digest).await.ok().flatten();

@@ -13,8 +13,9 @@ use prost::Message;
 use zot_contract::{CallContext, ManifestCollisionPolicy, RegistryError, Result};
 use zot_oci::{Digest, RepositoryName, Tag};
 
-use super::rows::packed;
+use super::{immutable::undeletable, rows::packed};
 use crate::{
+    content::TagDeletion,
     engine::{Engine, operations::unended},
     metadata::{
         CommitOutcome, RowChange, RowCondition, RowKey, RowRange, RowWrite, Transaction,
@@ -37,7 +38,10 @@ impl Engine {
         let Some(row) = self.content.metadata.get(&key).await? else {
             return Err(self.manifest_unknown(repository, &tag.clone().into()).await?);
         };
-        let mut transaction = self.content.untagging(cx, repository, tag, &row).await?;
+        let Some(mut transaction) = self.content.untagging(cx, repository, tag, &row).await? else {
+            let digest = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
+            return Err(undeletable(repository, tag, &digest));
+        };
         transaction.changes.extend(self.ending(cx));
         Ok(self.content.metadata.commit(transaction).await?)
     }
@@ -157,13 +161,14 @@ impl Engine {
         Ok(CommitOutcome::Committed)
     }
 
-    /// Returns, for each tag of a manifest, its deletion and the rows that remember it.
+    /// Returns, for each tag of a manifest, its deletion and the rows that remember it. Fails if
+    /// one of them cannot be deleted.
     async fn tags_of(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         digest: &Digest,
-    ) -> crate::Result<Vec<Vec<RowChange>>> {
+    ) -> Result<Vec<Vec<RowChange>>> {
         let (mut found, mut after) = (Vec::new(), None);
         loop {
             let rows = self
@@ -177,13 +182,18 @@ impl Engine {
                 after = Some(tag.to_string());
                 let tagged: TagRow = row.read(&key)?;
                 if Digest::try_from(&tagged.digest)? == *digest {
+                    let TagDeletion::Allowed(tombstone) =
+                        self.content.decide_tag_deletion(repository, tag, digest).await?
+                    else {
+                        return Err(undeletable(repository, tag, digest));
+                    };
                     let past = self.content.past_tag(cx, repository, tag, tagged, true);
                     let (reference, deletion) =
                         ([tag.clone().into()], OwnChange::Deletion(cx, None));
                     let stamps = self.content.stamps(repository, &reference, deletion).await?;
                     let expect = RowCondition::Version(row.version);
                     let removal = RowChange { key, expect, write: RowWrite::Delete };
-                    found.push([vec![removal, past], stamps.concat()].concat());
+                    found.push([vec![removal, past], Vec::from_iter(tombstone), stamps.concat()].concat());
                 }
             }
             if !full {

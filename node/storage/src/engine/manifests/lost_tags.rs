@@ -38,7 +38,8 @@ pub struct RestoredTags {
     pub present: usize,
     /// Tags whose images garbage collection has removed.
     pub lost: usize,
-    /// Tags that a quota, or a rule for annotations, does not allow any more. The log names them.
+    /// Tags that a quota, or a rule for annotations or immutable tags, does not allow any more. The
+    /// log names them.
     pub refused: usize,
     /// The time until which retention leaves the repository alone, in milliseconds since the Unix
     /// epoch. Absent if it had removed none of these tags.
@@ -168,8 +169,8 @@ impl Engine {
                 some.iter().map(|tag| TagPush { tag: tag.clone(), rule: TagRule::New }).collect();
             match self.restore_manifest(cx, name, &digest, pushes).await {
                 Ok(()) => restored.tags += some.len(),
-                // One of them exists. The others come one at a time.
-                Err(RegistryError::TagExists { .. }) if some.len() > 1 => {
+                // One of them exists, or is immutable. The others come one at a time.
+                Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. }) if some.len() > 1 => {
                     left.extend(some.chunks(1))
                 }
                 Err(RegistryError::TagExists { .. }) => restored.present += 1,
@@ -182,6 +183,7 @@ impl Engine {
                 }
                 Err(
                     error @ (RegistryError::AnnotationsMissing { .. }
+                    | RegistryError::TagImmutable { .. }
                     | RegistryError::QuotaExceeded { .. }),
                 ) => {
                     tracing::warn!(repository = %name, tags = ?some, %digest, %error, "could not restore tags");

@@ -4,6 +4,7 @@
 mod annotations;
 mod delete;
 mod history;
+mod immutable;
 mod lost_tags;
 mod push;
 mod received;

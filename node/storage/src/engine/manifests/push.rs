@@ -83,7 +83,8 @@ impl Engine {
         if cx.is_internal {
             leave_pushed(repository, push, &found)?;
         }
-        check_tags(repository, push, &found)?;
+        let fixed = self.check_immutable_tags(repository, manifest, push, &found).await?;
+        check_tags(repository, push, &found, &fixed.unchanged)?;
         let home = RowKey::Repository(repository.clone());
         // Pulls of upstream images always work.
         if let Some(limit) = self
@@ -100,6 +101,7 @@ impl Engine {
         let row = &ManifestRow { is_pinned, ..row.clone() };
         let mut rows = PushRows::new(repository, manifest, push, row)?;
         rows.expect_new(&found);
+        fixed.add_conditions(&mut rows, &found);
         self.take_up_blobs(&mut rows, repository, manifest, push.origin, &found).await?;
         self.take_up_manifests(&mut rows, repository, manifest, &found)?;
         self.remember_tags(cx, &mut rows, repository, push, &found)?;
@@ -389,8 +391,8 @@ fn leave_pushed(
 }
 
 /// Fails if the push may only create a tag that exists, or may only move one that does not.
-fn check_tags(repository: &RepositoryName, push: &ManifestPush, found: &FoundRows) -> Result<()> {
-    for pushed in &push.tags {
+fn check_tags(repository: &RepositoryName, push: &ManifestPush, found: &FoundRows, exempt: &[Tag]) -> Result<()> {
+    for pushed in push.tags.iter().filter(|pushed| !exempt.contains(&pushed.tag)) {
         let (repository, tag) = (repository.clone(), pushed.tag.clone());
         match (pushed.rule, found.contains_key(&RowKey::Tag(repository.clone(), tag.clone()))) {
             (TagRule::New, true) => return Err(RegistryError::TagExists { repository, tag }),

@@ -92,6 +92,11 @@ impl Engine {
                 ) => {
                     return Ok(ReceivedOutcome::Needed);
                 }
+                Err(RegistryError::TagImmutable { .. })
+                    if matches!(change.reference, ManifestReference::Digest(_)) =>
+                {
+                    return Ok(ReceivedOutcome::Needed);
+                }
                 // What is to be deleted was removed meanwhile.
                 Ok(CommitOutcome::Conflict)
                 | Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }) => {

@@ -15,7 +15,7 @@ use crate::{
 impl Engine {
     /// Stores a manifest, with a tag if there is one. Everything that it needs has to be in the
     /// repository. Returns whether it could: a tag that exists stays as it is, unless the tag
-    /// `may_move`.
+    /// `may_move` and is not immutable.
     pub(crate) async fn push_restored(
         &self,
         cx: &CallContext,
@@ -47,7 +47,7 @@ impl Engine {
         restoring.content.source = ChangeSource::Backup;
         loop {
             let tried = restoring.try_push(cx, repository, &manifest, &mut push, &row).await;
-            if matches!(tried, Err(RegistryError::TagExists { .. })) {
+            if matches!(tried, Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. })) {
                 return Ok(false);
             }
             if self.is_made(cx, &mut attempts, tried).await? {

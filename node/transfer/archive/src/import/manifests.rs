@@ -96,6 +96,13 @@ impl<'a> ManifestImporter<'a> {
                         self.keep(name, &tag);
                     }
                 }
+                Err(ref error @ RegistryError::TagImmutable { ref tag, .. })
+                    if push.tags.iter().any(|pushed| pushed.tag == *tag) =>
+                {
+                    push.tags.retain(|pushed| pushed.tag != *tag);
+                    let (image, reason) = (image(name, tag), error.to_string());
+                    self.finished.failures.push(FailedImage { image, reason, missing: Vec::new() });
+                }
                 pushed => {
                     pushed?;
                     break;

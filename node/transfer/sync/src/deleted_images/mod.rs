@@ -4,9 +4,9 @@
 mod lookup;
 
 use zot_contract::RegistryError;
-use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
-/// Remembers what clients deleted here.
+/// Knows what copies must not undo: deletions by clients, and immutable tags.
 #[async_trait::async_trait]
 pub trait DeletedImages: Send + Sync {
     /// Whether a client pushed a manifest here, and a client deleted it, or the tag that pointed to
@@ -17,4 +17,15 @@ pub trait DeletedImages: Send + Sync {
         reference: &ManifestReference,
         digest: &Digest,
     ) -> Result<bool, RegistryError>;
+
+    /// Returns the only manifest that a tag may point to, if the tag is immutable, or was so when it
+    /// was deleted. `current` is the manifest that it points to here.
+    async fn fixed_digest(
+        &self,
+        _repository: &RepositoryName,
+        _tag: &Tag,
+        _current: Option<Digest>,
+    ) -> Result<Option<Digest>, RegistryError> {
+        Ok(None)
+    }
 }

@@ -89,6 +89,22 @@ impl UpstreamImages {
             tag: tag.clone(),
             registries: registries(sources),
         };
+        let current = here.as_ref().map(|here| here.info.digest);
+        let fixed = self.deleted.fixed_digest(repository, tag, current).await;
+        let here = match (fixed, here) {
+            // An immutable tag does not follow its upstream.
+            (Ok(Some(_)) | Err(_), Some(here)) => return Ok(here),
+            (Ok(Some(digest)), None) => {
+                // So that the tag is stored again with its image.
+                self.tags.note(&looked_up, Some(digest));
+                return match self.known(repository, &digest).await {
+                    Some(manifest) => Ok(manifest),
+                    None => self.by_digest(repository, &digest, sources).await,
+                };
+            }
+            (Err(error), None) => return Err(UpstreamFailure::unavailable(error)),
+            (Ok(None), here) => here,
+        };
         let here = match here {
             Some(here) if is_shared && self.tags.is_of_others(&looked_up, &here.info.digest) => {
                 match self.last_digest(&looked_up) {

@@ -54,7 +54,7 @@ impl UpstreamImages {
             .map_err(|reason| RegistryError::ManifestInvalid { reason })?;
         self.ensure_blobs(repository, &parsed, sources).await?;
         let tags = self.tags.of(repository, &info.digest).into_iter().map(Into::into).collect();
-        let push = ManifestPush {
+        let mut push = ManifestPush {
             digest: info.digest,
             tags,
             media_type: info.media_type,
@@ -62,7 +62,18 @@ impl UpstreamImages {
             origin: ManifestOrigin::Registry,
             original: None,
         };
-        let stored = self.registry.put_manifest(&CallContext::internal(), repository, push).await;
+        let cx = CallContext::internal();
+        let stored = loop {
+            match self.registry.put_manifest(&cx, repository, push.clone()).await {
+                // The image is stored under its other tags.
+                Err(RegistryError::TagImmutable { tag, .. })
+                    if push.tags.iter().any(|pushed| pushed.tag == tag) =>
+                {
+                    push.tags.retain(|pushed| pushed.tag != tag);
+                }
+                stored => break stored,
+            }
+        };
         stored.inspect_err(|error| self.flights.room.note_refusal(error))?;
         self.passing.remove(repository, &info.digest);
         Ok(())

@@ -67,7 +67,7 @@ pub(super) enum TagCopyOutcome {
     /// It is not signed, and only signed ones are copied.
     Unsigned,
     /// A client pushed another image under this tag here, which stays. Or a client deleted the tag
-    /// here, and the upstream only has a copy of it.
+    /// here, and the upstream only has a copy of it. Or the tag is immutable here.
     Pushed,
     /// The upstream does not have the tag, or no longer.
     Absent,
@@ -237,6 +237,9 @@ impl ImageCopies<'_> {
             }
         }
         let kept = here.as_ref().map(|here| here.info.digest);
+        if self.is_fixed_elsewhere(tag, kept, &digest).await? {
+            return Ok(TagComparison::Pushed);
+        }
         if let Some(here) = here.filter(|here| here.info.digest == digest)
             && let Some(manifests) = self.complete_manifests(here).await?
         {
@@ -269,6 +272,20 @@ impl ImageCopies<'_> {
             return Ok(TagComparison::ListsReferrers);
         }
         Ok(TagComparison::New(Box::new(manifest)))
+    }
+
+    /// Whether a tag is immutable here, with another manifest than its upstream has.
+    async fn is_fixed_elsewhere(
+        &self,
+        tag: &Tag,
+        kept: Option<Digest>,
+        upstream: &Digest,
+    ) -> Result<bool> {
+        let repository = self.repository;
+        let fixed = self.images.deleted.fixed_digest(repository, tag, kept).await?;
+        let Some(digest) = fixed.filter(|fixed| fixed != upstream) else { return Ok(false) };
+        tracing::warn!(%repository, %tag, %digest, %upstream, "the upstream has moved a tag that is immutable here; the tag stays");
+        Ok(true)
     }
 
     /// Fetches a manifest.

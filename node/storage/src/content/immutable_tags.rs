@@ -1,0 +1,177 @@
+//! Immutable tags: the checks that every transaction makes which moves or deletes a tag.
+//!
+//! The rules come from outside, by repository and tag name. The content of a tag decides whether it
+//! is a signature, which no rule protects.
+//!
+//! A tag that cannot move may still be deleted. The deletion then writes a *tombstone* with the
+//! tag's digest, and only that digest can create the tag again.
+
+use std::{fmt::Debug, sync::Arc};
+
+use prost::Message;
+use zot_contract::TagProtection;
+use zot_macros::boxed;
+use zot_oci::{Digest, RepositoryName, Tag};
+
+use super::ContentStore;
+use crate::{
+    Error, Result,
+    metadata::{RowChange, RowCondition, RowKey, RowWrite, rows::DigestField},
+};
+
+/// The immutable tag rules of all repositories.
+pub trait ImmutableTagRules: Debug + Send + Sync {
+    /// Returns the changes that the rules forbid for a tag of this name, without any I/O.
+    ///
+    /// # Errors
+    /// The rules are not known yet.
+    fn protection(&self, repository: &RepositoryName, tag: &Tag) -> Result<TagProtection>;
+}
+
+/// Row of [`RowKey::Progress`] for a deleted tag that cannot move.
+#[derive(Clone, PartialEq, Message)]
+struct TombstoneRow {
+    #[prost(message, required, tag = "1")]
+    digest: DigestField,
+}
+
+/// The decision about the deletion of a tag.
+#[derive(Debug)]
+pub(crate) enum TagDeletion {
+    Forbidden,
+    /// The transaction of the deletion has to include the tombstone, if there is one.
+    Allowed(Option<RowChange>),
+}
+
+impl ContentStore {
+    /// Enforces `rules` in all handles from now on. Only the first call has an effect.
+    pub fn enforce_immutable_tags(&self, rules: Arc<dyn ImmutableTagRules>) {
+        self.immutable_tags.get_or_init(|| rules);
+    }
+
+    /// Returns the protection that the name of a tag has.
+    pub(crate) fn protection_by_name(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<TagProtection> {
+        match self.immutable_tags.get() {
+            Some(rules) => rules.protection(repository, tag),
+            None => Ok(TagProtection::default()),
+        }
+    }
+
+    /// Returns the protection of a tag that points to `digest`.
+    pub(crate) async fn tag_protection(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<TagProtection> {
+        let protection = self.protection_by_name(repository, tag)?;
+        if protection.is_protected() && self.is_attached_by(repository, tag, digest).await? {
+            return Ok(TagProtection::default());
+        }
+        Ok(protection)
+    }
+
+    /// Whether a tag attaches its manifest to another image, as those of cosign do.
+    #[boxed]
+    pub(crate) async fn is_attached_by(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<bool> {
+        if tag.digest_in_name().is_none() {
+            return Ok(false);
+        }
+        let Some((row, _)) = self.manifest_row(repository, digest).await? else { return Ok(false) };
+        match self.parsed_manifest(repository, digest, &row).await {
+            Ok(manifest) => Ok(manifest.attached_to(digest, tag).is_some()),
+            Err(Error::Damaged { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the only manifest that a tag may point to, if there is one. `current` is the
+    /// manifest that it points to.
+    #[boxed]
+    pub async fn fixed_digest(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        current: Option<Digest>,
+    ) -> Result<Option<Digest>> {
+        if !self.protection_by_name(repository, tag)?.prevents_move {
+            return Ok(None);
+        }
+        match current {
+            Some(digest) if self.is_attached_by(repository, tag, &digest).await? => Ok(None),
+            Some(digest) => Ok(Some(digest)),
+            None => Ok(self.tombstone(repository, tag).await?.0),
+        }
+    }
+
+    /// Whether the rules forbid a tag that points to `current` to point to `next`. A tag without a
+    /// digest does not exist. This only predicts: the transaction of the change decides.
+    #[boxed]
+    pub async fn forbids_tag_change(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        current: Option<Digest>,
+        next: Option<Digest>,
+    ) -> Result<bool> {
+        match (current, next) {
+            (_, Some(next)) => {
+                Ok(self.fixed_digest(repository, tag, current).await?.is_some_and(|it| it != next))
+            }
+            (Some(current), None) => {
+                Ok(self.tag_protection(repository, tag, &current).await?.prevents_delete)
+            }
+            (None, None) => Ok(false),
+        }
+    }
+
+    /// Decides about the deletion of a tag that points to `digest`. The deletion has to be
+    /// conditional on the version of the tag's row.
+    pub(crate) async fn decide_tag_deletion(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: &Digest,
+    ) -> Result<TagDeletion> {
+        let protection = self.tag_protection(repository, tag, digest).await?;
+        if protection.prevents_delete {
+            return Ok(TagDeletion::Forbidden);
+        }
+        Ok(TagDeletion::Allowed(protection.prevents_move.then(|| RowChange {
+            key: tombstone_key(repository, tag),
+            expect: RowCondition::Anything,
+            write: RowWrite::Put(TombstoneRow { digest: digest.into() }.encode_to_vec().into()),
+        })))
+    }
+
+    /// Returns the digest in the tombstone of a tag, and the change that removes the tombstone if it
+    /// is still as it was read.
+    pub(crate) async fn tombstone(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<(Option<Digest>, RowChange)> {
+        let key = tombstone_key(repository, tag);
+        let (digest, expect) = match self.metadata.get(&key).await? {
+            Some(row) => {
+                let digest = Digest::try_from(&row.read::<TombstoneRow>(&key)?.digest)?;
+                (Some(digest), RowCondition::Version(row.version))
+            }
+            None => (None, RowCondition::Absent),
+        };
+        Ok((digest, RowChange { key, expect, write: RowWrite::Delete }))
+    }
+}
+
+fn tombstone_key(repository: &RepositoryName, tag: &Tag) -> RowKey {
+    RowKey::Progress(format!("tag-tombstones/{repository}#{tag}"))
+}

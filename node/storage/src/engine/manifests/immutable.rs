@@ -1,0 +1,85 @@
+//! Checks a push against the immutable tag rules.
+//!
+//! The push reads each protected tag, and its tombstone if the tag is absent. Both are conditions
+//! of the transaction that writes the tag. So of concurrent pushes of different manifests, exactly
+//! one creates the tag, and the others start over and are refused.
+
+use zot_contract::{ManifestPush, RegistryError, Result};
+use zot_oci::{Digest, Manifest, RepositoryName, Tag};
+
+use super::{PushRows, rows::FoundRows};
+use crate::{
+    engine::Engine,
+    metadata::{RowChange, RowKey, rows::TagRow},
+};
+
+/// The tags of a push that cannot move.
+#[derive(Debug, Default)]
+pub(super) struct FixedTags {
+    /// Those that exist. Writing them again moves nothing, so it needs no permission to move.
+    pub(super) unchanged: Vec<Tag>,
+    /// Those that are absent, each with the removal of its tombstone.
+    created: Vec<(Tag, RowChange)>,
+    /// Whether there is any, also a signature that is replaced.
+    has_any: bool,
+}
+
+impl FixedTags {
+    /// Makes the push conflict if one of the tags has changed since it was `found`.
+    pub(super) fn add_conditions(self, rows: &mut PushRows, found: &FoundRows) {
+        if self.has_any {
+            rows.pin(found);
+        }
+        for (tag, tombstone) in self.created {
+            rows.remember(&tag, [tombstone]);
+        }
+    }
+}
+
+impl Engine {
+    /// Fails if a push would point an immutable tag to another manifest.
+    pub(super) async fn check_immutable_tags(
+        &self,
+        repository: &RepositoryName,
+        manifest: &Manifest,
+        push: &ManifestPush,
+        found: &FoundRows,
+    ) -> Result<FixedTags> {
+        let mut fixed = FixedTags::default();
+        for tag in push.tags.iter().map(|pushed| &pushed.tag) {
+            if !self.content.protection_by_name(repository, tag)?.prevents_move {
+                continue;
+            }
+            fixed.has_any = true;
+            let key = RowKey::Tag(repository.clone(), tag.clone());
+            let Some(row) = found.get(&key) else {
+                let (before, tombstone) = self.content.tombstone(repository, tag).await?;
+                if let Some(before) = before.filter(|before| *before != push.digest) {
+                    return Err(unmovable(repository, tag, &before));
+                }
+                fixed.created.push((tag.clone(), tombstone));
+                continue;
+            };
+            let current = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
+            if current == push.digest {
+                fixed.unchanged.push(tag.clone());
+            } else if manifest.attached_to(&push.digest, tag).is_none()
+                || !self.content.is_attached_by(repository, tag, &current).await?
+            {
+                return Err(unmovable(repository, tag, &current));
+            }
+        }
+        Ok(fixed)
+    }
+}
+
+fn unmovable(repository: &RepositoryName, tag: &Tag, digest: &Digest) -> RegistryError {
+    let (repository, tag) = (repository.clone(), tag.clone());
+    RegistryError::TagImmutable { repository, tag, digest: *digest, is_deletion: false }
+}
+
+/// The error for the deletion of an immutable tag, or of its manifest.
+pub(super) fn undeletable(repository: &RepositoryName, tag: &Tag, digest: &Digest) -> RegistryError {
+    let (repository, tag) = (repository.clone(), tag.clone());
+    RegistryError::TagImmutable { repository, tag, digest: *digest, is_deletion: true }
+}

@@ -1,0 +1,133 @@
+//! The usage of projects. Each project is counted, with or without a limit.
+
+use std::collections::HashSet;
+
+use tokio::time::sleep;
+use zot_contract::{QuotaKind, QuotaStatus};
+use zot_macros::boxed;
+use zot_oci::RepositoryName;
+
+use super::{space_change::GATHERED_FOR, usage::QuotaCounters};
+use crate::{
+    ContentStore, Result,
+    metadata::{
+        RowKey, RowRange,
+        rows::{BytesLocation, LinkRow, UsageRow},
+    },
+};
+
+/// Rows that are read at a time.
+const PAGE: usize = 1000;
+
+impl ContentStore {
+    /// Returns the quotas of a repository with their usage, that of its project first.
+    #[boxed]
+    pub(crate) async fn quota_statuses(
+        &self,
+        repository: &RepositoryName,
+    ) -> Result<Vec<QuotaStatus>> {
+        let Some(quotas) = self.quotas.load_full() else { return Ok(Vec::new()) };
+        let mut statuses = Vec::new();
+        for (_, counter) in quotas.of(repository) {
+            statuses.push(QuotaStatus {
+                kind: if counter.project.is_some() { QuotaKind::Project } else { QuotaKind::Group },
+                name: counter.project.as_ref().unwrap_or(&counter.quota.name).clone(),
+                limit_bytes: counter.is_limited().then_some(counter.quota.limit),
+                used_bytes: quotas.used(counter, self.metadata.as_ref()).await,
+            });
+        }
+        if let Some(sizes) = &quotas.repository_sizes {
+            statuses.push(QuotaStatus {
+                kind: QuotaKind::Repository,
+                name: repository.to_string(),
+                limit_bytes: Some(sizes.limit),
+                used_bytes: Some(sizes.used(self.metadata.as_ref(), repository, 0).await?),
+            });
+        }
+        Ok(statuses)
+    }
+
+    /// Counts the content of the projects that were never counted. Unlike
+    /// [`Self::recount_quotas`], it reads only their repositories.
+    #[boxed]
+    pub async fn count_new_projects(&self) -> Result<()> {
+        let Some(quotas) = self.quotas.load_full() else { return Ok(()) };
+        let projects: Vec<_> =
+            quotas.counters.iter().enumerate().filter(|(_, it)| it.project.is_some()).collect();
+        let mut new = Vec::new();
+        for some in projects.chunks(PAGE) {
+            let keys: Vec<RowKey> = some.iter().map(|(_, counter)| counter.key.clone()).collect();
+            for (&(number, counter), row) in some.iter().zip(self.metadata.get_many(&keys).await?) {
+                let usage: Option<UsageRow> = row.map(|row| row.read(&counter.key)).transpose()?;
+                if usage.is_none_or(|usage| usage.counted_unix_ms == 0) {
+                    new.push((number, counter));
+                }
+            }
+        }
+        if new.is_empty() {
+            return Ok(());
+        }
+        // By then, the other processes know the projects, and count their own changes.
+        sleep(GATHERED_FOR).await;
+        self.save_usage().await?;
+        let mut counts = Vec::with_capacity(new.len());
+        for (number, counter) in new {
+            let before = counter.stored(self.metadata.as_ref()).await?.0;
+            let name = counter.project.as_deref().unwrap_or_default();
+            // The count misses repositories that have blobs and no manifest yet.
+            let counted = self.count_project(&quotas, number, name).await?.max(before.used());
+            counts.push((counter, before, counted));
+        }
+        // By then, all processes have stored what they gathered during the count.
+        sleep(2 * GATHERED_FOR).await;
+        self.save_usage().await?;
+        for (counter, before, counted) in counts {
+            self.correct(counter, before, counted).await?;
+        }
+        Ok(())
+    }
+
+    /// Sums the blobs of the project `name`, whose counter has this number.
+    async fn count_project(&self, quotas: &QuotaCounters, number: usize, name: &str) -> Result<u64> {
+        let mut repositories = self.repositories_below(name).await?;
+        repositories.extend(name.parse::<RepositoryName>().ok());
+        repositories.retain(|repository| quotas.counts(number, repository));
+        let (mut shared, mut bytes) = (HashSet::new(), 0_u64);
+        for repository in repositories {
+            let mut after = None;
+            loop {
+                let links = RowRange::Links(repository.clone(), after);
+                let rows = self.metadata.scan(&links, PAGE).await?;
+                for (key, row) in &rows {
+                    let RowKey::Link(_, digest) = key else { continue };
+                    let link: LinkRow = row.read(key)?;
+                    if link.location() == BytesLocation::Own || shared.insert(*digest) {
+                        bytes = bytes.saturating_add(link.size);
+                    }
+                    after = Some(*digest);
+                }
+                if rows.len() < PAGE {
+                    break;
+                }
+            }
+        }
+        Ok(bytes)
+    }
+
+    async fn repositories_below(&self, name: &str) -> Result<Vec<RepositoryName>> {
+        let prefix = format!("{name}/");
+        let (mut found, mut after) = (Vec::new(), prefix.clone());
+        loop {
+            let keys = self.metadata.keys(&RowRange::Repositories(Some(after)), PAGE).await?;
+            let before = found.len();
+            found.extend(keys.into_iter().filter_map(|key| match key {
+                RowKey::Repository(name) if name.as_str().starts_with(&prefix) => Some(name),
+                _ => None,
+            }));
+            match found.last() {
+                Some(last) if found.len() - before == PAGE => after = last.to_string(),
+                _ => return Ok(found),
+            }
+        }
+    }
+}
