@@ -13,6 +13,7 @@ mod disks;
 mod downgrade;
 mod events;
 mod guarded_registry;
+mod immutable_tags;
 mod jobs;
 mod metrics;
 mod open_store_error;

@@ -1,7 +1,8 @@
-//! Storage quotas for groups of repositories (`storage.quotas`) and for each repository
+//! Storage quotas for projects, for groups of repositories (`storage.quotas`) and for each repository
 //! (`storage.maxRepoBytes`), and the size limit of the pull-through cache.
 
 use std::{
+    collections::HashMap,
     io,
     sync::{
         Arc,
@@ -13,12 +14,14 @@ use std::{
 use zot_config::{
     Config, InvalidRepositoryPattern, RepositoryPatternList, SpaceShare, storage::StoreConfig,
 };
+use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_projects::ProjectSnapshot;
 use zot_runtime::{
     schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler},
     tasks::BackgroundTasks,
 };
-use zot_storage::{ContentStore, QuotaCounters, SpaceQuota};
+use zot_storage::{ContentStore, ProjectQuota, QuotaCounters, SpaceQuota};
 
 use crate::{StorageNode, retention};
 
@@ -49,6 +52,50 @@ pub(crate) fn quotas(
     };
     let quotas = QuotaCounters::new(quotas.collect(), of);
     Ok(QuotaCounters::with_repository_bytes(quotas, store.max_repo_bytes.bytes()))
+}
+
+/// The projects with their limits, the oldest first: a new one changes no other's place.
+pub(crate) fn project_quotas(projects: &ProjectSnapshot) -> Vec<ProjectQuota> {
+    let quotas = projects.projects().map(|project| ProjectQuota {
+        name: project.name().to_owned(),
+        id: project.info.created_revision,
+        limit: project.quota.map(|quota| quota.bytes()),
+    });
+    let mut quotas: Vec<ProjectQuota> = quotas.collect();
+    quotas.sort_by_key(|quota| quota.id);
+    quotas
+}
+
+/// Gives each store the limits of a configuration and of the projects that it has. After an error,
+/// all stores keep their limits.
+#[boxed]
+pub(crate) async fn apply(
+    node: &StorageNode,
+    config: &Config,
+    projects: &Arc<ProjectSnapshot>,
+) -> Result<(), BoxError> {
+    let mut limits = Vec::new();
+    for (store, section) in node.sections(config) {
+        let mut counted = project_quotas(projects);
+        counted.retain(|project| {
+            // A route decides about the names below it, and not about its own name.
+            let names = [project.name.clone(), format!("{}/x", project.name)];
+            let mut names = names.into_iter().filter_map(|name| name.parse().ok());
+            names.any(|name: RepositoryName| std::ptr::eq(node.store_of(&name), store))
+        });
+        let places: HashMap<String, usize> =
+            counted.iter().map(|project| project.name.clone()).zip(0..).collect();
+        let projects = Arc::clone(projects);
+        let of = move |name: &RepositoryName| {
+            places.get(projects.project_of(name.as_str())?.0.name()).copied()
+        };
+        let quotas = QuotaCounters::with_projects(quotas(section)?, counted, of);
+        limits.push((store, quotas, size_of_copies(config, section)?));
+    }
+    for (store, quotas, size) in limits {
+        store.engine.content.replace_limits(quotas, size).await;
+    }
+    Ok(())
 }
 
 /// Returns the most bytes that copies may use in a store, if there is a limit.
@@ -115,6 +162,7 @@ impl Job for CountQuotas {
         let every = if self.is_due.load(Ordering::Relaxed) { Duration::ZERO } else { COUNT_EVERY };
         let mut counted = 0;
         for store in self.node.stores() {
+            store.engine.content.count_new_projects().await?;
             counted += usize::from(store.engine.content.recount_quotas(every).await?);
         }
         self.is_due.store(false, Ordering::Relaxed);

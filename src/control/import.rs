@@ -112,7 +112,7 @@ fn draw(finished: &FinishedImport, is_dry_run: bool) -> String {
         None => format!("kept {image}: it was pushed here, with another image"),
     });
     if !finished.kept_tags.is_empty() {
-        text += "`--replace-tags` moves the kept tags too\n";
+        text += "`--replace-tags` moves the kept tags too, unless they are immutable\n";
     }
     text += &lines(&finished.failures, |FailedImage { image, reason, .. }| {
         format!("could not import {image}: {reason}")

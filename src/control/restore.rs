@@ -110,7 +110,7 @@ fn draw(mut restored: Vec<RestoredRepository>, is_dry_run: bool) -> String {
         );
     }
     if restored.iter().any(|restored| !restored.kept.is_empty()) {
-        text += "clients have pushed the tags under TAGS KEPT since; `--replace-tags` restores them too\n";
+        text += "clients have pushed the tags under TAGS KEPT since; `--replace-tags` restores them too, unless they are immutable\n";
     }
     for restored in restored {
         restored.failures.iter().for_each(|failure| {
@@ -149,7 +149,7 @@ apps/db     0     0       0 B     latest
 apps/web    2     2       2.0 MB
 
 restored 2 tags, 2 images, 2 blobs in 1 of 3 repositories
-clients have pushed the tags under TAGS KEPT since; `--replace-tags` restores them too
+clients have pushed the tags under TAGS KEPT since; `--replace-tags` restores them too, unless they are immutable
 other: could not restore sha256:12: it is missing
 ";
         let all = [

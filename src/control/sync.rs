@@ -101,7 +101,7 @@ fn draw_status(copies: &[CopiedRepository], now: SystemTime) -> String {
         let mut problems: Vec<String> = copied.failure.iter().cloned().collect();
         problems.extend((copied.unsigned > 0).then(|| format!("{} not signed", copied.unsigned)));
         problems.extend(
-            (copied.pushed > 0).then(|| format!("{} pushed here", count_tags(copied.pushed))),
+            (copied.pushed > 0).then(|| format!("{} pushed or immutable here", count_tags(copied.pushed))),
         );
         let repository = copied.repository.clone().unwrap_or_else(|| "-".to_owned());
         [copied.upstream.clone(), repository, images, bytes, last, next, problems.join("; ")]
@@ -168,7 +168,7 @@ fn draw_results(results: &[CopyResult]) -> String {
         let mut problems: Vec<String> = failure.iter().cloned().collect();
         problems.extend((*unsigned > 0).then(|| format!("{unsigned} not signed")));
         problems.extend(
-            (*pushed > 0).then(|| format!("{} pushed here, which stays", count_tags(*pushed))),
+            (*pushed > 0).then(|| format!("{} pushed or immutable here, which stays", count_tags(*pushed))),
         );
         problems.extend((*waiting > 0).then(|| {
             format!("{} with a new image in cooldown (`--accept`)", count_tags(*waiting))
@@ -279,7 +279,7 @@ docker.io allows 76 more requests, of 100 in 6 h
         let expected = "\
 IMAGE     FROM       COPIED  BYTES   UNCHANGED  PROBLEM
 alpine:3  docker.io  1       3.6 MB  0
-own       docker.io  0       0 B     0          1 tag pushed here, which stays
+own       docker.io  0       0 B     0          1 tag pushed or immutable here, which stays
 b         docker.io  0       0 B     0          no answer
 ";
         assert_eq!(shown, expected);

@@ -63,8 +63,9 @@ impl ControlExecutor {
                 ..ControlProgress::default()
             });
             self.remark_on_dry_run(store, settings, answers).await?;
+            let rules = settings.rules(self.node.projects()).await?;
             let Some(GarbageCollectionPlan { removals, has_more }) =
-                store.collector.plan_collection(&*settings.policies(), &|_| true).await?
+                store.collector.plan_collection(&rules, &|_| true).await?
             else {
                 let place = store.place();
                 answers
@@ -123,7 +124,7 @@ impl ControlExecutor {
             let count = collected.len();
             answers.progress(progress(format!("collecting garbage, repositories done: {count}")));
         };
-        let outcome = settings.collect(&store.collector, &|_| true, &on_progress).await;
+        let outcome = settings.collect(&store.collector, self.node.projects(), &|_| true, &on_progress).await;
         for (repository, result) in collected.into_inner() {
             let GarbageCollectionResult { manifests, blobs, bytes } = result;
             if manifests + blobs > 0 || bytes > 0 {
@@ -163,7 +164,7 @@ impl ControlExecutor {
                             .remark(format!("{place}: waits until the metadata is compared with the image layouts in the bucket"))
                             .await?;
                     }
-                    collecting.push((store, settings));
+                    collecting.push((store, settings.as_ref()));
                 }
                 None => {
                     answers

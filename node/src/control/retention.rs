@@ -65,17 +65,18 @@ impl ControlExecutor {
                 continue;
             }
             self.remark_on_dry_run(store, settings, answers).await?;
+            let rules = settings.rules(self.node.projects()).await?;
             for (done, name) in names.iter().enumerate() {
                 answers.progress(ControlProgress {
                     doing: format!("evaluating {name}"),
                     done: done as u64,
                     all: names.len() as u64,
                 });
-                let decisions = store.collector.plan_retention(&*settings.policies(), name).await?;
+                let decisions = store.collector.plan_retention(&rules, name).await?;
                 let freed =
-                    store.collector.freed_by(&*settings.policies(), name, &decisions).await?;
+                    store.collector.freed_by(&rules, name, &decisions).await?;
                 let hold =
-                    store.collector.retention_hold(&*settings.policies(), name, &decisions).await?;
+                    store.collector.retention_hold(&rules, name, &decisions).await?;
                 let held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
                 for (decision, bytes) in decisions.into_iter().zip(freed) {
                     answers.item(&decided(decision, bytes, held_until_unix_ms)).await?;
@@ -93,6 +94,7 @@ impl ControlExecutor {
     ) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(answers).await? {
             let names = self.repositories_in(store, only.as_ref()).await?;
+            let rules = settings.rules(self.node.projects()).await?;
             for (done, name) in names.iter().enumerate() {
                 answers.progress(ControlProgress {
                     doing: format!("checking {name}"),
@@ -100,7 +102,7 @@ impl ControlExecutor {
                     all: names.len() as u64,
                 });
                 let Some(hold) =
-                    store.collector.confirm_retention(&*settings.policies(), name).await?
+                    store.collector.confirm_retention(&rules, name).await?
                 else {
                     continue;
                 };

@@ -124,9 +124,10 @@ impl ForecastInProgress<'_> {
         for store in node.stores() {
             let Some(settings) = &store.garbage else { continue };
             self.forecast.is_dry_run &= settings.policies().is_dry_run();
+            let rules = settings.rules(node.projects()).await?;
             let plan = store
                 .collector
-                .plan_collection(&*settings.policies(), &|name| node.owns(name))
+                .plan_collection(&rules, &|name| node.owns(name))
                 .await?;
             let Some(GarbageCollectionPlan { removals, has_more }) = plan else {
                 self.forecast.is_whole = false;
@@ -152,11 +153,18 @@ impl ForecastInProgress<'_> {
     /// Adds what the policies of repositories do not keep. Stops when the forecast has taken too
     /// long.
     async fn add_retention(&mut self, begun: Instant) -> Result<(), BoxError> {
+        let mut all_rules = Vec::new();
+        for store in self.node.stores() {
+            let Some(settings) = &store.garbage else { continue };
+            all_rules.push((store.place(), settings.rules(self.node.projects()).await?));
+        }
         for name in self.node.repositories().await? {
             let store = self.node.store_of(&name);
-            let Some(settings) = &store.garbage else { continue };
-            let rules = &*settings.policies();
-            let mut policy = rules.description_for(&name).cloned().unwrap_or_default();
+            let Some((_, rules)) = all_rules.iter().find(|(place, _)| *place == store.place())
+            else {
+                continue;
+            };
+            let mut policy = rules.file.description_for(&name).cloned().unwrap_or_default();
             policy.matching = 1;
             if !(rules.limits_tags(&name) || rules.limits_untagged(&name)) {
                 self.apply(policy);

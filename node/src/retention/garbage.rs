@@ -8,10 +8,11 @@ use std::{
 use parking_lot::Mutex;
 use zot_config::storage::{RetentionConfig, StoreConfig, TimeWindow};
 use zot_oci::RepositoryName;
-use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
+use zot_projects::ProjectDirectory;
+use zot_runtime::schedule::{BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, RetentionRules};
 
-use super::{ClockWatch, RetentionPolicies};
+use super::{ClockWatch, CombinedRetention, RetentionPolicies};
 use crate::{StorageNode, activity::unix_ms, metrics};
 
 /// How often all content is examined, to find what has no note that it may be unneeded.
@@ -47,21 +48,38 @@ pub(crate) struct GarbageSettings {
 
 impl GarbageSettings {
     /// The settings of a store; nothing if it collects no garbage.
-    pub(crate) fn of(store: &StoreConfig) -> Result<Option<Self>, BoxError> {
+    pub(crate) fn of(store: &StoreConfig) -> Result<Option<Arc<Self>>, BoxError> {
         if !store.gc {
             return Ok(None);
         }
-        Ok(Some(Self {
+        Ok(Some(Arc::new(Self {
             interval: if store.gc_interval.is_zero() { NEVER } else { store.gc_interval },
             window: store.gc_time_window,
             last: Mutex::default(),
             policies: Mutex::new(Arc::new(RetentionPolicies::of(store)?)),
             retention: Mutex::new(store.retention.clone()),
             clock: ClockWatch::default(),
-        }))
+        })))
     }
 
-    /// The current retention policies.
+    /// The newest retention policies of the file and of projects. Fails if those of projects are
+    /// unknown: one of them may keep what would otherwise go.
+    pub(crate) async fn rules(
+        &self,
+        projects: &ProjectDirectory,
+    ) -> zot_contract::Result<CombinedRetention> {
+        let snapshot =
+            if projects.is_enabled() { projects.refresh().await? } else { projects.current() };
+        Ok(CombinedRetention::new(self.policies(), snapshot))
+    }
+
+    /// When the next run begins, in milliseconds since the Unix epoch, if that is known.
+    pub(super) fn next_run(&self, journal: &JobJournal) -> Option<u64> {
+        let next_poll = journal.runs().get(CollectGarbage::NAME)?.next?;
+        Some(unix_ms(next_poll + self.closed_for()?))
+    }
+
+    /// The current retention policies of the file.
     pub(crate) fn policies(&self) -> Arc<RetentionPolicies> {
         Arc::clone(&self.policies.lock())
     }
@@ -106,16 +124,17 @@ impl GarbageSettings {
     pub(crate) async fn collect(
         &self,
         collector: &GarbageCollector,
+        projects: &ProjectDirectory,
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
         on_progress: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
-    ) -> zot_storage::Result<RetentionResult> {
-        let policies = self.policies();
-        let retained = collector.retain(&*policies, owns).await;
+    ) -> Result<RetentionResult, BoxError> {
+        let policies = self.rules(projects).await?;
+        let retained = collector.retain(&policies, owns).await;
         if policies.is_dry_run() {
-            return retained;
+            return Ok(retained?);
         }
         // If a policy cannot be applied, what clients deleted still goes.
-        let collected = collector.collect(&*policies, owns, on_progress).await?;
+        let collected = collector.collect(&policies, owns, on_progress).await?;
         let mut retained = retained?;
         retained.collected += collected;
         Ok(retained)
@@ -154,11 +173,8 @@ fn start_sweeping(node: &Arc<StorageNode>, scheduler: &Scheduler, period: Durati
 
 /// When the next run begins, in milliseconds since the Unix epoch; zero if that is not known.
 pub(crate) fn next_run(node: &StorageNode) -> u64 {
-    let runs = node.journal().runs();
-    let next_poll = runs.get(CollectGarbage::NAME).and_then(|runs| runs.next);
     let stores = node.stores().iter().filter_map(|store| store.garbage.as_ref());
-    let closed = stores.filter_map(GarbageSettings::closed_for).min();
-    next_poll.zip(closed).map_or(0, |(next_poll, closed)| unix_ms(next_poll + closed))
+    stores.filter_map(|settings| settings.next_run(node.journal())).min().unwrap_or_default()
 }
 
 /// Removes what the repositories of one store no longer need.
@@ -198,8 +214,9 @@ impl Job for CollectGarbage {
             );
             return Ok(JobReport::nothing());
         }
+        let owns = |name: &RepositoryName| cx.owns(name.as_str());
         let retained =
-            settings.collect(&store.collector, &|name| cx.owns(name.as_str()), &|_, _| {}).await;
+            settings.collect(&store.collector, self.node.projects(), &owns, &|_, _| {}).await;
         metrics::collected(
             begun.elapsed(),
             retained.as_ref().ok().map(|retained| (retained.tags, retained.collected)),

@@ -3,12 +3,14 @@
 //! The first policy that matches a repository decides. In it, the first entry of `keepTags` that
 //! matches a tag decides, and one of its rules is enough to keep the tag. [`rules`] has these.
 //! `zot_storage` gathers the facts and removes. [`garbage`] says when, and [`forecast`] what is
-//! next.
+//! next. [`combined`] adds the policies of projects.
 
 mod clock;
+mod combined;
 mod description;
 mod forecast;
 mod garbage;
+mod preview;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -33,9 +35,11 @@ use zot_storage::{
 use crate::activity::unix_ms;
 
 use clock::ClockWatch;
+pub(crate) use combined::CombinedRetention;
 use description::described;
 pub(crate) use forecast::ForecastCache;
 pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start, start_upgrading};
+pub(crate) use preview::RetentionPreviews;
 use rules::KeepRules;
 
 /// The policies of a store. The first one that matches a repository decides.
@@ -177,12 +181,7 @@ impl TagRules {
 
 impl RetentionRules for RetentionPolicies {
     fn untagged(&self, repository: &RepositoryName) -> UntaggedRules {
-        let policy = self.find(repository);
-        UntaggedRules {
-            are_removed: policy.deletes_untagged && policy.untagged.is_empty(),
-            removes_referrers: policy.deletes_referrers,
-            kept_for: self.delay,
-        }
+        self.find(repository).untagged_rules(self.delay)
     }
 
     fn is_dry_run(&self) -> bool {
@@ -204,8 +203,7 @@ impl RetentionRules for RetentionPolicies {
     }
 
     fn limits_untagged(&self, repository: &RepositoryName) -> bool {
-        let policy = self.find(repository);
-        policy.deletes_untagged && !policy.untagged.is_empty()
+        self.find(repository).limits_untagged()
     }
 
     fn judge_tags(
@@ -228,6 +226,24 @@ impl RetentionRules for RetentionPolicies {
 }
 
 impl RetentionPolicyRules {
+    /// The rules of a policy that removes nothing.
+    fn keeping_all(place: String) -> Self {
+        let (tags, untagged) = (Vec::new(), KeepRules::default());
+        Self { id: 0, place, deletes_referrers: false, deletes_untagged: false, tags, untagged }
+    }
+
+    fn untagged_rules(&self, kept_for: Duration) -> UntaggedRules {
+        UntaggedRules {
+            are_removed: self.deletes_untagged && self.untagged.is_empty(),
+            removes_referrers: self.deletes_referrers,
+            kept_for,
+        }
+    }
+
+    fn limits_untagged(&self) -> bool {
+        self.deletes_untagged && !self.untagged.is_empty()
+    }
+
     fn judge_tags(&self, tags: &[ImageTimes], known: &KnownTimes) -> Vec<RetentionDecision> {
         if self.tags.is_empty() {
             return vec![RetentionDecision::kept("no policy limits the tags"); tags.len()];

@@ -25,7 +25,7 @@ pub(crate) struct OpenedStore {
     /// Knows whether another registry uses the bucket or the database; `None` without a database.
     pub(crate) writer_guard: Option<Arc<WriterGuard>>,
     /// How garbage is collected; nothing if it is not.
-    pub(crate) garbage: Option<GarbageSettings>,
+    pub(crate) garbage: Option<Arc<GarbageSettings>>,
     /// Finds and removes bytes in a remote store that no upload and no row refers to.
     pub(crate) orphans: Option<OrphanedBytes>,
     /// Present if the store has Distribution's storage, or had it.

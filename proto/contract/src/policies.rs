@@ -46,7 +46,8 @@ pub struct TagConflict {
     pub since_unix_ms: u64,
 }
 
-/// The result that a run of retention would have in one repository.
+/// The result that a run of retention would have in one repository. If no policy matches the
+/// repository and none is proposed, the repository is not read, and all numbers are zero.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RetentionPreview {
     /// The first [`PREVIEWED_REMOVALS_MAX`] removals; tags come before untagged manifests.

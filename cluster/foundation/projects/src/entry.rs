@@ -13,6 +13,7 @@ use zot_config::{
 
 use crate::{
     action_set::ProjectActions,
+    immutable_tags::ImmutableTagMatcher,
     patterns::RelativePatterns,
     robot::{RobotAccount, robot_login},
     time::UtcTime,
@@ -60,6 +61,8 @@ pub struct ProjectEntry {
     pub visibility: ProjectVisibility,
     /// Its own quota, or the default one.
     pub quota: Option<ByteSize>,
+    /// Its immutable tag rules, for the part of a name below the project.
+    pub immutable_tags: ImmutableTagMatcher,
     /// The patterns of each of `project.members`.
     member_patterns: Vec<RelativePatterns>,
     pull_policies: Vec<(RelativePatterns, Arc<PullRules>)>,
@@ -122,6 +125,7 @@ impl ProjectEntry {
         Self {
             visibility,
             quota: project.quota.or(personal).or(config.default_quota),
+            immutable_tags: ImmutableTagMatcher::new(&project.immutable_tags),
             member_patterns: members
                 .map(|member| RelativePatterns::new(&member.repositories))
                 .collect(),

@@ -6,6 +6,7 @@
 mod action_set;
 mod change;
 mod entry;
+mod immutable_tags;
 mod patterns;
 mod robot;
 mod snapshot;
@@ -14,6 +15,7 @@ mod time;
 pub use action_set::ProjectActions;
 pub use change::{AuditEntry, AuditPage, AuditQuery, ProjectChange, ProjectTransaction};
 pub use entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry};
+pub use immutable_tags::ImmutableTagMatcher;
 pub use patterns::RelativePatterns;
 pub use robot::{
     ROBOT_ENTRIES_MAX, ROBOT_PREFIX, ROBOT_SECRETS_MAX, RobotAccount, RobotScope, RobotSecret,

@@ -118,7 +118,9 @@ impl Administration for RemoteRegistry {
         let proposed = proposed.map(str::to_owned);
         let message = v1::PreviewRetentionRequest { context, repository, proposed };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        Ok(self.answer(client.preview_retention(self.request(message))).await?.try_into()?)
+        // The node reads the whole repository.
+        let patient = self.patient();
+        Ok(patient.answer(client.preview_retention(patient.request(message))).await?.try_into()?)
     }
 
     async fn get_quotas(

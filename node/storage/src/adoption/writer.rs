@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashSet};
 use bytes::Bytes;
 use prost::Message;
 use zot_contract::CallContext;
-use zot_graph::MigrationReport;
-use zot_oci::{Digest, RepositoryName};
+use zot_graph::{FindingKind, MigrationReport};
+use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::{
     images::{TreeBlob, TreeImage, WantedTag},

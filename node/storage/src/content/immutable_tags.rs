@@ -20,7 +20,12 @@ use crate::{
 };
 
 /// The immutable tag rules of all repositories.
+#[async_trait::async_trait]
 pub trait ImmutableTagRules: Debug + Send + Sync {
+    /// Brings the rules up to date. Before a change that `is_destructive`, they must include every
+    /// rule that was saved so far. Otherwise, they may be a few seconds old.
+    async fn refresh(&self, is_destructive: bool) -> Result<()>;
+
     /// Returns the changes that the rules forbid for a tag of this name, without any I/O.
     ///
     /// # Errors
@@ -47,6 +52,15 @@ impl ContentStore {
     /// Enforces `rules` in all handles from now on. Only the first call has an effect.
     pub fn enforce_immutable_tags(&self, rules: Arc<dyn ImmutableTagRules>) {
         self.immutable_tags.get_or_init(|| rules);
+    }
+
+    /// Brings the rules up to date before a change of tags, which `is_destructive` if it moves or
+    /// deletes one.
+    pub(crate) async fn refresh_tag_rules(&self, is_destructive: bool) -> Result<()> {
+        match self.immutable_tags.get() {
+            Some(rules) => rules.refresh(is_destructive).await,
+            None => Ok(()),
+        }
     }
 
     /// Returns the protection that the name of a tag has.

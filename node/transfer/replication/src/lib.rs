@@ -11,6 +11,7 @@
 //! | `sending.rs` | processes the queue of changes for a site or a target |
 //! | `answering.rs` | handles messages from other sites |
 //! | `taking.rs`, `content.rs` | reads, fetches and applies the changes of another site |
+//! | `immutable_tags.rs` | finds the immutable tags that differ at another site |
 //! | `comparing.rs` | compares all repositories, for changes that are in no queue |
 //! | `at_once.rs`, `registry.rs` | serves images that have not arrived yet |
 //! | `push_target/` | pushes to a registry of any kind |

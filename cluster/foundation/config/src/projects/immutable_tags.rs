@@ -3,6 +3,7 @@
 use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;
+use crate::repository_pattern::{PatternUse, RepositoryPattern};
 use crate::setting::section::section;
 
 section! {
@@ -24,10 +25,27 @@ section! {
 impl ImmutableTagRule {
     pub(crate) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         pattern::check_list(&self.repositories, &path.key("repositories"), report);
-        pattern::check_list(&self.tags, &path.key("tags"), report);
-        pattern::check_list(&self.except, &path.key("except"), report);
+        for (key, patterns) in [("tags", &self.tags), ("except", &self.except)] {
+            for (index, pattern) in patterns.iter().enumerate() {
+                check_tag_pattern(pattern, &path.key(key).index(index), report);
+            }
+        }
         if !self.prevent_move && !self.prevent_delete {
             report.problem(path, "protects nothing: set `preventMove` or `preventDelete`");
         }
+    }
+}
+
+/// Reports a malformed pattern, and one that no tag can match. That is mostly a regular expression,
+/// as in retention policies.
+fn check_tag_pattern(pattern: &str, path: &KeyPath, report: &ConfigReport) {
+    let is_foreign = |letter: char| !letter.is_ascii_alphanumeric() && !"_.-*?[]{},".contains(letter);
+    if pattern.is_empty() || pattern.replace("[^", "[").contains(is_foreign) {
+        let message = format!(
+            "{pattern:?} matches no tag: write a pattern for the whole tag such as `v*`, not a regular expression"
+        );
+        report.problem(path, message);
+    } else if let Err(error) = RepositoryPattern::new(pattern, PatternUse::List) {
+        report.problem(path, format!("syntax error in pattern {pattern:?}: {error}"));
     }
 }

@@ -7,7 +7,6 @@ pub(crate) mod driver;
 pub(crate) mod driver_section;
 pub(crate) mod dynamodb;
 pub(crate) mod gcs;
-mod immutable_tags;
 mod metadata_cache;
 pub(crate) mod places;
 mod postgresql;
@@ -30,7 +29,6 @@ pub use cache::CacheDriver;
 pub use driver::StorageDriver;
 pub use dynamodb::DynamoDb;
 pub use gcs::GcsConfig;
-pub use immutable_tags::ImmutableTagsConfig;
 pub use metadata_cache::MetadataCacheConfig;
 pub use quota::QuotaConfig;
 pub use retention::{KeepTags, KeepUntagged, RetentionConfig, RetentionPolicyConfig};
@@ -39,6 +37,7 @@ pub use store::StoreConfig;
 pub use window::TimeWindow;
 
 use crate::key_path::KeyPath;
+use crate::projects::ImmutableTagRule;
 use crate::report::ConfigReport;
 use crate::setting::section::{ConfigSection, SectionKeys, section, show};
 use crate::setting::{ConfigValue, Setting, schema};
@@ -74,7 +73,7 @@ section! {
         /// Cache of remote blobs on the local disk; none if absent.
         "blobCache" => blob_cache: Option<BlobCacheConfig> = None;
         /// Immutable tag rules; all rules that match a tag apply.
-        "immutableTags" => immutable_tags: Vec<ImmutableTagsConfig> = Vec::new();
+        "immutableTags" => immutable_tags: Vec<ImmutableTagRule> = Vec::new();
     }
 }
 
@@ -118,8 +117,9 @@ impl StorageConfig {
             let stores: Vec<&StoreConfig> = self.stores().map(|(_, store)| store).collect();
             cache.check(&stores, &KeyPath::of("storage.blobCache"), report);
         }
-        let path = KeyPath::of("storage.immutableTags");
-        immutable_tags::check(&self.all.immutable_tags, &path, report);
+        for (index, rule) in self.all.immutable_tags.iter().enumerate() {
+            rule.check(&KeyPath::of("storage.immutableTags").index(index), report);
+        }
         if self.all.upload_expiry.is_zero() {
             report.problem(&KeyPath::of("storage.uploadExpiry"), "must be greater than zero");
         }

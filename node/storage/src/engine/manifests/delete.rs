@@ -38,6 +38,7 @@ impl Engine {
         let Some(row) = self.content.metadata.get(&key).await? else {
             return Err(self.manifest_unknown(repository, &tag.clone().into()).await?);
         };
+        self.content.refresh_tag_rules(true).await?;
         let Some(mut transaction) = self.content.untagging(cx, repository, tag, &row).await? else {
             let digest = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
             return Err(undeletable(repository, tag, &digest));
@@ -96,6 +97,7 @@ impl Engine {
                 RowCondition::Anything,
             );
         }
+        self.content.refresh_tag_rules(true).await?;
         let tags = self.tags_of(cx, repository, digest).await?;
         // A tag that is pushed from now on writes the manifest's row, so the deletion conflicts.
         // Another site deletes each tag by a change of its own. Those that are left are newer.

@@ -45,14 +45,22 @@ impl Engine {
         push: &ManifestPush,
         found: &FoundRows,
     ) -> Result<FixedTags> {
-        let mut fixed = FixedTags::default();
+        let (mut fixed, mut tags) = (FixedTags::default(), Vec::with_capacity(push.tags.len()));
         for tag in push.tags.iter().map(|pushed| &pushed.tag) {
+            let key = RowKey::Tag(repository.clone(), tag.clone());
+            let row = found.get(&key).map(|row| row.read::<TagRow>(&key)).transpose()?;
+            tags.push((tag, row.map(|row| Digest::try_from(&row.digest)).transpose()?));
+        }
+        if !tags.is_empty() {
+            let moves = tags.iter().any(|(_, current)| current.is_some_and(|it| it != push.digest));
+            self.content.refresh_tag_rules(moves).await?;
+        }
+        for (tag, current) in tags {
             if !self.content.protection_by_name(repository, tag)?.prevents_move {
                 continue;
             }
             fixed.has_any = true;
-            let key = RowKey::Tag(repository.clone(), tag.clone());
-            let Some(row) = found.get(&key) else {
+            let Some(current) = current else {
                 let (before, tombstone) = self.content.tombstone(repository, tag).await?;
                 if let Some(before) = before.filter(|before| *before != push.digest) {
                     return Err(unmovable(repository, tag, &before));
@@ -60,7 +68,6 @@ impl Engine {
                 fixed.created.push((tag.clone(), tombstone));
                 continue;
             };
-            let current = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
             if current == push.digest {
                 fixed.unchanged.push(tag.clone());
             } else if manifest.attached_to(&push.digest, tag).is_none()

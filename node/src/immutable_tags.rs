@@ -1,0 +1,107 @@
+//! The immutable tag rules of the file (`storage.immutableTags`) and of projects, for all stores.
+//! `zot_storage` enforces them.
+
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use tokio::time::sleep;
+use zot_config::Config;
+use zot_contract::{BoxError, RegistryError, TagProtection};
+use zot_oci::{RepositoryName, Tag};
+use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
+use zot_storage::{Error, FORMAT, ImmutableTagRules};
+
+use crate::RepositoryOwnership;
+
+/// When a client may try again while the rules of projects are unknown.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// The pause between two checks of the members' releases.
+const CHECK_MEMBERS_EVERY: Duration = Duration::from_secs(10);
+
+/// All immutable tag rules that this node enforces.
+#[derive(Debug)]
+pub(crate) struct NodeTagRules {
+    file: RwLock<ImmutableTagMatcher>,
+    projects: ProjectDirectory,
+    /// Absent outside a cluster.
+    members: Option<RepositoryOwnership>,
+}
+
+impl NodeTagRules {
+    pub(crate) fn new(
+        config: &Config,
+        projects: ProjectDirectory,
+        members: Option<RepositoryOwnership>,
+    ) -> Self {
+        let file = RwLock::new(ImmutableTagMatcher::new(&config.storage.all.immutable_tags));
+        Self { file, projects, members }
+    }
+
+    /// Replaces the rules of the file. Fails while a member of the cluster would not enforce them.
+    pub(crate) fn configure(&self, config: &Config) -> Result<(), BoxError> {
+        let rules = ImmutableTagMatcher::new(&config.storage.all.immutable_tags);
+        match self.check_members() {
+            Err(_) if rules.is_empty() => {}
+            Err(Error::OlderMember { member }) => return Err(not_enforced_by(&member).into()),
+            Err(_) => return Err("the releases of the other members are not known yet".into()),
+            Ok(()) => {}
+        }
+        *self.file.write() = rules;
+        Ok(())
+    }
+
+    /// Logs an error if the node has started with rules that another member does not enforce.
+    pub(crate) async fn report_older_member(&self) {
+        while self.has_file_rules() {
+            match self.check_members() {
+                Ok(()) => return,
+                Err(Error::OlderMember { member }) => {
+                    return tracing::error!(member, "{}", not_enforced_by(&member));
+                }
+                Err(_) => {}
+            }
+            sleep(CHECK_MEMBERS_EVERY).await;
+        }
+    }
+
+    fn has_file_rules(&self) -> bool {
+        !self.file.read().is_empty()
+    }
+
+    fn check_members(&self) -> Result<(), Error> {
+        self.members.as_ref().map_or(Ok(()), |members| members.check_format(FORMAT))
+    }
+}
+
+fn not_enforced_by(member: &str) -> String {
+    format!(
+        "{member} runs an older release, which does not enforce `storage.immutableTags`: upgrade it"
+    )
+}
+
+fn unknown(error: RegistryError) -> Error {
+    Error::unavailable("the list of immutable tag rules", RETRY_AFTER, error)
+}
+
+#[async_trait::async_trait]
+impl ImmutableTagRules for NodeTagRules {
+    async fn refresh(&self, is_destructive: bool) -> Result<(), Error> {
+        let refreshed = match is_destructive {
+            _ if !self.projects.is_enabled() => return Ok(()),
+            true => self.projects.refresh().await,
+            false => self.projects.fresh().await,
+        };
+        refreshed.map(drop).map_err(unknown)
+    }
+
+    fn protection(&self, repository: &RepositoryName, tag: &Tag) -> Result<TagProtection, Error> {
+        let (repository, tag) = (repository.as_str(), tag.as_str());
+        let of_file = self.file.read().protect(repository, tag, TagProtection::default());
+        let projects = self.projects.usable().map_err(unknown)?;
+        Ok(match projects.project_of(repository) {
+            Some((project, relative)) => project.immutable_tags.protect(relative, tag, of_file),
+            None => of_file,
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! Previews retention for one repository, with the stored policies or with proposed ones.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use tokio::sync::Semaphore;
+use zot_config::storage::RetentionPolicyConfig;
+use zot_contract::{
+    CallContext, PREVIEWED_REMOVALS_MAX, Registry, RegistryCall, RegistryError, RegistryGate,
+    Result, RetentionPreview, RetentionRemoval,
+};
+use zot_macros::boxed;
+use zot_oci::RepositoryName;
+use zot_projects::ProjectDirectory;
+use zot_runtime::schedule::JobJournal;
+use zot_storage::{GarbageCollector, RetentionRules as _};
+
+use super::GarbageSettings;
+use crate::routed_registry::route_of;
+
+/// The most previews that run at a time. Each reads a whole repository.
+const PREVIEWS_AT_A_TIME: usize = 4;
+
+/// The collector and the settings of a store; nothing if it collects no garbage.
+pub(crate) type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
+
+/// A registry that serves previews of retention.
+#[derive(Debug)]
+pub(crate) struct RetentionPreviews {
+    registry: Arc<dyn Registry>,
+    /// By route. The default store has none.
+    stores: BTreeMap<Option<String>, CollectingStore>,
+    projects: ProjectDirectory,
+    journal: JobJournal,
+    turns: Semaphore,
+}
+
+impl RetentionPreviews {
+    /// Wraps `registry`. The `journal` has the runs of garbage collection.
+    pub(crate) fn around(
+        registry: Arc<dyn Registry>,
+        stores: BTreeMap<Option<String>, CollectingStore>,
+        projects: ProjectDirectory,
+        journal: JobJournal,
+    ) -> Arc<dyn Registry> {
+        let turns = Semaphore::new(PREVIEWS_AT_A_TIME);
+        Arc::new(Self { registry, stores, projects, journal, turns })
+    }
+
+    #[boxed]
+    async fn preview(
+        &self,
+        name: &RepositoryName,
+        proposed: Option<Vec<RetentionPolicyConfig>>,
+    ) -> Result<RetentionPreview> {
+        let store = self.stores.get(&route_of(name)).or_else(|| self.stores.get(&None));
+        let Some(Some((collector, settings))) = store else {
+            return Ok(RetentionPreview::default());
+        };
+        let rules = settings.rules(&self.projects).await?;
+        if let Some(policies) = &proposed {
+            rules.propose(name, policies);
+        }
+        let of_file = rules.file.description_for(name);
+        let mut preview = RetentionPreview {
+            next_run_unix_ms: settings.next_run(&self.journal),
+            is_enabled: !rules.is_dry_run(),
+            file_rules: of_file.map(|policy| policy.rules.clone()).unwrap_or_default(),
+            project_rules: rules.project_rules(name),
+            ..RetentionPreview::default()
+        };
+        if proposed.is_none() && preview.file_rules.is_empty() && preview.project_rules.is_empty() {
+            return Ok(preview);
+        }
+        let _turn = self.turns.acquire().await.map_err(RegistryError::internal)?;
+        let decisions = collector.plan_retention(&rules, name).await?;
+        let freed = collector.freed_by(&rules, name, &decisions).await?;
+        let hold = collector.retention_hold(&rules, name, &decisions).await?;
+        preview.held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
+        for (decision, bytes) in decisions.into_iter().zip(freed) {
+            let is_tag = decision.tag.is_some();
+            if decision.keeps {
+                preview.kept_tags += u64::from(is_tag);
+                continue;
+            }
+            preview.removed_tags += u64::from(is_tag);
+            preview.removed_untagged += u64::from(!is_tag);
+            preview.bytes += bytes;
+            preview.removals.push(RetentionRemoval {
+                tag: decision.tag,
+                digest: decision.digest,
+                reason: decision.reason,
+                pushed_unix_ms: decision.pushed_unix_ms,
+                bytes,
+            });
+        }
+        preview.removals.sort_by_key(|removal| removal.tag.is_none());
+        preview.removals.truncate(PREVIEWED_REMOVALS_MAX);
+        Ok(preview)
+    }
+}
+
+impl RegistryGate for RetentionPreviews {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry> {
+        Ok(&*self.registry)
+    }
+
+    async fn preview_retention(
+        &self,
+        _: &CallContext,
+        repository: &RepositoryName,
+        proposed: Option<&str>,
+    ) -> Result<RetentionPreview> {
+        let proposed = proposed.map(serde_json::from_str).transpose();
+        self.preview(repository, proposed.map_err(RegistryError::internal)?).await
+    }
+}
