@@ -221,6 +221,23 @@ impl StorageNode {
         &self.stores
     }
 
+    /// Returns each store with its section of a configuration.
+    pub(crate) fn sections<'a>(
+        &'a self,
+        config: &'a Config,
+    ) -> Vec<(&'a OpenedStore, &'a StoreConfig)> {
+        let with_section = |store: &'a OpenedStore| {
+            let (_, section) = config.storage.stores().find(|(_, section)| store.is_of(section))?;
+            Some((store, section))
+        };
+        self.stores.iter().filter_map(with_section).collect()
+    }
+
+    /// The immutable tag rules of the file and of projects.
+    pub(crate) fn tag_rules(&self) -> &NodeTagRules {
+        &self.tag_rules
+    }
+
     /// The upstreams, with the copies of their repositories.
     pub(crate) fn pull_through(&self) -> &PullThrough {
         &self.pull_through

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::RegistryError;
-use zot_oci::{Tag, Digest, ManifestReference, RepositoryName};
+use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::TrimmedCopies;
 use zot_sync::{CopyCounts, DeletedImages, RegistryCopier};

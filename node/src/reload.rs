@@ -1,14 +1,17 @@
-//! Applies a changed configuration to a running node: upstreams, quotas, webhooks and retention
-//! policies. Each part changes as a whole or not at all, and its jobs start again.
+//! Applies a changed configuration to a running node: upstreams, quotas, webhooks, retention
+//! policies and immutable tags. Each part changes as a whole or not at all, and its jobs start
+//! again. Quotas also follow the projects.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
-use zot_config::{Config, storage::StoreConfig};
+use zot_config::Config;
 use zot_contract::BoxError;
+use zot_projects::ProjectSnapshot;
 use zot_runtime::{schedule::Scheduler, tasks::BackgroundTasks, telemetry::chain};
+use zot_storage::ProjectQuota;
 
-use crate::{StorageNode, cooldown, copying, events, quotas, stores::OpenedStore, upstreams};
+use crate::{StorageNode, cooldown, copying, events, quotas, upstreams};
 
 /// How long the jobs of a part may take to stop. They are aborted then.
 const JOBS_STOP_WITHIN: Duration = Duration::from_secs(5);
@@ -24,12 +27,15 @@ enum ReloadedPart {
     Quotas,
     Webhooks,
     Retention,
+    ImmutableTags,
 }
 
 /// A part, the configuration that it works with, and its jobs.
 struct RunningPart {
     part: ReloadedPart,
     config: Arc<Config>,
+    /// The projects that it works with. Only quotas have any.
+    projects: Vec<ProjectQuota>,
     jobs: BackgroundTasks,
     /// Whether the log says that the newest configuration cannot be applied.
     has_failed: bool,
@@ -43,20 +49,28 @@ pub(crate) fn start(
     scheduler: &Scheduler,
     tasks: &BackgroundTasks,
 ) {
-    use ReloadedPart::{Quotas, Retention, Upstreams, Webhooks};
+    use ReloadedPart::{ImmutableTags, Quotas, Retention, Upstreams, Webhooks};
     let config = Arc::new(config.clone());
-    let mut parts = [Upstreams, Quotas, Webhooks, Retention].map(|part| {
+    let mut parts = [ImmutableTags, Upstreams, Quotas, Webhooks, Retention].map(|part| {
         let jobs = part.start_jobs(node, scheduler, false);
-        RunningPart { part, config: Arc::clone(&config), jobs, has_failed: false }
+        RunningPart {
+            part,
+            config: Arc::clone(&config),
+            projects: Vec::new(),
+            jobs,
+            has_failed: false,
+        }
     });
     let (node, scheduler, all) = (Arc::clone(node), scheduler.clone(), tasks.clone());
     tasks.spawn("reload-node", async move {
-        let stop = all.stop();
+        let (stop, mut projects) = (all.stop(), node.projects().changes());
+        projects.mark_changed();
         loop {
             let has_failed = parts.iter().any(|part| part.has_failed);
             tokio::select! {
                 () = stop.cancelled() => break,
                 Ok(()) = configurations.changed() => {}
+                Ok(()) = projects.changed() => {}
                 () = sleep(AGAIN_AFTER), if has_failed => {}
             }
             let config = Arc::clone(&configurations.borrow_and_update());
@@ -81,20 +95,25 @@ impl RunningPart {
         tasks: &BackgroundTasks,
     ) {
         let (part, name) = (self.part, self.part.name());
-        if !part.differs(&self.config, config) {
+        let (snapshot, differs) = (node.projects().current(), part.differs(&self.config, config));
+        let is_quotas = matches!(part, ReloadedPart::Quotas);
+        let projects = if is_quotas { quotas::project_quotas(&snapshot) } else { Vec::new() };
+        if !differs && projects == self.projects {
             self.has_failed = false;
             return;
         }
-        if let Err(error) = part.apply(node, config, tasks).await {
+        if let Err(error) = part.apply(node, config, &snapshot, tasks).await {
             if !std::mem::replace(&mut self.has_failed, true) {
                 tracing::error!(error = %chain(&*error), "could not apply the new {name}, retrying; the old ones stay in use");
             }
             return;
         }
         self.jobs.shutdown(JOBS_STOP_WITHIN).await;
-        self.jobs = part.start_jobs(node, scheduler, true);
-        (self.config, self.has_failed) = (Arc::clone(config), false);
-        tracing::info!("applied the new {name}");
+        self.jobs = part.start_jobs(node, scheduler, differs);
+        (self.config, self.projects, self.has_failed) = (Arc::clone(config), projects, false);
+        if differs {
+            tracing::info!("applied the new {name}");
+        }
     }
 }
 
@@ -105,6 +124,7 @@ impl ReloadedPart {
             Self::Quotas => "quotas",
             Self::Webhooks => "event sinks",
             Self::Retention => "retention policies",
+            Self::ImmutableTags => "immutable tag rules",
         }
     }
 
@@ -123,6 +143,7 @@ impl ReloadedPart {
             }
             Self::Webhooks => old.extensions.events != new.extensions.events,
             Self::Retention => stores.any(|((_, old), (_, new))| old.retention != new.retention),
+            Self::ImmutableTags => old.storage.all.immutable_tags != new.storage.all.immutable_tags,
         }
     }
 
@@ -130,6 +151,7 @@ impl ReloadedPart {
         self,
         node: &StorageNode,
         config: &Config,
+        projects: &Arc<ProjectSnapshot>,
         tasks: &BackgroundTasks,
     ) -> Result<(), BoxError> {
         match self {
@@ -139,16 +161,8 @@ impl ReloadedPart {
                 let is_on = config.extensions.sync.as_ref().is_some_and(|sync| sync.enable);
                 node.stores().iter().for_each(|store| store.collector.remember_deletions(is_on));
             }
-            Self::Quotas => {
-                let mut limits = Vec::new();
-                for (store, section) in sections(node, config) {
-                    let size = quotas::size_of_copies(config, section)?;
-                    limits.push((store, quotas::quotas(section)?, size));
-                }
-                for (store, quotas, size) in limits {
-                    store.engine.content.replace_limits(quotas, size).await;
-                }
-            }
+            Self::Quotas => quotas::apply(node, config, projects).await?,
+            Self::ImmutableTags => node.tag_rules().configure(config)?,
             Self::Webhooks => {
                 node.replace_receivers(events::open(config)?);
                 for store in node.stores() {
@@ -156,7 +170,7 @@ impl ReloadedPart {
                 }
             }
             Self::Retention => {
-                for (store, section) in sections(node, config) {
+                for (store, section) in node.sections(config) {
                     store
                         .garbage
                         .iter()
@@ -189,19 +203,13 @@ impl ReloadedPart {
             Self::Webhooks => events::start(node, &scheduler, &tasks),
             // Each run takes the policies of its time.
             Self::Retention => {}
+            Self::ImmutableTags => {
+                let (node, stop) = (Arc::clone(node), tasks.stop());
+                tasks.spawn("check-member-releases", async move {
+                    stop.run_until_cancelled(node.tag_rules().report_older_member()).await;
+                });
+            }
         }
         tasks
     }
-}
-
-/// Returns each store with its section of the configuration.
-fn sections<'a>(
-    node: &'a StorageNode,
-    config: &'a Config,
-) -> Vec<(&'a OpenedStore, &'a StoreConfig)> {
-    let with_section = |store: &'a OpenedStore| {
-        let (_, section) = config.storage.stores().find(|(_, section)| store.is_of(section))?;
-        Some((store, section))
-    };
-    node.stores().iter().filter_map(with_section).collect()
 }

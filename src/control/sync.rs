@@ -101,7 +101,8 @@ fn draw_status(copies: &[CopiedRepository], now: SystemTime) -> String {
         let mut problems: Vec<String> = copied.failure.iter().cloned().collect();
         problems.extend((copied.unsigned > 0).then(|| format!("{} not signed", copied.unsigned)));
         problems.extend(
-            (copied.pushed > 0).then(|| format!("{} pushed or immutable here", count_tags(copied.pushed))),
+            (copied.pushed > 0)
+                .then(|| format!("{} pushed or immutable here", count_tags(copied.pushed))),
         );
         let repository = copied.repository.clone().unwrap_or_else(|| "-".to_owned());
         [copied.upstream.clone(), repository, images, bytes, last, next, problems.join("; ")]
@@ -168,7 +169,8 @@ fn draw_results(results: &[CopyResult]) -> String {
         let mut problems: Vec<String> = failure.iter().cloned().collect();
         problems.extend((*unsigned > 0).then(|| format!("{unsigned} not signed")));
         problems.extend(
-            (*pushed > 0).then(|| format!("{} pushed or immutable here, which stays", count_tags(*pushed))),
+            (*pushed > 0)
+                .then(|| format!("{} pushed or immutable here, which stays", count_tags(*pushed))),
         );
         problems.extend((*waiting > 0).then(|| {
             format!("{} with a new image in cooldown (`--accept`)", count_tags(*waiting))

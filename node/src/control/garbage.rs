@@ -124,7 +124,8 @@ impl ControlExecutor {
             let count = collected.len();
             answers.progress(progress(format!("collecting garbage, repositories done: {count}")));
         };
-        let outcome = settings.collect(&store.collector, self.node.projects(), &|_| true, &on_progress).await;
+        let outcome =
+            settings.collect(&store.collector, self.node.projects(), &|_| true, &on_progress).await;
         for (repository, result) in collected.into_inner() {
             let GarbageCollectionResult { manifests, blobs, bytes } = result;
             if manifests + blobs > 0 || bytes > 0 {

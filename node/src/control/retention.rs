@@ -73,10 +73,8 @@ impl ControlExecutor {
                     all: names.len() as u64,
                 });
                 let decisions = store.collector.plan_retention(&rules, name).await?;
-                let freed =
-                    store.collector.freed_by(&rules, name, &decisions).await?;
-                let hold =
-                    store.collector.retention_hold(&rules, name, &decisions).await?;
+                let freed = store.collector.freed_by(&rules, name, &decisions).await?;
+                let hold = store.collector.retention_hold(&rules, name, &decisions).await?;
                 let held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
                 for (decision, bytes) in decisions.into_iter().zip(freed) {
                     answers.item(&decided(decision, bytes, held_until_unix_ms)).await?;
@@ -101,9 +99,7 @@ impl ControlExecutor {
                     done: done as u64,
                     all: names.len() as u64,
                 });
-                let Some(hold) =
-                    store.collector.confirm_retention(&rules, name).await?
-                else {
+                let Some(hold) = store.collector.confirm_retention(&rules, name).await? else {
                     continue;
                 };
                 let RetentionHold {

@@ -125,10 +125,7 @@ impl ForecastInProgress<'_> {
             let Some(settings) = &store.garbage else { continue };
             self.forecast.is_dry_run &= settings.policies().is_dry_run();
             let rules = settings.rules(node.projects()).await?;
-            let plan = store
-                .collector
-                .plan_collection(&rules, &|name| node.owns(name))
-                .await?;
+            let plan = store.collector.plan_collection(&rules, &|name| node.owns(name)).await?;
             let Some(GarbageCollectionPlan { removals, has_more }) = plan else {
                 self.forecast.is_whole = false;
                 continue;

@@ -9,7 +9,9 @@ use parking_lot::Mutex;
 use zot_config::storage::{RetentionConfig, StoreConfig, TimeWindow};
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
-use zot_runtime::schedule::{BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobTiming, Scheduler};
+use zot_runtime::schedule::{
+    BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobTiming, Scheduler,
+};
 use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, RetentionRules};
 
 use super::{ClockWatch, CombinedRetention, RetentionPolicies};

@@ -59,7 +59,7 @@ pub use cleanup::{
     RetentionHold, RetentionResult, RetentionRules, RulesInForce, SweepResult, TagDecision,
     TrimmedCopies, UnreferencedBytes, UntaggedRules, rules_id,
 };
-pub use content::{ComparedTag, ImmutableTagRules, ContentStore, CooldownRecord, NewWait};
+pub use content::{ComparedTag, ContentStore, CooldownRecord, ImmutableTagRules, NewWait};
 pub use engine::{
     Engine, PullStatistics, ReceivedChange, ReceivedOutcome, RestoredTags, SCANNER, ScannedImage,
 };

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, QuotaStatus, RetentionPreview, TagStatus, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, Result, UpstreamAccess,
-    UpstreamProbe,
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, QuotaStatus, Result,
+    RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_proto::v1::{self, admin_service_client::AdminServiceClient};

@@ -200,7 +200,9 @@ impl GarbageCollector {
                 inventory.pin(blobs);
                 continue;
             }
-            if former.contains(&tag) || self.content.tag_protection(name, &tag, &digest).await?.prevents_delete {
+            if former.contains(&tag)
+                || self.content.tag_protection(name, &tag, &digest).await?.prevents_delete
+            {
                 inventory.hold(&blobs);
                 continue;
             }

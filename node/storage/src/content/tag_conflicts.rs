@@ -116,7 +116,8 @@ impl ContentStore {
                 continue;
             };
             let here = row.read::<TagRow>(key)?.digest;
-            let protection = self.tag_protection(repository, tag, &Digest::try_from(&here)?).await?;
+            let protection =
+                self.tag_protection(repository, tag, &Digest::try_from(&here)?).await?;
             let known: Option<TagConflictRow> =
                 conflict.as_ref().map(|row| row.read(conflict_key)).transpose()?;
             let conflict = match known.filter(|known| known.here.as_ref() == Some(&here)) {

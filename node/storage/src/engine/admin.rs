@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, QuotaStatus, RetentionPreview, TagStatus, DESCRIBED_TAGS_MAX, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
-    UpstreamAccess, UpstreamProbe,
+    Administration, CallContext, DESCRIBED_TAGS_MAX, LeaseGrant, LeaseRenewal, LeaseRevocation,
+    QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 

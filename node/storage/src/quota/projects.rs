@@ -88,7 +88,12 @@ impl ContentStore {
     }
 
     /// Sums the blobs of the project `name`, whose counter has this number.
-    async fn count_project(&self, quotas: &QuotaCounters, number: usize, name: &str) -> Result<u64> {
+    async fn count_project(
+        &self,
+        quotas: &QuotaCounters,
+        number: usize,
+        name: &str,
+    ) -> Result<u64> {
         let mut repositories = self.repositories_below(name).await?;
         repositories.extend(name.parse::<RepositoryName>().ok());
         repositories.retain(|repository| quotas.counts(number, repository));

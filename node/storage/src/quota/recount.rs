@@ -118,7 +118,10 @@ impl ContentStore {
                 if let RowKey::Link(name, _) = &key
                     && link.location() == BytesLocation::Own
                 {
-                    quotas.of(name).into_iter().for_each(|(number, _)| counted[number] += link.size);
+                    quotas
+                        .of(name)
+                        .into_iter()
+                        .for_each(|(number, _)| counted[number] += link.size);
                 }
             }
             after = next;

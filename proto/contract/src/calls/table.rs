@@ -14,15 +14,16 @@ use super::{
     properties::{CallEffect, CallPermission, CallScope},
 };
 use crate::{
-    QuotaStatus, RetentionPreview, TagStatus, BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
+    BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
     LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
-    ManifestPush, PageRequest, PastTag, PushedManifest, Result, StoredManifest, TagPush,
-    TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName,
-    UserRecord, UserRevision,
+    ManifestPush, PageRequest, PastTag, PushedManifest, QuotaStatus, Result, RetentionPreview,
+    StoredManifest, TagPush, TagStatus, TaggedImage, UploadChunk, UploadId, UploadStatus,
+    UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision,
 };
 #[cfg(doc)]
 use crate::{
-    DESCRIBED_TAGS_MAX, ManifestOrigin, PAST_TAGS_MAX, REFERRERS_BYTES_MAX, RegistryError, USER_RECORD_BYTES_MAX,
+    DESCRIBED_TAGS_MAX, ManifestOrigin, PAST_TAGS_MAX, REFERRERS_BYTES_MAX, RegistryError,
+    USER_RECORD_BYTES_MAX,
 };
 
 declare_calls! {

@@ -5,8 +5,8 @@ use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::MemoryRegistry;
 use crate::{
-    Administration, QuotaStatus, RetentionPreview, TagStatus, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, RegistryError, Result,
-    UpstreamAccess, UpstreamProbe,
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, QuotaStatus,
+    RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
 };
 
 #[async_trait::async_trait]

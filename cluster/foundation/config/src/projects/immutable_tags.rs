@@ -39,7 +39,8 @@ impl ImmutableTagRule {
 /// Reports a malformed pattern, and one that no tag can match. That is mostly a regular expression,
 /// as in retention policies.
 fn check_tag_pattern(pattern: &str, path: &KeyPath, report: &ConfigReport) {
-    let is_foreign = |letter: char| !letter.is_ascii_alphanumeric() && !"_.-*?[]{},".contains(letter);
+    let is_foreign =
+        |letter: char| !letter.is_ascii_alphanumeric() && !"_.-*?[]{},".contains(letter);
     if pattern.is_empty() || pattern.replace("[^", "[").contains(is_foreign) {
         let message = format!(
             "{pattern:?} matches no tag: write a pattern for the whole tag such as `v*`, not a regular expression"

@@ -195,7 +195,9 @@ impl Engine {
                     let stamps = self.content.stamps(repository, &reference, deletion).await?;
                     let expect = RowCondition::Version(row.version);
                     let removal = RowChange { key, expect, write: RowWrite::Delete };
-                    found.push([vec![removal, past], Vec::from_iter(tombstone), stamps.concat()].concat());
+                    found.push(
+                        [vec![removal, past], Vec::from_iter(tombstone), stamps.concat()].concat(),
+                    );
                 }
             }
             if !full {

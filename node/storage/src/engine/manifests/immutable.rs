@@ -86,7 +86,11 @@ fn unmovable(repository: &RepositoryName, tag: &Tag, digest: &Digest) -> Registr
 }
 
 /// The error for the deletion of an immutable tag, or of its manifest.
-pub(super) fn undeletable(repository: &RepositoryName, tag: &Tag, digest: &Digest) -> RegistryError {
+pub(super) fn undeletable(
+    repository: &RepositoryName,
+    tag: &Tag,
+    digest: &Digest,
+) -> RegistryError {
     let (repository, tag) = (repository.clone(), tag.clone());
     RegistryError::TagImmutable { repository, tag, digest: *digest, is_deletion: true }
 }

@@ -170,7 +170,9 @@ impl Engine {
             match self.restore_manifest(cx, name, &digest, pushes).await {
                 Ok(()) => restored.tags += some.len(),
                 // One of them exists, or is immutable. The others come one at a time.
-                Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. }) if some.len() > 1 => {
+                Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. })
+                    if some.len() > 1 =>
+                {
                     left.extend(some.chunks(1))
                 }
                 Err(RegistryError::TagExists { .. }) => restored.present += 1,

@@ -391,7 +391,12 @@ fn leave_pushed(
 }
 
 /// Fails if the push may only create a tag that exists, or may only move one that does not.
-fn check_tags(repository: &RepositoryName, push: &ManifestPush, found: &FoundRows, exempt: &[Tag]) -> Result<()> {
+fn check_tags(
+    repository: &RepositoryName,
+    push: &ManifestPush,
+    found: &FoundRows,
+    exempt: &[Tag],
+) -> Result<()> {
     for pushed in push.tags.iter().filter(|pushed| !exempt.contains(&pushed.tag)) {
         let (repository, tag) = (repository.clone(), pushed.tag.clone());
         match (pushed.rule, found.contains_key(&RowKey::Tag(repository.clone(), tag.clone()))) {

@@ -47,7 +47,10 @@ impl Engine {
         restoring.content.source = ChangeSource::Backup;
         loop {
             let tried = restoring.try_push(cx, repository, &manifest, &mut push, &row).await;
-            if matches!(tried, Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. })) {
+            if matches!(
+                tried,
+                Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. })
+            ) {
                 return Ok(false);
             }
             if self.is_made(cx, &mut attempts, tried).await? {
