@@ -8,6 +8,7 @@ use zot_config::{
     http::{HttpConfig, auth::LoginWay},
 };
 use zot_macros::boxed;
+use zot_projects::ProjectVisibility;
 use zot_runtime::{file_watch::RELOAD_POLL, tasks::BackgroundTasks};
 
 use crate::{
@@ -22,6 +23,7 @@ use crate::{
         bearer::{self, BearerTokens, TokenRealm},
         htpasswd::{self, HtpasswdFile},
         ldap::{self, LdapUsers},
+        robots::RobotLogins,
     },
     authz::AccessPolicy,
     browser::{self, BrowserAuthentication},
@@ -44,7 +46,10 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
         // `zot-config` finds their problems.
         LoginWay::ApiKey | LoginWay::OpenId(_) | LoginWay::Certificate(_) => Vec::new(),
     });
-    rules.unwrap_or_default().into_iter().chain(logins).chain(browser::check(config)).collect()
+    let issuers = &config.projects.robot_issuers;
+    let issuers = bearer::check_providers(issuers, &KeyPath::of("projects.robotIssuers"));
+    let problems = rules.unwrap_or_default().into_iter().chain(logins).chain(issuers);
+    problems.chain(browser::check(config)).collect()
 }
 
 /// Logs in to Redis and to the LDAP directory, and returns the logins that they refuse. Only the
@@ -74,6 +79,7 @@ pub async fn check_logins(
 /// again; it watches all others itself.
 pub fn files_read_once(config: &Config) -> Vec<PathBuf> {
     let mut files = vec![&config.http.auth.session_keys_file];
+    files.extend(config.projects.robot_issuers.iter().map(|oidc| &oidc.certificate_authority_file));
     for way in config.http.login_ways() {
         match way {
             LoginWay::Bearer(bearer) => {
@@ -115,10 +121,18 @@ impl AuthService {
         };
         let private = config.extensions.sync.as_ref().map(PrivateUpstreams::new).transpose()?;
         let policy = policy.with_private_upstreams(private.unwrap_or_default());
-        let has_passwords = !passwords.sources.is_empty();
-        let realm = TokenRealm::of(http, has_passwords || policy.admits_anonymous());
+        let projects = &surroundings.projects;
+        let policy = policy.with_projects(projects.clone());
+        let issuers = &config.projects.robot_issuers;
+        let robots = projects.is_enabled().then(|| RobotLogins::open(projects.clone(), issuers));
+        let robots = robots.transpose().map_err(AuthOpenError::RobotIssuer)?;
+        let has_passwords = !passwords.sources.is_empty() || robots.is_some();
+        // A project can become public at any time.
+        let may_be_public = config.projects.limits.max_visibility == ProjectVisibility::Public;
+        let admits_anonymous = policy.admits_anonymous() || projects.is_enabled() && may_be_public;
+        let realm = TokenRealm::of(http, has_passwords || admits_anonymous);
         let takes_passwords = has_passwords || !policy.private_upstreams().is_empty();
-        let for_docker = if takes_passwords && policy.admits_anonymous() {
+        let for_docker = if takes_passwords && admits_anonymous {
             TokenRealm::for_docker(http)
         } else {
             None
@@ -139,6 +153,7 @@ impl AuthService {
             sessions: browser.sessions,
             password_tokens: matches!(own, Some(TokenRealm::Own { .. }))
                 .then(|| password_tokens(config, surroundings)),
+            robots,
         };
         let challenges = LoginChallenges::configured(http, has_passwords, realm.as_ref())
             .with_docker(for_docker.as_ref());

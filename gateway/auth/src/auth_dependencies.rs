@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use zot_contract::Registry;
+use zot_projects::ProjectDirectory;
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{accounts::Internal, authn::SharedKeys, sessions::MemoryStore};
@@ -20,4 +21,6 @@ pub struct AuthDependencies {
     pub logins: Arc<MemoryStore>,
     /// The keys that all gateways have; nothing without a cluster.
     pub shared_keys: Option<SharedKeys>,
+    /// The projects, with their members and robots.
+    pub projects: ProjectDirectory,
 }

@@ -12,13 +12,14 @@ use crate::{
     api_keys::{ApiKeys, PublicKeyLogins, has_key_format},
     authn::{
         Authenticators, Credentials, ForeignLogins, IssuedToken, LoginRejection, PasswordLogin,
-        bearer::TokenEndpoint, identity_of,
+        bearer::TokenEndpoint, identity_of, robots::{self, RobotLogins},
     },
     authz::AccessPolicy,
     challenge::LoginChallenges,
     identity::{AuthRequestParts, CredentialKind, Identity},
     openid::{BrowserResponse, LoginError, ProviderLogins},
     sessions::{self, BrowserSessions, ListedSession, LoginMethod, Session, StoreError},
+    throttled_refresh::ThrottledRefresh,
 };
 
 /// The logins, rules and challenges of one state of the configuration.
@@ -33,6 +34,7 @@ pub struct AuthService {
     foreign: ForeignLogins,
     logins: Option<ProviderLogins>,
     fail_delay: Duration,
+    refresh: ThrottledRefresh,
 }
 
 /// The sender of a request, and cookies for the response.
@@ -65,6 +67,7 @@ impl AuthService {
             foreign: ForeignLogins::default(),
             logins: None,
             fail_delay: Duration::ZERO,
+            refresh: ThrottledRefresh::default(),
         }
     }
 
@@ -77,7 +80,7 @@ impl AuthService {
     /// The delay before a refusal is sent. There is none while the credentials cannot be checked.
     pub fn delay_of(&self, rejected: &LoginRejection) -> Duration {
         match rejected {
-            LoginRejection::Invalid(_) | LoginRejection::Wrong => self.fail_delay,
+            LoginRejection::Invalid(_) | LoginRejection::Wrong | LoginRejection::Refused(_) => self.fail_delay,
             LoginRejection::Unavailable { .. } => Duration::ZERO,
         }
     }
@@ -122,6 +125,37 @@ impl AuthService {
         !self.authenticators.passwords.is_empty()
     }
 
+    /// Adds the logins of robots.
+    #[must_use]
+    pub fn with_robots(mut self, robots: RobotLogins) -> Self {
+        self.authenticators.robots = Some(robots);
+        self
+    }
+
+    /// Whether a login is meant for a robot. It is then never one for another registry or for a
+    /// token service.
+    pub fn is_for_robot(&self, login: &PasswordLogin) -> bool {
+        self.authenticators.is_for_robot(&login.user, &login.password)
+    }
+
+    /// Makes sure that the projects are current enough for a read, or for a change.
+    ///
+    /// # Errors
+    /// They are too old, and cannot be read.
+    pub async fn require_projects(&self, is_change: bool) -> Result<(), LoginRejection> {
+        let projects = self.policy.projects();
+        if !projects.is_enabled() || !is_change && projects.usable().is_ok() {
+            return Ok(());
+        }
+        Box::pin(projects.fresh()).await.map(drop).map_err(robots::unavailable)
+    }
+
+    /// Reads the newest projects, before a client is refused. Returns whether that succeeded.
+    pub async fn refresh_projects(&self) -> bool {
+        let projects = self.policy.projects();
+        projects.is_enabled() && self.refresh.run(projects).await.is_ok()
+    }
+
     /// Whether a login was [remembered](Self::remember_foreign) as that of another registry.
     pub fn is_foreign(&self, login: &PasswordLogin) -> bool {
         self.foreign.contains(login, self.authenticators.passwords_version())
@@ -150,7 +184,8 @@ impl AuthService {
                 self.authenticators.password_tokens.as_ref()?.foreign(&token, SystemTime::now())?
             }
         };
-        (self.api_keys.is_none() || !has_key_format(&login.password)).then_some(login)
+        let is_key = self.api_keys.is_some() && has_key_format(&login.password);
+        (!is_key && !self.is_for_robot(&login)).then_some(login)
     }
 
     /// Adds logins with public keys.
@@ -372,7 +407,7 @@ impl AuthService {
             CredentialKind::Session | CredentialKind::Certificate | CredentialKind::ApiKey => {
                 return Vec::new();
             }
-            CredentialKind::RegistryToken | CredentialKind::IdentityToken => return Vec::new(),
+            CredentialKind::RegistryToken | CredentialKind::IdentityToken | CredentialKind::Robot => return Vec::new(),
         };
         let Some(user) = identity.user() else { return Vec::new() };
         let groups = identity.groups.iter().map(ToString::to_string).collect();

@@ -24,13 +24,14 @@ mod own_key;
 mod peer;
 pub mod rate;
 pub mod sessions;
+mod throttled_refresh;
 
 pub use accounts::Internal;
 pub use assembly::{check, check_logins, files_read_once};
 pub use auth_dependencies::AuthDependencies;
 pub use auth_open_error::AuthOpenError;
 pub use auth_service::{AuthService, IdentifiedSender};
-pub use authn::SharedKeys;
+pub use authn::{SharedKeys, robots};
 pub use challenge::{BearerChallenge, LoginChallenges, TokenError};
 pub use identity::{CredentialKind, CredentialRights, Identity};
 pub use now::now_unix_ms;

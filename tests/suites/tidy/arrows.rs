@@ -77,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-contract",
             "zot-http-client",
             "zot-macros",
+            "zot-projects",
             "zot-redis",
             "zot-runtime",
             "zot-timing",

@@ -36,7 +36,7 @@ pub use certificate::chains_to_trusted;
 pub use configured::TrustedRootError;
 pub use keyless::{InvalidTrustedRoot, KeylessError, KeylessIdentity, SigstoreRoots};
 pub use keyring::{as_text, check};
-pub use provenance::{Provenance, WantedProvenance};
+pub use provenance::{Provenance, WantedProvenance, matches as matches_wildcards};
 pub use reading::{SignedRepository, with_all_signatures};
 pub use rejection::{SignatureRejection, SignerVerdict};
 pub use verifier::{ImageSignature, SignatureVerifier, candidates, key_label};

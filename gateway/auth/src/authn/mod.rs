@@ -8,8 +8,10 @@ mod foreign_logins;
 mod hashing;
 pub mod htpasswd;
 pub mod ldap;
+mod login_rejection;
 mod password_cache;
 mod password_tokens;
+pub mod robots;
 mod source_chain;
 mod subject;
 
@@ -17,7 +19,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use http::Method as HttpMethod;
 use zot_config::Secret;
-use zot_contract::{BoxError, CallSubject};
+use zot_contract::CallSubject;
 
 use crate::{
     identity::{CredentialKind, Identity},
@@ -27,12 +29,14 @@ use crate::{
 pub use self::{
     certificate::{CertificateNames, InvalidSanPattern},
     credentials::{Credentials, InvalidCredentials},
+    login_rejection::LoginRejection,
     password_cache::PasswordCache,
     password_tokens::{IssuedToken, PasswordLogin, PasswordTokens, SharedKeys},
     source_chain::PasswordSourceChain,
 };
 
 pub(crate) use self::foreign_logins::ForeignLogins;
+use self::robots::{RobotLogins, is_robot_name};
 
 pub use crate::identity::{
     AuthRequestParts, AuthenticatedUser, CredentialVerdict, PasswordSource, TokenSource,
@@ -51,34 +55,16 @@ pub struct Authenticators {
     pub sessions: Option<Arc<BrowserSessions>>,
     /// Tokens that stand for passwords, if clients get any.
     pub password_tokens: Option<PasswordTokens>,
-}
-
-/// The reason why a login is rejected.
-#[derive(Debug, thiserror::Error)]
-pub enum LoginRejection {
-    /// The credentials are malformed.
-    #[error(transparent)]
-    Invalid(#[from] InvalidCredentials),
-    /// No source accepts the credentials.
-    #[error("wrong user name, password or token")]
-    Wrong,
-    /// A source that may know the credentials does not respond, and no other accepts them.
-    #[error("{what} does not respond")]
-    Unavailable {
-        /// The source.
-        what: &'static str,
-        /// Why it does not respond.
-        #[source]
-        source: BoxError,
-    },
+    /// The logins of robots, if the registry has projects.
+    pub robots: Option<RobotLogins>,
 }
 
 impl Authenticators {
     /// Whether there is any authentication method.
     pub fn is_on(&self) -> bool {
         // Tokens for passwords need passwords.
-        let Self { passwords, tokens, certificates, sessions, password_tokens: _ } = self;
-        let named = !passwords.is_empty() || sessions.is_some();
+        let Self { passwords, tokens, certificates, sessions, password_tokens: _, robots } = self;
+        let named = !passwords.is_empty() || sessions.is_some() || robots.is_some();
         named || !tokens.is_empty() || certificates.is_some()
     }
 
@@ -92,12 +78,30 @@ impl Authenticators {
         if !self.is_on() || *asked.method == HttpMethod::OPTIONS {
             return Ok(Identity::anonymous());
         }
+        let identity = self.by_credentials(asked).await?;
+        let has_robot_name = || identity.user().is_some_and(is_robot_name);
+        if self.robots.is_some() && !identity.is_robot() && has_robot_name() {
+            let reason = "user names that begin with `robot+` are reserved for robot accounts";
+            return Err(LoginRejection::Refused(reason.to_owned()));
+        }
+        Ok(identity)
+    }
+
+    /// Whether a login is meant for a robot, so that only this registry may check it.
+    pub(crate) fn is_for_robot(&self, user: &str, password: &Secret) -> bool {
+        self.robots.is_some() && RobotLogins::is_for_robot(user, password)
+    }
+
+    async fn by_credentials(
+        &self,
+        asked: &AuthRequestParts<'_>,
+    ) -> Result<Identity, LoginRejection> {
         match Credentials::of(asked.headers)? {
             Some(Credentials::Basic { user, password }) => {
                 // A password that nothing can check, such as one for a proxy, does not count
                 // against a client with a verified certificate.
-                let certified =
-                    if self.passwords.is_empty() { self.by_certificate(asked) } else { None };
+                let is_unchecked = self.passwords.is_empty() && !self.is_for_robot(&user, &password);
+                let certified = if is_unchecked { self.by_certificate(asked) } else { None };
                 match certified {
                     Some(identified) => identified,
                     None => self.by_password(&user, &password).await,
@@ -118,6 +122,9 @@ impl Authenticators {
         user: &str,
         password: &Secret,
     ) -> Result<Identity, LoginRejection> {
+        if let Some(robots) = self.robots.as_ref().filter(|_| self.is_for_robot(user, password)) {
+            return robots.check(user, password).await;
+        }
         let mut verdicts = NegativeVerdicts::default();
         for source in &self.passwords {
             if let Some(identity) = verdicts.take(source.check(user, password).await) {
@@ -132,6 +139,9 @@ impl Authenticators {
         {
             Some(Some(PasswordLogin { user, password })) => {
                 let identity = self.by_password(&user, &password).await?;
+                if identity.is_robot() {
+                    return Ok(identity);
+                }
                 return Ok(Identity { method: CredentialKind::RegistryToken, ..identity });
             }
             Some(None) => return Ok(Identity::anonymous()),

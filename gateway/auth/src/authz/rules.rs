@@ -13,6 +13,7 @@ use zot_config::{
         access_control::{self as written, RepositoryAction},
         pull_rules::PullRules,
     },
+    projects::below_project,
 };
 
 use super::{
@@ -46,6 +47,8 @@ pub(super) struct AccessRules {
 #[derive(Debug)]
 pub(super) struct RepositoryRules {
     pattern: RepositoryPattern,
+    /// The beginnings of the names that the pattern matches.
+    prefixes: Vec<String>,
     grants: Vec<AccessGrant>,
     /// The actions of every user who is logged in.
     default: ActionSet,
@@ -69,6 +72,8 @@ pub(super) struct AccessGrant {
     groups: HashSet<Box<str>>,
     actions: ActionSet,
     conditions: Vec<CompiledCondition>,
+    /// The owners of a project decide who has a robot's secret, so no robot is an administrator.
+    admits_robots: bool,
 }
 
 impl AccessRules {
@@ -101,7 +106,8 @@ impl AccessRules {
                 let (default, anonymous) =
                     (set(&policies.default_policy), set(&policies.anonymous_policy));
                 let pull_rules = policies.pull_rules().map(Arc::new);
-                let rules = RepositoryRules { pattern, grants, default, anonymous, pull_rules };
+                let prefixes = pattern.prefixes().collect();
+                let rules = RepositoryRules { pattern, prefixes, grants, default, anonymous, pull_rules };
                 if rules.pattern.has_placeholders() {
                     templates.push(RepositoryRules { anonymous: ActionSet::default(), ..rules });
                 } else {
@@ -126,7 +132,7 @@ impl AccessRules {
             places,
             templates,
             is_catalog_private: written.disable_anonymous_catalog,
-            admin,
+            admin: AccessGrant { admits_robots: false, ..admin },
             metrics,
             groups: groups(&written.groups),
             language,
@@ -147,7 +153,7 @@ impl AccessRules {
         let Some(user) = who.user() else { return best.map(|(_, rules)| rules) };
         let stands_for = |placeholder: Placeholder, component: &str| match placeholder {
             Placeholder::Username => user == component,
-            Placeholder::Group => who.groups.iter().any(|group| **group == *component),
+            Placeholder::Group => who.is_in_group(component),
         };
         for rules in &self.templates {
             if let Some(length) = rules.pattern.expanded_match(repository, &stands_for)
@@ -169,15 +175,17 @@ impl AccessRules {
         self.repositories.iter().any(|rules| rules.pattern.matches_everything())
     }
 
-    /// Whether the rules grant a wish of `who`. `holds` evaluates the conditions.
+    /// Whether the rules grant a wish of `who`. `project` is that of the repository, and `holds`
+    /// evaluates the conditions.
     pub(super) fn grant(
         &self,
         who: &Identity,
         wish: &RequestedAction<'_>,
+        project: Option<&str>,
         mut holds: impl FnMut(&[CompiledCondition]) -> bool,
     ) -> bool {
         self.for_client(who, wish.repository)
-            .is_some_and(|rules| rules.grant(who, wish.action, &mut holds))
+            .is_some_and(|rules| rules.grant(who, wish.action, project, &mut holds))
             || self.admin.grants(who, wish.action, &mut holds)
     }
 
@@ -196,15 +204,32 @@ impl MetricsReaders {
 }
 
 impl RepositoryRules {
-    /// Whether the rules grant an action to `who`.
+    /// Whether the rules grant an action to `who`. In a `project`, its visibility replaces what a
+    /// wider pattern grants to everybody: a private project would not be private otherwise.
     pub(super) fn grant(
         &self,
         who: &Identity,
         action: RepositoryAction,
+        project: Option<&str>,
         holds: &mut impl FnMut(&[CompiledCondition]) -> bool,
     ) -> bool {
-        let for_all = if who.is_anonymous() { self.anonymous } else { self.default };
-        for_all.contains(action) || self.grants.iter().any(|grant| grant.grants(who, action, holds))
+        // Any owner of a project can create a robot, so its login says nothing outside of it.
+        let for_all = if who.is_anonymous() || who.is_robot() { self.anonymous } else { self.default };
+        for_all.contains(action) && project.is_none_or(|project| self.is_within(project))
+            || self.grants.iter().any(|grant| grant.grants(who, action, holds))
+    }
+
+    /// Whether the pattern begins with the name of a project.
+    fn is_within(&self, project: &str) -> bool {
+        self.prefixes.iter().any(|prefix| below_project(project, prefix).is_some())
+    }
+
+    /// The pattern, if it covers repositories of a project, but not all of the registry.
+    pub(super) fn governs(&self, project: &str) -> Option<&str> {
+        let matches = |name: &str| self.pattern.expanded_match(name, &|_, _| true).is_some();
+        let governs = !self.pattern.matches_everything()
+            && (self.is_within(project) || matches(project) || matches(&format!("{project}/0")));
+        governs.then(|| self.pattern.as_str())
     }
 
     /// Whether the rules grant anything to users who are logged in.
@@ -226,6 +251,9 @@ impl AccessGrant {
 
     /// Whether `who` is one of the users, or in one of the groups.
     pub(super) fn is_for(&self, who: &Identity) -> bool {
+        if who.is_robot() && !self.admits_robots {
+            return false;
+        }
         who.user().is_some_and(|user| self.users.contains(user))
             || (!self.groups.is_empty()
                 && who.groups.iter().any(|group| self.groups.contains(&**group)))
@@ -260,7 +288,7 @@ impl RulePrefixIndex {
     fn of(repositories: &[RepositoryRules]) -> Self {
         let mut places = Self::default();
         for (place, rules) in repositories.iter().enumerate() {
-            let prefixes: HashSet<String> = rules.pattern.prefixes().collect();
+            let prefixes: HashSet<&str> = rules.prefixes.iter().map(String::as_str).collect();
             for prefix in prefixes {
                 places
                     .0
@@ -328,6 +356,7 @@ fn grant(
         groups: names(&policy.groups),
         actions: set(&policy.actions),
         conditions,
+        admits_robots: true,
     }
 }
 

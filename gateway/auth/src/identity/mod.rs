@@ -56,6 +56,8 @@ pub enum CredentialKind {
     RegistryToken,
     /// An identity token of a workload.
     IdentityToken,
+    /// The secret or an identity token of a robot account, also inside a token of this registry.
+    Robot,
 }
 
 impl CredentialKind {
@@ -65,6 +67,7 @@ impl CredentialKind {
         match self {
             Self::Htpasswd | Self::Ldap | Self::Session | Self::Certificate => true,
             Self::Anonymous | Self::ApiKey | Self::RegistryToken | Self::IdentityToken => false,
+            Self::Robot => false,
         }
     }
 }
@@ -96,6 +99,16 @@ impl Identity {
     /// name.
     pub fn is_anonymous(&self) -> bool {
         self.method == CredentialKind::Anonymous
+    }
+
+    /// Whether the client is a robot account of a project.
+    pub fn is_robot(&self) -> bool {
+        self.method == CredentialKind::Robot
+    }
+
+    /// Whether the client is in a group.
+    pub fn is_in_group(&self, group: &str) -> bool {
+        self.groups.iter().any(|own| **own == *group)
     }
 
     /// The user's name, if there is one.

@@ -46,6 +46,7 @@ pub(crate) use self::{
     claims::now,
     invalid_token::InvalidToken,
     jwt::Jwt,
+    oidc::check as check_providers,
     provider_keys::{
         DiscoveredProvider, DiscoveryMetadata, ProviderAddress, ProviderKeyAges, ProviderKeys,
         ProviderSigningKeys,
@@ -81,7 +82,7 @@ pub(crate) fn check(http: &HttpConfig, bearer: &BearerConfig) -> Vec<ConfigProbl
         check("cert", &bearer.cert, key::KeySet::parse),
         check("caBundle", &bearer.ca_bundle, key::KeySet::parse_bundle),
     ];
-    keys.into_iter().flatten().chain(oidc::check(bearer, &path)).collect()
+    keys.into_iter().flatten().chain(check_providers(&bearer.oidc, &path.key("oidc"))).collect()
 }
 
 #[cfg(test)]

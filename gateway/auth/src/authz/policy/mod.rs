@@ -1,21 +1,23 @@
 //! Decides whether an identity may do something. The decision depends only on its arguments, the
-//! rules, and for conditions the clock.
+//! rules, the current snapshot of the projects, and the clock.
 //!
 //! A repository has the rules of the longest pattern that matches it; of equally long ones, the
 //! first in bytewise order counts. A user has all actions that these rules grant to the user, to
 //! the user's groups, and to everyone who is logged in. Administrators also have the actions of
 //! `adminPolicy`, in every repository. No action includes another.
 //!
+//! A repository's project adds the permissions of its members and robots. Its visibility replaces
+//! `defaultPolicy` and `anonymousPolicy` of patterns that are wider than the project.
+//!
 //! Repositories of [private upstreams](PrivateUpstreams) are readable for nobody here. The gateway
 //! asks the upstream, and only then uses [`AccessPolicy::decide_by_rules`].
 
+mod projects;
+
 use std::sync::Arc;
 
-use zot_config::{
-    ConfigProblem, KeyPath,
-    extensions::PrivateUpstreams,
-    http::{AccessControl, pull_rules::PullRules},
-};
+use zot_config::{ConfigProblem, KeyPath, extensions::PrivateUpstreams, http::AccessControl};
+use zot_projects::{ProjectDirectory, ProjectVisibility};
 
 use super::{
     RepositoryAction,
@@ -25,11 +27,14 @@ use super::{
 };
 use crate::identity::{AccessScope, AuthRequestParts, CredentialRights, Identity, ScopeTarget};
 
+pub use self::projects::PullPolicyLayer;
+
 /// The permissions of all users.
 #[derive(Debug, Default)]
 pub struct AccessPolicy {
     basis: AccessPolicyMode,
     private: PrivateUpstreams,
+    projects: ProjectDirectory,
 }
 
 #[derive(Debug, Default)]
@@ -187,7 +192,7 @@ impl AccessPolicy {
         let facts =
             ConditionVariables::new(&rules.language, who, asked, wish, rules.admin.is_for(who));
         let mut reason = None;
-        let granted = rules.grant(who, wish, |conditions| match facts.hold(conditions) {
+        let granted = self.grants(rules, who, wish, |conditions| match facts.hold(conditions) {
             ConditionResult::Yes => true,
             ConditionResult::No(message) => {
                 reason = message.or(reason.take());
@@ -251,14 +256,6 @@ impl AccessPolicy {
         }
     }
 
-    /// The rules that images of a repository have to meet to be pulled, if there are any.
-    pub fn pull_rules(&self, repository: &str) -> Option<&Arc<PullRules>> {
-        match &self.basis {
-            AccessPolicyMode::Open | AccessPolicyMode::LoggedIn => None,
-            AccessPolicyMode::Rules(rules) => rules.of(repository)?.pull_rules.as_ref(),
-        }
-    }
-
     /// Whether `who` may read every repository, whatever the conditions say.
     pub fn reads_everything(&self, who: &Identity) -> bool {
         match (&who.rights, &self.basis) {
@@ -270,8 +267,9 @@ impl AccessPolicy {
                 let mut unconditional = |conditions: &[CompiledCondition]| conditions.is_empty();
                 rules.admin.grants(who, RepositoryAction::Read, &mut unconditional)
                     || (rules.are_everywhere()
+                        && !self.projects.is_enabled()
                         && rules.all().all(|found| {
-                            found.grant(who, RepositoryAction::Read, &mut unconditional)
+                            found.grant(who, RepositoryAction::Read, None, &mut unconditional)
                         }))
             }
         }
@@ -286,7 +284,7 @@ impl AccessPolicy {
         match &self.basis {
             AccessPolicyMode::Open => true,
             AccessPolicyMode::LoggedIn => !who.is_anonymous(),
-            AccessPolicyMode::Rules(rules) => rules.grant(who, wish, holds),
+            AccessPolicyMode::Rules(rules) => self.grants(rules, who, wish, holds),
         }
     }
 
@@ -345,7 +343,11 @@ impl AccessPolicy {
         match &self.basis {
             AccessPolicyMode::Open => true,
             AccessPolicyMode::LoggedIn => false,
-            AccessPolicyMode::Rules(rules) => rules.all().any(|rules| !rules.anonymous.is_empty()),
+            AccessPolicyMode::Rules(rules) => {
+                let widest = self.snapshot().map(|snapshot| snapshot.widest_visibility());
+                widest == Some(ProjectVisibility::Public)
+                    || rules.all().any(|rules| !rules.anonymous.is_empty())
+            }
         }
     }
 
@@ -355,7 +357,7 @@ impl AccessPolicy {
             AccessPolicyMode::Open => false,
             AccessPolicyMode::LoggedIn => true,
             AccessPolicyMode::Rules(rules) => {
-                rules.admin.grants_anything() || rules.all().any(RepositoryRules::are_for_users)
+                self.projects.is_enabled() || rules.admin.grants_anything() || rules.all().any(RepositoryRules::are_for_users)
             }
         }
     }

@@ -86,7 +86,12 @@ impl IdentityTokens {
     /// # Errors
     /// An expression or a certificate is malformed.
     pub fn open(bearer: &BearerConfig) -> Result<Self, ProviderError> {
-        bearer.oidc.iter().map(IdentityTokenIssuer::open).collect::<Result<_, _>>().map(Self)
+        Self::of_providers(&bearer.oidc)
+    }
+
+    /// Opens a list of providers.
+    pub(crate) fn of_providers(providers: &[BearerOidc]) -> Result<Self, ProviderError> {
+        providers.iter().map(IdentityTokenIssuer::open).collect::<Result<_, _>>().map(Self)
     }
 
     /// Whether there are any providers.
@@ -146,14 +151,14 @@ impl From<InvalidToken> for IdentityTokenError {
 }
 
 /// Finds malformed expressions in a configuration. This sends no requests and reads no files.
-pub(super) fn check(bearer: &BearerConfig, path: &KeyPath) -> Vec<ConfigProblem> {
+pub(crate) fn check(providers: &[BearerOidc], path: &KeyPath) -> Vec<ConfigProblem> {
     let mapping = |(index, oidc): (usize, &BearerOidc)| {
-        let path = path.key("oidc").index(index).key("claimMapping");
+        let path = path.index(index).key("claimMapping");
         CompiledClaimMapping::compile(&oidc.claim_mapping)
             .err()
             .map(|error| ConfigProblem { path: error.place(&path), message: error.reason })
     };
-    bearer.oidc.iter().enumerate().filter_map(mapping).collect()
+    providers.iter().enumerate().filter_map(mapping).collect()
 }
 
 fn identified(
