@@ -4,7 +4,7 @@ use zot_config::{ConfigError, ConfigProblem};
 use zot_contract::BoxError;
 
 use crate::{
-    authn::{InvalidSanPattern, bearer::BearerError, htpasswd::HtpasswdError, ldap::LdapError},
+    authn::{InvalidSanPattern, bearer::{BearerError, ProviderError}, htpasswd::HtpasswdError, ldap::LdapError},
     openid::LoginsError,
 };
 
@@ -23,6 +23,9 @@ pub enum AuthOpenError {
     /// The keys or providers for tokens cannot be used.
     #[error(transparent)]
     Bearer(#[from] BearerError),
+    /// An issuer of identity tokens for robots cannot be used.
+    #[error("open projects.robotIssuers")]
+    RobotIssuer(#[source] ProviderError),
     /// The rules of `http.accessControl` are wrong.
     #[error("compile the access control policies: {}", one_line(.problems))]
     Rules {

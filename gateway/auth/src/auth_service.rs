@@ -7,6 +7,7 @@ use http::{HeaderMap, HeaderValue};
 use zot_config::Secret;
 use zot_contract::UserName;
 use zot_macros::boxed;
+use zot_projects::ProjectDirectory;
 
 use crate::{
     api_keys::{ApiKeys, PublicKeyLogins, has_key_format},
@@ -125,6 +126,11 @@ impl AuthService {
         !self.authenticators.passwords.is_empty()
     }
 
+    /// The projects.
+    pub fn projects(&self) -> &ProjectDirectory {
+        self.policy.projects()
+    }
+
     /// Adds the logins of robots.
     #[must_use]
     pub fn with_robots(mut self, robots: RobotLogins) -> Self {
@@ -143,7 +149,7 @@ impl AuthService {
     /// # Errors
     /// They are too old, and cannot be read.
     pub async fn require_projects(&self, is_change: bool) -> Result<(), LoginRejection> {
-        let projects = self.policy.projects();
+        let projects = self.projects();
         if !projects.is_enabled() || !is_change && projects.usable().is_ok() {
             return Ok(());
         }
@@ -152,7 +158,7 @@ impl AuthService {
 
     /// Reads the newest projects, before a client is refused. Returns whether that succeeded.
     pub async fn refresh_projects(&self) -> bool {
-        let projects = self.policy.projects();
+        let projects = self.projects();
         projects.is_enabled() && self.refresh.run(projects).await.is_ok()
     }
 
@@ -210,7 +216,8 @@ impl AuthService {
         path: &str,
     ) -> Result<Identity, LoginRejection> {
         let keys = self.public_keys.as_ref().ok_or(LoginRejection::Wrong)?;
-        identity_of(keys.check_download(signature, path).await).map(|who| self.with_groups(who))
+        let who = identity_of(keys.check_download(signature, path).await)?;
+        self.authenticators.refuse_reserved_name(who).map(|who| self.with_groups(who))
     }
 
     /// Adds logins at other providers.

@@ -294,7 +294,7 @@ impl Gateway {
         let checked_upstream = private_upstream::read_repository(&route, &requirement);
         let permit =
             ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
-        if let Err(refusal) = permit.require(&requirement, &route) {
+        if let Err(refusal) = permit.admit(&requirement, &route).await {
             return auth::with_cookies(Err(refusal), cookies);
         }
         let claim = opened

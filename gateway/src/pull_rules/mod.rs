@@ -1,5 +1,5 @@
 //! Decides whether an image meets its repository's pull policies: `requireSignature`,
-//! `vulnerabilities` and others in `http.accessControl`.
+//! `vulnerabilities` and others in `http.accessControl` and in projects.
 //!
 //! [`PullRuleJudge`] reads what a policy needs from the registry, and caches the verdicts for a few
 //! seconds: a repeated pull of an image costs one map lookup. `images` decides which manifests are
@@ -29,7 +29,7 @@ use zot_trust::{
 
 use self::{
     notices::RuleNotices,
-    verdicts::{VerdictCache, VerdictKey},
+    verdicts::{RuleScope, VerdictCache, VerdictKey},
     vulnerabilities::{RefusingVulnerabilities, ScanFindings},
 };
 use crate::signature_verifier::ImageSignatureVerifier;
@@ -102,7 +102,7 @@ pub struct PullRuleJudge {
     verdicts: VerdictCache,
     notices: RuleNotices,
     /// The newest allowed tag of repositories.
-    allowed_tags: Mutex<ExpiringCache<RepositoryName, Option<Tag>>>,
+    allowed_tags: Mutex<ExpiringCache<RuleScope, Option<Tag>>>,
 }
 
 /// How long the search for a tag that is allowed may take. Without one, the refusal names none.
@@ -137,8 +137,7 @@ impl PullRuleJudge {
         {
             signatures.refresh(None).await?;
         }
-        let key = VerdictKey { repository: repository.name.clone(), image, rule };
-        Ok(self.verdicts.recall(&key, repository.rules, keys(repository)))
+        Ok(self.verdicts.recall(&VerdictKey::of(repository, image, rule), keys(repository)))
     }
 
     /// Finds out what a rule says about an image. A refusal names another tag.
@@ -167,8 +166,8 @@ impl PullRuleJudge {
         let verdict = Arc::new(verdict);
         // An image that was just signed can be pulled at once.
         if !verdict.is_refused || rule == PullRule::Vulnerabilities {
-            let key = VerdictKey { repository: repository.name.clone(), image: image.digest, rule };
-            self.verdicts.note(key, Arc::clone(repository.rules), keys, Arc::clone(&verdict));
+            let key = VerdictKey::of(repository, image.digest, rule);
+            self.verdicts.note(key, keys, Arc::clone(&verdict));
         }
         Ok(verdict)
     }
@@ -189,15 +188,15 @@ impl PullRuleJudge {
     /// Returns the newest tag that can be pulled. One request at a time looks for it.
     async fn allowed_tag(&self, repository: &RuledRepository<'_>) -> Option<Tag> {
         let looking = async {
-            let mut known = self.allowed_tags.lock().await;
-            if let Some(tag) = known.get(repository.name) {
+            let (mut known, scope) = (self.allowed_tags.lock().await, RuleScope::of(repository));
+            if let Some(tag) = known.get(&scope) {
                 return tag.clone();
             }
             let found = repository.newest_allowed_tag().await.unwrap_or_else(|error| {
                 tracing::debug!(repository = %repository.name, %error, "could not search for a tag that can be pulled");
                 None
             });
-            known.insert(repository.name.clone(), found.clone(), verdicts::REFUSED_FOR);
+            known.insert(scope, found.clone(), verdicts::REFUSED_FOR);
             found
         };
         tokio::time::timeout(TAG_FOUND_WITHIN, looking).await.unwrap_or_default()

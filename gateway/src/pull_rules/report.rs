@@ -18,6 +18,7 @@ use zot_contract::{
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_process::claim_keys;
+use zot_projects::ProjectDirectory;
 
 use super::{RuledRepository, images::StoredImage};
 use crate::{
@@ -30,6 +31,7 @@ pub struct PullRuleReport {
     registry: Arc<dyn Registry>,
     claims: Option<Arc<ClaimSealer>>,
     policy: AccessPolicy,
+    projects: ProjectDirectory,
     signatures: Option<ImageSignatureVerifier>,
 }
 
@@ -103,17 +105,19 @@ impl PullRuleReport {
     ) -> anyhow::Result<Vec<CheckedRule>> {
         let cx = self.reading(name);
         let found = self.registry.stat_manifest(&cx, name, reference).await?.digest;
-        let Some(rules) = self.policy.pull_rules(name.as_str()) else { return Ok(Vec::new()) };
-        let repository = self.ruled(&cx, name, rules);
-        let images = repository.images(found).await?;
-        if images.is_empty() {
-            anyhow::bail!(
-                "{name} has no image to which a pull policy applies: an upstream image is checked after its first pull"
-            );
-        }
+        self.projects.fresh().await.context("read the projects")?;
         let mut checked = Vec::new();
-        for image in &images {
-            checked.extend(repository.check(image).await?);
+        for layer in &self.policy.pull_policies(name.as_str()) {
+            let repository = self.ruled(&cx, name, &layer.rules);
+            let images = repository.images(found).await?;
+            if images.is_empty() {
+                anyhow::bail!(
+                    "{name} has no image to which a pull policy applies: an upstream image is checked after its first pull"
+                );
+            }
+            for image in &images {
+                checked.extend(repository.check(image).await?);
+            }
         }
         Ok(checked)
     }
@@ -124,6 +128,7 @@ impl PullRuleReport {
     /// The registry does not respond.
     #[boxed]
     pub async fn refused(&self) -> anyhow::Result<Vec<RefusedImage>> {
+        self.projects.fresh().await.context("read the projects")?;
         let catalog = &internal_for(self.claims.as_deref(), || GrantedRights::Catalog);
         let mut pages = list_pages(PageRequest::first(PAGE_ENTRIES_MAX), |page| async move {
             self.registry.list_repositories(catalog, &page).await
@@ -131,8 +136,8 @@ impl PullRuleReport {
         let mut refused = Vec::new();
         while let Some(names) = pages.try_next().await? {
             for name in &names {
-                if let Some(rules) = self.policy.pull_rules(name.as_str()) {
-                    let found = self.refused_in(name, rules).await;
+                for layer in &self.policy.pull_policies(name.as_str()) {
+                    let found = self.refused_in(name, &layer.rules).await;
                     refused.extend(found.with_context(|| format!("read {name}"))?);
                 }
             }

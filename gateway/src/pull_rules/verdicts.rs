@@ -1,6 +1,6 @@
 //! Verdicts on images, cached for a few seconds.
 
-use std::{sync::Arc, time::Duration};
+use std::{hash::{Hash, Hasher}, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use zot_config::http::pull_rules::{PullRule, PullRules};
@@ -25,15 +25,48 @@ const VERDICTS_MAX: usize = 20_000;
 /// A rule, and the image of a repository that it judges.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct VerdictKey {
-    pub(super) repository: RepositoryName,
-    pub(super) image: Digest,
-    pub(super) rule: PullRule,
+    scope: RuleScope,
+    image: Digest,
+    rule: PullRule,
+}
+
+/// A repository with the rules of one source: it can have those of the file and of its project.
+/// Rules that change get another address, which is not reused while this holds them.
+#[derive(Debug, Clone)]
+pub(super) struct RuleScope {
+    repository: RepositoryName,
+    rules: Arc<PullRules>,
+}
+
+impl VerdictKey {
+    pub(super) fn of(repository: &RuledRepository<'_>, image: Digest, rule: PullRule) -> Self {
+        Self { scope: RuleScope::of(repository), image, rule }
+    }
+}
+
+impl RuleScope {
+    pub(super) fn of(repository: &RuledRepository<'_>) -> Self {
+        Self { repository: repository.name.clone(), rules: Arc::clone(repository.rules) }
+    }
+}
+
+impl PartialEq for RuleScope {
+    fn eq(&self, other: &Self) -> bool {
+        self.repository == other.repository && Arc::ptr_eq(&self.rules, &other.rules)
+    }
+}
+
+impl Eq for RuleScope {}
+
+impl Hash for RuleScope {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.repository.hash(state);
+    }
 }
 
 #[derive(Debug)]
 struct CachedVerdict {
-    /// The rules and the trusted keys that it depends on.
-    rules: Arc<PullRules>,
+    /// The trusted keys that it depends on.
     keys: u64,
     verdict: Arc<RuleVerdict>,
 }
@@ -42,7 +75,6 @@ struct CachedVerdict {
 #[derive(Debug)]
 struct PassedPull {
     manifest: Digest,
-    rules: Arc<PullRules>,
     keys: u64,
 }
 
@@ -62,7 +94,7 @@ pub(crate) enum LastPass {
 pub(super) struct VerdictCache {
     verdicts: Mutex<ExpiringCache<VerdictKey, CachedVerdict>>,
     /// Tags and digests whose manifests were allowed.
-    passed: Mutex<ExpiringCache<(RepositoryName, ManifestReference), PassedPull>>,
+    passed: Mutex<ExpiringCache<(RuleScope, ManifestReference), PassedPull>>,
 }
 
 impl Default for VerdictCache {
@@ -78,24 +110,21 @@ impl VerdictCache {
     pub(super) fn recall(
         &self,
         key: &VerdictKey,
-        rules: &Arc<PullRules>,
         keys: u64,
     ) -> Option<Arc<RuleVerdict>> {
         let mut verdicts = self.verdicts.lock();
         let known = verdicts.get(key)?;
-        let holds = Arc::ptr_eq(&known.rules, rules) && known.keys == keys;
-        holds.then(|| Arc::clone(&known.verdict))
+        (known.keys == keys).then(|| Arc::clone(&known.verdict))
     }
 
     pub(super) fn note(
         &self,
         key: VerdictKey,
-        rules: Arc<PullRules>,
         keys: u64,
         verdict: Arc<RuleVerdict>,
     ) {
         let life = if verdict.is_refused { REFUSED_FOR } else { ALLOWED_FOR };
-        self.verdicts.lock().insert(key, CachedVerdict { rules, keys, verdict }, life);
+        self.verdicts.lock().insert(key, CachedVerdict { keys, verdict }, life);
     }
 }
 
@@ -106,11 +135,10 @@ impl super::PullRuleJudge {
         repository: &RuledRepository<'_>,
         reference: &ManifestReference,
     ) -> LastPass {
-        let (pull, keys) = ((repository.name.clone(), reference.clone()), keys(repository));
+        let (pull, keys) = ((RuleScope::of(repository), reference.clone()), keys(repository));
         let mut passed = self.verdicts.passed.lock();
         let Some((last, age)) = passed.get_with_age(&pull) else { return LastPass::Unknown };
-        let is_unchanged = Arc::ptr_eq(&last.rules, repository.rules) && last.keys == keys;
-        if age < UNCHECKED_FOR && is_unchanged {
+        if age < UNCHECKED_FOR && last.keys == keys {
             return LastPass::JustNow(last.manifest);
         }
         LastPass::Recently
@@ -123,9 +151,8 @@ impl super::PullRuleJudge {
         reference: &ManifestReference,
         manifest: Digest,
     ) {
-        let (rules, keys) = (Arc::clone(repository.rules), keys(repository));
-        let key = (repository.name.clone(), reference.clone());
-        let pull = PassedPull { manifest, rules, keys };
+        let key = (RuleScope::of(repository), reference.clone());
+        let pull = PassedPull { manifest, keys: keys(repository) };
         self.verdicts.passed.lock().insert(key, pull, ALLOWED_FOR);
     }
 }

@@ -5,6 +5,7 @@ use crate::Config;
 use crate::cluster::{ClusterConfig, ClusterTls, MANIFEST_BYTES_MAX, PLANE_PORT_OFFSET};
 use crate::extensions::{ExtensionsConfig, SyncConfig, TrustConfig};
 use crate::http::auth::{SessionDriver, SessionPlace};
+use crate::http::pull_rules::PullRules;
 use crate::http::{AccessControl, AuthConfig, HttpConfig, HttpTls};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -35,6 +36,7 @@ fn share_certificate(members: &mut ClusterTls, clients: &HttpTls) {
 pub(crate) fn check(config: &Config, report: &ConfigReport) {
     let Config { storage, http, extensions, cluster, .. } = config;
     check_local_parts(storage, cluster.as_ref(), report);
+    check_pull_rules(config, report);
     check_extensions(extensions, storage, http, report);
     if let Some(cluster) = cluster {
         check_plane_port(cluster, http, report);
@@ -80,7 +82,6 @@ fn check_extensions(
 ) {
     let path = KeyPath::of("extensions");
     let is_remote = storage.stores().any(|(_, store)| store.storage_driver.is_some());
-    check_pull_rules(extensions, http, report);
     let serves_metrics = extensions
         .metrics
         .as_ref()
@@ -120,30 +121,48 @@ fn check_extensions(
 }
 
 /// Pull policies and cooldown rules need the extensions that verify whether an image meets them.
-fn check_pull_rules(extensions: &ExtensionsConfig, http: &HttpConfig, report: &ConfigReport) {
-    let verifies = extensions.trust.as_ref().is_some_and(TrustConfig::is_on);
-    let trust = extensions.trust.as_ref().filter(|trust| trust.enable && trust.cosign);
-    let knows_authorities = trust.is_some_and(|trust| trust.trusted_root.is_some());
-    let search = extensions.search.as_ref().filter(|search| search.enable);
-    let scans = search.is_some_and(|search| search.cve.is_some());
-    let of_pulls = http.access_control.iter().flat_map(AccessControl::pull_rules);
+fn check_pull_rules(config: &Config, report: &ConfigReport) {
+    let of_pulls = config.http.access_control.iter().flat_map(AccessControl::pull_rules);
     let of_pulls = of_pulls
         .map(|(glob, rules)| (KeyPath::of("http.accessControl.repositories").entry(glob), rules));
-    let of_cooldowns = extensions.sync.iter().flat_map(SyncConfig::trusted_cooldowns);
-    for (path, rules) in of_pulls.chain(of_cooldowns.map(|(path, trusted)| (path, trusted.rules())))
-    {
+    let of_cooldowns = config.extensions.sync.iter().flat_map(SyncConfig::trusted_cooldowns);
+    let of_cooldowns = of_cooldowns.map(|(path, trusted)| (path, trusted.rules()));
+    let of_projects = config.projects.fixed.iter().enumerate().flat_map(|(index, project)| {
+        let path = KeyPath::of("projects.static").index(index).key("pullPolicies");
+        let policies = project.pull_policies.iter().enumerate();
+        policies.map(move |(index, policy)| (path.index(index), policy.rules()))
+    });
+    for (path, rules) in of_pulls.chain(of_cooldowns).chain(of_projects) {
+        for (key, message) in config.missing_extensions(&rules) {
+            report.problem(&path.key(key), message);
+        }
+    }
+}
+
+impl Config {
+    /// The keys of a pull policy that this registry cannot enforce, each with what it needs.
+    #[must_use]
+    pub fn missing_extensions(&self, rules: &PullRules) -> Vec<(&'static str, &'static str)> {
+        let extensions = &self.extensions;
+        let verifies = extensions.trust.as_ref().is_some_and(TrustConfig::is_on);
+        let trust = extensions.trust.as_ref().filter(|trust| trust.enable && trust.cosign);
+        let knows_authorities = trust.is_some_and(|trust| trust.trusted_root.is_some());
+        let search = extensions.search.as_ref().filter(|search| search.enable);
+        let scans = search.is_some_and(|search| search.cve.is_some());
+        let mut missing = Vec::new();
         if rules.require_signature && !verifies {
-            report.problem(&path.key("requireSignature"), "needs `extensions.trust` with `cosign` or `notation`: without it no signature is verified");
+            missing.push(("requireSignature", "needs `extensions.trust` with `cosign` or `notation`: without it no signature is verified"));
         }
         if !rules.signed_by.is_empty() && !knows_authorities {
-            report.problem(&path.key("signedBy"), "needs `cosign` and `trustedRoot` in `extensions.trust`: `cosign trusted-root create` or `gh attestation trusted-root` writes the file");
+            missing.push(("signedBy", "needs `cosign` and `trustedRoot` in `extensions.trust`: `cosign trusted-root create` or `gh attestation trusted-root` writes the file"));
         }
         if rules.vulnerabilities.is_some() && !scans {
-            report.problem(
-                &path.key("vulnerabilities"),
+            missing.push((
+                "vulnerabilities",
                 "needs `\"cve\": {}` in `extensions.search`: without it no image is scanned",
-            );
+            ));
         }
+        missing
     }
 }
 

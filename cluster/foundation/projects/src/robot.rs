@@ -155,6 +155,16 @@ impl RobotAccount {
                 KeyPath::of("subjects").index(index),
                 "needs an `issuer` and a `subject`".to_owned(),
             );
+            // Everybody can get tokens from GitHub and GitLab, whose subjects begin with a kind.
+            let fixed = subject.subject.split_once('*').map(|(fixed, _)| fixed);
+            let names_owner = |fixed: &str| {
+                fixed.split_once(':').is_some_and(|(_, rest)| rest.contains(['/', ':']))
+            };
+            require(
+                fixed.is_none_or(names_owner) || subject.claims.values().any(|it| !it.contains('*')),
+                KeyPath::of("subjects").index(index).key("subject"),
+                "would match the tokens of other organisations: name yours before the `*`, as in `repo:acme/*`, or add `claims` with an exact value".to_owned(),
+            );
         }
         for (index, scope) in self.scopes.iter().enumerate().take(ROBOT_ENTRIES_MAX) {
             let path = KeyPath::of("scopes").index(index);

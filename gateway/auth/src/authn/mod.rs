@@ -78,7 +78,15 @@ impl Authenticators {
         if !self.is_on() || *asked.method == HttpMethod::OPTIONS {
             return Ok(Identity::anonymous());
         }
-        let identity = self.by_credentials(asked).await?;
+        self.refuse_reserved_name(self.by_credentials(asked).await?)
+    }
+
+    /// Rejects a person whose name is that of a robot: policies, uploads and logs could not tell
+    /// them apart.
+    pub(crate) fn refuse_reserved_name(
+        &self,
+        identity: Identity,
+    ) -> Result<Identity, LoginRejection> {
         let has_robot_name = || identity.user().is_some_and(is_robot_name);
         if self.robots.is_some() && !identity.is_robot() && has_robot_name() {
             let reason = "user names that begin with `robot+` are reserved for robot accounts";

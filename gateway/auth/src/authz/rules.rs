@@ -224,14 +224,6 @@ impl RepositoryRules {
         self.prefixes.iter().any(|prefix| below_project(project, prefix).is_some())
     }
 
-    /// The pattern, if it covers repositories of a project, but not all of the registry.
-    pub(super) fn governs(&self, project: &str) -> Option<&str> {
-        let matches = |name: &str| self.pattern.expanded_match(name, &|_, _| true).is_some();
-        let governs = !self.pattern.matches_everything()
-            && (self.is_within(project) || matches(project) || matches(&format!("{project}/0")));
-        governs.then(|| self.pattern.as_str())
-    }
-
     /// Whether the rules grant anything to users who are logged in.
     pub(super) fn are_for_users(&self) -> bool {
         !self.default.is_empty() || self.grants.iter().any(AccessGrant::grants_anything)

@@ -49,7 +49,7 @@ pub(crate) struct ClientChallenge<'a> {
 impl ClientChallenge<'_> {
     /// The refusal of a client whose credentials were rejected.
     pub(crate) fn rejecting(&self, rejected: LoginRejection) -> HttpRefusal {
-        let is_token = matches!(rejected, LoginRejection::Wrong)
+        let is_token = matches!(rejected, LoginRejection::Wrong | LoginRejection::Refused(_))
             && matches!(Credentials::of(self.headers), Ok(Some(Credentials::Bearer(_))));
         self.on(rejected.into(), is_token.then_some(TokenError::Invalid))
     }
@@ -149,6 +149,23 @@ impl ClientRights<'_> {
         }
     }
 
+    /// The same, but a user or a robot is refused a repository only by the newest projects: it may
+    /// have become a member a moment ago, at another gateway.
+    pub(crate) async fn admit(
+        &self,
+        requirement: &AccessRequirement<'_>,
+        route: &Route,
+    ) -> Result<(), HttpRefusal> {
+        let decided = self.require(requirement, route);
+        let may_be_outdated = decided.is_err()
+            && matches!(requirement, AccessRequirement::Repository { .. })
+            && !self.should_say_more();
+        if may_be_outdated && self.access.refresh_projects().await {
+            return self.require(requirement, route);
+        }
+        decided
+    }
+
     fn require_any(
         &self,
         repository: &RepositoryName,
@@ -192,6 +209,20 @@ impl ClientRights<'_> {
         reference: Option<&ManifestReference>,
     ) -> bool {
         self.decide(action, repository, reference).is_granted()
+    }
+
+    /// Whether `action` exempts the client from a pull policy. The file exempts from all of them,
+    /// and a project only from its own.
+    pub(crate) fn is_exempt(
+        &self,
+        action: RepositoryAction,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        is_of_project: bool,
+    ) -> bool {
+        let wish = RequestedAction { action, repository: repository.as_str(), reference: None };
+        self.may(action, repository, Some(reference))
+            || is_of_project && self.access.policy().project_exempts(self.who, &wish)
     }
 
     /// Whether the client may see what only administrators see.

@@ -84,6 +84,14 @@ impl UnidentifiedRequest<'_> {
         if *self.requirement == AccessRequirement::Nothing {
             return Ok(IdentifiedSender::anonymous());
         }
+        match self.requirement {
+            // Projects decide nothing here, and monitoring must work while they cannot be read.
+            AccessRequirement::Metrics | AccessRequirement::Ping => {}
+            AccessRequirement::Repository { any_of, .. } => {
+                access.require_projects(*any_of != [RepositoryAction::Read]).await?;
+            }
+            _ => access.require_projects(false).await?,
+        }
         let foreign = self.tolerated_login();
         if foreign.as_ref().is_some_and(|(login, _)| access.is_foreign(login)) {
             count_foreign_login();
@@ -134,7 +142,8 @@ impl UnidentifiedRequest<'_> {
         )?;
         match Credentials::of(self.asked.headers).ok()?? {
             Credentials::Basic { user, password } => {
-                Some((PasswordLogin { user, password }, purpose))
+                let login = PasswordLogin { user, password };
+                (!self.access.is_for_robot(&login)).then_some((login, purpose))
             }
             Credentials::Bearer(_) => None,
         }

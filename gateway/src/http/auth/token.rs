@@ -98,6 +98,9 @@ async fn answer(
 ) -> Result<Response, HttpRefusal> {
     let body = read(call.headers(), body).await?;
     let shown = TokenRequestCredentials::of(call.headers(), &body)?;
+    if let Some(login) = shown.login.as_ref().filter(|login| call.access.is_for_robot(login)) {
+        return for_robot(call, endpoint, login).await;
+    }
     match endpoint.exchange(&shown.candidates).await {
         IdentityTokenLookup::Token(issued) => Ok(token_response(&issued)),
         IdentityTokenLookup::Refused => Err(refused(endpoint)),
@@ -110,6 +113,21 @@ async fn answer(
                 None => for_login(call, endpoint, shown.login.as_ref(), body).await,
             }
         }
+    }
+}
+
+/// Makes a token for a robot. Its login never reaches the token service, and its identity token is
+/// not returned as it is, because that would drop the robot's name.
+async fn for_robot(
+    call: &HandlerContext<'_>,
+    endpoint: &TokenEndpoint,
+    login: &PasswordLogin,
+) -> Result<Response, HttpRefusal> {
+    match call.access.password_token(Some(login)).await {
+        Ok(Some(issued)) => Ok(token_response(&issued)),
+        Ok(None) | Err(LoginRejection::Invalid(_) | LoginRejection::Wrong) => Err(refused(endpoint)),
+        Err(LoginRejection::Refused(reason)) => Err(refused_for(endpoint, &reason)),
+        Err(unavailable @ LoginRejection::Unavailable { .. }) => Err(unavailable.into()),
     }
 }
 
@@ -277,8 +295,12 @@ impl TokenRequestCredentials {
 }
 
 fn refused(endpoint: &TokenEndpoint) -> HttpRefusal {
+    refused_for(endpoint, "invalid password or identity token")
+}
+
+fn refused_for(endpoint: &TokenEndpoint, reason: &str) -> HttpRefusal {
     let realm = endpoint.realm().replace('\\', "\\\\").replace('"', "\\\"");
     HttpRefusal::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized)
-        .detail("reason", "invalid password or identity token")
+        .detail("reason", reason)
         .header(header::WWW_AUTHENTICATE, value(format!("Basic realm=\"{realm}\"")))
 }

@@ -112,7 +112,7 @@ impl HttpRefusal {
 impl From<LoginRejection> for HttpRefusal {
     fn from(rejected: LoginRejection) -> Self {
         match rejected {
-            LoginRejection::Invalid(_) | LoginRejection::Wrong => {
+            LoginRejection::Invalid(_) | LoginRejection::Wrong | LoginRejection::Refused(_) => {
                 Self::new(StatusCode::UNAUTHORIZED, ErrorCode::Unauthorized)
                     .detail("reason", rejected)
             }

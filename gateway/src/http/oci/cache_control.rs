@@ -70,12 +70,14 @@ fn is_pull(call: &HandlerContext<'_>, route: &Route) -> bool {
 }
 
 /// Returns whether every client would get this response. A browser's may renew its session cookie,
-/// and a `Location` may be signed for its client.
+/// and a `Location` may be signed for its client. The owners of a project can make it private at any
+/// time, and cannot purge a CDN.
 fn is_public(call: &HandlerContext<'_>, repository: &RepositoryName, response: &Response) -> bool {
     let policy = call.access.policy();
     let repository = repository.as_str();
     let read = RequestedAction { action: RepositoryAction::Read, repository, reference: None };
-    policy.pull_rules(repository).is_none()
+    !policy.is_self_managed(repository)
+        && policy.pull_policies(repository).is_empty()
         && policy.decide(&Identity::anonymous(), &call.permit.asked, &read).is_granted()
         && !call.headers().contains_key(header::COOKIE)
         && !response.headers().contains_key(header::LOCATION)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use zot_auth::authz::RepositoryAction;
+use zot_auth::authz::{PullPolicyLayer, RepositoryAction};
 use zot_config::http::pull_rules::PullRule;
 use zot_contract::{CallContext, StoredManifest};
 use zot_oci::{Digest, ErrorCode, Manifest, ManifestKind, ManifestReference, RepositoryName};
@@ -25,37 +25,42 @@ pub(super) async fn get_manifest(
     repository: &RepositoryName,
     reference: &ManifestReference,
 ) -> Result<StoredManifest, HttpRefusal> {
-    let Some(rules) = call.permit.access.policy().pull_rules(repository.as_str()) else {
+    let layers = call.permit.access.policy().pull_policies(repository.as_str());
+    if layers.is_empty() {
         return Ok(call.registry.get_manifest(call.cx, repository, reference).await?);
-    };
+    }
     // A policy is never decided by stale signatures.
     let current = CallContext { allows_stale: false, ..call.cx.clone() };
-    let repository = RuledRepository {
-        registry: &**call.registry,
-        cx: &current,
-        name: repository,
-        rules,
-        signatures: call.signatures,
-    };
-    let pull = RuledPull { call, repository, reference };
-    let refuses = rules.set().any(|rule| !rules.is_dry_run(rule));
-    let last_pass = call.pull_rules.last_pass(&repository, reference);
-    if !refuses || last_pass != LastPass::Unknown {
-        let manifest = call.registry.get_manifest(call.cx, repository.name, reference).await?;
-        // The rules are about images. An index is checked now and then, to refuse the client early.
-        if last_pass != LastPass::JustNow(manifest.info.digest) && !is_index(&manifest) {
-            pull.check(&manifest).await?;
+    let mut pulls = Vec::with_capacity(layers.len());
+    let mut may_be_refused = false;
+    for layer in &layers {
+        let pull = RuledPull::new(call, &current, repository, reference, layer);
+        let last_pass = call.pull_rules.last_pass(&pull.repository, reference);
+        let refuses = layer.rules.set().any(|rule| !layer.rules.is_dry_run(rule));
+        may_be_refused |= refuses && last_pass == LastPass::Unknown;
+        pulls.push((pull, last_pass));
+    }
+    if !may_be_refused {
+        let manifest = call.registry.get_manifest(call.cx, repository, reference).await?;
+        for (pull, last_pass) in &pulls {
+            // The rules are about images. An index is checked now and then, to refuse the client
+            // early.
+            if *last_pass != LastPass::JustNow(manifest.info.digest) && !is_index(&manifest) {
+                pull.check(&manifest).await?;
+            }
         }
         return Ok(manifest);
     }
     // A refused pull must not count as one: retention keeps images that are pulled, and people want
     // to know who has one.
     let looking = CallContext { is_internal: true, ..call.cx.clone() };
-    let manifest = call.registry.get_manifest(&looking, repository.name, reference).await?;
-    pull.check(&manifest).await?;
+    let manifest = call.registry.get_manifest(&looking, repository, reference).await?;
+    for (pull, _) in &pulls {
+        pull.check(&manifest).await?;
+    }
     let digest = manifest.info.digest.into();
     // Statistics are worth no failure.
-    call.registry.get_manifest(call.cx, repository.name, &digest).await.ok();
+    call.registry.get_manifest(call.cx, repository, &digest).await.ok();
     Ok(manifest)
 }
 
@@ -68,34 +73,27 @@ pub(crate) async fn refusal_reason(
     reference: &ManifestReference,
     manifest: Digest,
 ) -> Result<Option<String>, HttpRefusal> {
-    let Some(rules) = call.permit.access.policy().pull_rules(name.as_str()) else {
-        return Ok(None);
-    };
-    let repository = RuledRepository {
-        registry: &**call.registry,
-        cx,
-        name,
-        rules,
-        signatures: call.signatures,
-    };
-    let Some(image) = repository.stored(manifest).await? else {
-        return Err(HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::ManifestUnknown));
-    };
-    match (RuledPull { call, repository, reference }).decide(&image.wanted()).await? {
-        PullDecision::Allowed(_) => Ok(None),
-        PullDecision::Refused(RefusedPull { image, rule, verdict }) => {
-            call.pull_rules.report_refusal(&repository, rule, image, &verdict);
-            Ok(Some(verdict.reason.clone()))
+    for layer in &call.permit.access.policy().pull_policies(name.as_str()) {
+        let pull = RuledPull::new(call, cx, name, reference, layer);
+        let Some(image) = pull.repository.stored(manifest).await? else {
+            return Err(HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::ManifestUnknown));
+        };
+        if let PullDecision::Refused(refused) = pull.decide(&image.wanted()).await? {
+            let RefusedPull { image, rule, verdict } = refused;
+            call.pull_rules.report_refusal(&pull.repository, rule, image, &verdict);
+            return Ok(Some(verdict.reason.clone()));
         }
     }
+    Ok(None)
 }
 
-/// A pull from a repository with rules.
+/// A pull, and the rules of one source: the file or the project.
 #[derive(Clone, Copy)]
 struct RuledPull<'a> {
     call: &'a HandlerContext<'a>,
     repository: RuledRepository<'a>,
     reference: &'a ManifestReference,
+    is_of_project: bool,
 }
 
 /// For whom the rules allow an image.
@@ -119,7 +117,19 @@ struct RefusedPull {
     verdict: Arc<RuleVerdict>,
 }
 
-impl RuledPull<'_> {
+impl<'a> RuledPull<'a> {
+    fn new(
+        call: &'a HandlerContext<'a>,
+        cx: &'a CallContext,
+        name: &'a RepositoryName,
+        reference: &'a ManifestReference,
+        PullPolicyLayer { rules, is_of_project }: &'a PullPolicyLayer,
+    ) -> Self {
+        let (registry, signatures) = (&**call.registry, call.signatures);
+        let repository = RuledRepository { registry, cx, name, rules, signatures };
+        Self { call, repository, reference, is_of_project: *is_of_project }
+    }
+
     /// Fails if the client may not pull a manifest.
     async fn check(&self, manifest: &StoredManifest) -> Result<(), HttpRefusal> {
         let decision = match is_index(manifest) {
@@ -162,10 +172,10 @@ impl RuledPull<'_> {
     }
 
     async fn decide(&self, image: &WantedImage<'_>) -> Result<PullDecision, HttpRefusal> {
-        let Self { call, repository, reference } = self;
+        let Self { call, repository, reference, is_of_project } = self;
         let mut passed = PassedFor::Everyone;
         for rule in repository.rules.set() {
-            let is_exempt = || call.permit.may(exemption(rule), repository.name, Some(*reference));
+            let is_exempt = || call.permit.is_exempt(exemption(rule), repository.name, reference, *is_of_project);
             let verdict = match call.pull_rules.recall(repository, rule, image.digest).await? {
                 Some(known) => known,
                 // Looking for signatures takes long, and says nothing that matters to this client.

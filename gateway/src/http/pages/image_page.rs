@@ -200,22 +200,23 @@ impl BrowserRequest<'_> {
         manifest: Digest,
     ) -> Vec<(String, String)> {
         let call = self.call;
-        let Some(rules) = call.permit.access.policy().pull_rules(repository.as_str()) else {
-            return Vec::new();
-        };
+        let layers = call.permit.access.policy().pull_policies(repository.as_str());
         let cx = self.finder.search.reading(repository);
-        let ruled = RuledRepository {
-            registry: &**call.registry,
-            cx: &cx,
-            name: repository,
-            rules,
-            signatures: call.signatures,
-        };
         let checked = async {
-            match ruled.stored(manifest).await?.filter(|image| !image.is_attached()) {
-                Some(image) => ruled.check(&image).await,
-                None => Ok(Vec::new()),
+            let mut checked = Vec::new();
+            for layer in &layers {
+                let ruled = RuledRepository {
+                    registry: &**call.registry,
+                    cx: &cx,
+                    name: repository,
+                    rules: &layer.rules,
+                    signatures: call.signatures,
+                };
+                if let Some(image) = ruled.stored(manifest).await?.filter(|it| !it.is_attached()) {
+                    checked.extend(ruled.check(&image).await?);
+                }
             }
+            zot_contract::Result::Ok(checked)
         };
         let checked = timeout(RULES_WITHIN, checked).await;
         let says = |rule: CheckedRule| {

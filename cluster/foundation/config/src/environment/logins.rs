@@ -5,6 +5,7 @@ use crate::ConfigError;
 use crate::http::HttpConfig;
 use crate::http::auth::{LoginWay, SessionDriver};
 use crate::key_path::KeyPath;
+use crate::projects::ProjectsConfig;
 
 /// Every file of `http.auth` that will be read.
 pub(super) fn files(http: &HttpConfig) -> Vec<NamedFile> {
@@ -15,6 +16,13 @@ pub(super) fn files(http: &HttpConfig) -> Vec<NamedFile> {
     }
     files.extend(http.login_ways().into_iter().flat_map(|way| of_way(way, &path)));
     files
+}
+
+/// The files of `projects.robotIssuers`.
+pub(super) fn files_of_robots(projects: &ProjectsConfig) -> Vec<NamedFile> {
+    let (path, issuers) = (KeyPath::of("projects.robotIssuers"), projects.robot_issuers.iter());
+    let files = issuers.map(|oidc| oidc.certificate_authority_file.clone()).enumerate();
+    files.map(|(index, file)| (path.index(index).key("certificateAuthorityFile"), file)).collect()
 }
 
 fn of_way(way: LoginWay<'_>, path: &KeyPath) -> Vec<NamedFile> {

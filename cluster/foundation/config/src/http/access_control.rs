@@ -12,6 +12,9 @@ use crate::setting::restriction::Restriction;
 use crate::setting::section::section;
 use crate::setting::word::words;
 
+/// The group that all robot accounts are in.
+pub const ROBOT_GROUP: &str = "robot+*";
+
 words! {
     /// An action on a repository.
     pub enum RepositoryAction {
@@ -264,9 +267,8 @@ impl AccessPolicyConfig {
         path: &KeyPath,
         report: &ConfigReport,
     ) {
-        for (index, group) in
-            self.groups.iter().enumerate().filter(|(_, group)| !known.contains_key(*group))
-        {
+        let is_known = |group: &String| known.contains_key(group) || group == ROBOT_GROUP;
+        for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| !is_known(group)) {
             let alike = known.keys().find(|name| name.to_lowercase() == group.to_lowercase());
             let path = path.key("groups").index(index);
             match alike {

@@ -24,6 +24,7 @@ pub use project::{
 pub use role::{ProjectAction, ProjectRole};
 pub use webhook::ProjectWebhook;
 
+use crate::http::auth::BearerOidc;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::setting::json_form::json_form;
@@ -59,6 +60,9 @@ section! {
         "defaultQuota" => default_quota: Option<ByteSize> = None;
         /// Limits that the owners of projects cannot loosen.
         "limits" => limits: ProjectLimits = ProjectLimits::default();
+        /// The issuers of identity tokens with which robots may log in. Their tokens log in nobody
+        /// else.
+        "robotIssuers" => robot_issuers: Vec<BearerOidc> = Vec::new();
         /// How many changes the audit log keeps.
         "auditLogSize" => audit_log_size: u32 = 100_000;
         /// Roles in addition to the built-in ones. They are read-only at run time.
@@ -155,6 +159,9 @@ impl ProjectsConfig {
             if quota.is_some_and(|quota| quota.bytes() == 0) {
                 report.problem(&path.key(key), "must be greater than zero: for example `10GB`");
             }
+        }
+        for (index, issuer) in self.robot_issuers.iter().enumerate() {
+            issuer.check(&path.key("robotIssuers").index(index), report);
         }
         if self.audit_log_size == 0 {
             report.problem(&path.key("auditLogSize"), "must be greater than zero");

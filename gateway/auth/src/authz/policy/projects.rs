@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zot_config::http::pull_rules::PullRules;
-use zot_projects::{ProjectAction, ProjectDirectory, ProjectSnapshot};
+use zot_projects::{ProjectAction, ProjectDirectory, ProjectSnapshot, RecordSource};
 
 use super::{AccessPolicy, AccessPolicyMode};
 use crate::{
@@ -31,7 +31,7 @@ impl AccessPolicy {
     }
 
     /// The projects.
-    pub fn projects(&self) -> &ProjectDirectory {
+    pub(crate) fn projects(&self) -> &ProjectDirectory {
         &self.projects
     }
 
@@ -102,12 +102,11 @@ impl AccessPolicy {
         })
     }
 
-    /// A pattern of `http.accessControl` that covers repositories of a project with this name,
-    /// other than one that covers all repositories.
-    pub fn governs(&self, project: &str) -> Option<&str> {
-        match &self.basis {
-            AccessPolicyMode::Open | AccessPolicyMode::LoggedIn => None,
-            AccessPolicyMode::Rules(rules) => rules.all().find_map(|found| found.governs(project)),
-        }
+    /// Whether a repository is in a project whose settings can change without a change of the file.
+    pub fn is_self_managed(&self, repository: &str) -> bool {
+        self.snapshot().is_some_and(|snapshot| {
+            let found = snapshot.project_of(repository);
+            found.is_some_and(|(project, _)| project.info.source == RecordSource::Api)
+        })
     }
 }

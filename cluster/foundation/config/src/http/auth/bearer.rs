@@ -172,7 +172,7 @@ impl UpstreamTokenEndpoint {
 }
 
 impl BearerOidc {
-    fn check(&self, path: &KeyPath, report: &ConfigReport) {
+    pub(crate) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         needed(&[("issuer", &self.issuer)], path, report);
         if self.audiences.is_empty() {
             report.problem(

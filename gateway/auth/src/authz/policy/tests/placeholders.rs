@@ -77,7 +77,7 @@ fn a_pattern_with_a_placeholder_can_withhold_reading_but_not_lift_a_pull_policy(
     rules.repositories.get_mut("**").unwrap().require_signature = true;
     let policy = AccessPolicy::compile(&rules).unwrap();
     assert!(!policy.reads_everything(&user("alice", &[])));
-    assert!(policy.pull_rules("alice/app").is_some());
+    assert!(!policy.pull_policies("alice/app").is_empty());
 }
 
 #[test]
