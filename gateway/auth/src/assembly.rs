@@ -132,11 +132,8 @@ impl AuthService {
         let admits_anonymous = policy.admits_anonymous() || projects.is_enabled() && may_be_public;
         let realm = TokenRealm::of(http, has_passwords || admits_anonymous);
         let takes_passwords = has_passwords || !policy.private_upstreams().is_empty();
-        let for_docker = if takes_passwords && admits_anonymous {
-            TokenRealm::for_docker(http)
-        } else {
-            None
-        };
+        let for_docker =
+            if takes_passwords && admits_anonymous { TokenRealm::for_docker(http) } else { None };
         let own = realm.as_ref().or(for_docker.as_ref());
         let bearer = BearerTokens::open(http, own, &surroundings.tasks).await?;
         let browser =

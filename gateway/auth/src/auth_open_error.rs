@@ -4,7 +4,12 @@ use zot_config::{ConfigError, ConfigProblem};
 use zot_contract::BoxError;
 
 use crate::{
-    authn::{InvalidSanPattern, bearer::{BearerError, ProviderError}, htpasswd::HtpasswdError, ldap::LdapError},
+    authn::{
+        InvalidSanPattern,
+        bearer::{BearerError, ProviderError},
+        htpasswd::HtpasswdError,
+        ldap::LdapError,
+    },
     openid::LoginsError,
 };
 

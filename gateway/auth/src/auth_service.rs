@@ -13,7 +13,9 @@ use crate::{
     api_keys::{ApiKeys, PublicKeyLogins, has_key_format},
     authn::{
         Authenticators, Credentials, ForeignLogins, IssuedToken, LoginRejection, PasswordLogin,
-        bearer::TokenEndpoint, identity_of, robots::{self, RobotLogins},
+        bearer::TokenEndpoint,
+        identity_of,
+        robots::{self, RobotLogins},
     },
     authz::AccessPolicy,
     challenge::LoginChallenges,
@@ -81,7 +83,9 @@ impl AuthService {
     /// The delay before a refusal is sent. There is none while the credentials cannot be checked.
     pub fn delay_of(&self, rejected: &LoginRejection) -> Duration {
         match rejected {
-            LoginRejection::Invalid(_) | LoginRejection::Wrong | LoginRejection::Refused(_) => self.fail_delay,
+            LoginRejection::Invalid(_) | LoginRejection::Wrong | LoginRejection::Refused(_) => {
+                self.fail_delay
+            }
             LoginRejection::Unavailable { .. } => Duration::ZERO,
         }
     }
@@ -414,7 +418,9 @@ impl AuthService {
             CredentialKind::Session | CredentialKind::Certificate | CredentialKind::ApiKey => {
                 return Vec::new();
             }
-            CredentialKind::RegistryToken | CredentialKind::IdentityToken | CredentialKind::Robot => return Vec::new(),
+            CredentialKind::RegistryToken
+            | CredentialKind::IdentityToken
+            | CredentialKind::Robot => return Vec::new(),
         };
         let Some(user) = identity.user() else { return Vec::new() };
         let groups = identity.groups.iter().map(ToString::to_string).collect();

@@ -1,6 +1,10 @@
 //! Verdicts on images, cached for a few seconds.
 
-use std::{hash::{Hash, Hasher}, sync::Arc, time::Duration};
+use std::{
+    hash::{Hash, Hasher},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use zot_config::http::pull_rules::{PullRule, PullRules};
@@ -107,22 +111,13 @@ impl Default for VerdictCache {
 }
 
 impl VerdictCache {
-    pub(super) fn recall(
-        &self,
-        key: &VerdictKey,
-        keys: u64,
-    ) -> Option<Arc<RuleVerdict>> {
+    pub(super) fn recall(&self, key: &VerdictKey, keys: u64) -> Option<Arc<RuleVerdict>> {
         let mut verdicts = self.verdicts.lock();
         let known = verdicts.get(key)?;
         (known.keys == keys).then(|| Arc::clone(&known.verdict))
     }
 
-    pub(super) fn note(
-        &self,
-        key: VerdictKey,
-        keys: u64,
-        verdict: Arc<RuleVerdict>,
-    ) {
+    pub(super) fn note(&self, key: VerdictKey, keys: u64, verdict: Arc<RuleVerdict>) {
         let life = if verdict.is_refused { REFUSED_FOR } else { ALLOWED_FOR };
         self.verdicts.lock().insert(key, CachedVerdict { keys, verdict }, life);
     }

@@ -42,6 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-oci",
             "zot-pages",
             "zot-process",
+            "zot-projects",
             "zot-redis",
             "zot-rpc",
             "zot-runtime",

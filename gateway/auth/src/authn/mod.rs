@@ -108,7 +108,8 @@ impl Authenticators {
             Some(Credentials::Basic { user, password }) => {
                 // A password that nothing can check, such as one for a proxy, does not count
                 // against a client with a verified certificate.
-                let is_unchecked = self.passwords.is_empty() && !self.is_for_robot(&user, &password);
+                let is_unchecked =
+                    self.passwords.is_empty() && !self.is_for_robot(&user, &password);
                 let certified = if is_unchecked { self.by_certificate(asked) } else { None };
                 match certified {
                     Some(identified) => identified,

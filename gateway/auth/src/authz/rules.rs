@@ -107,7 +107,8 @@ impl AccessRules {
                     (set(&policies.default_policy), set(&policies.anonymous_policy));
                 let pull_rules = policies.pull_rules().map(Arc::new);
                 let prefixes = pattern.prefixes().collect();
-                let rules = RepositoryRules { pattern, prefixes, grants, default, anonymous, pull_rules };
+                let rules =
+                    RepositoryRules { pattern, prefixes, grants, default, anonymous, pull_rules };
                 if rules.pattern.has_placeholders() {
                     templates.push(RepositoryRules { anonymous: ActionSet::default(), ..rules });
                 } else {
@@ -214,7 +215,8 @@ impl RepositoryRules {
         holds: &mut impl FnMut(&[CompiledCondition]) -> bool,
     ) -> bool {
         // Any owner of a project can create a robot, so its login says nothing outside of it.
-        let for_all = if who.is_anonymous() || who.is_robot() { self.anonymous } else { self.default };
+        let for_all =
+            if who.is_anonymous() || who.is_robot() { self.anonymous } else { self.default };
         for_all.contains(action) && project.is_none_or(|project| self.is_within(project))
             || self.grants.iter().any(|grant| grant.grants(who, action, holds))
     }

@@ -125,7 +125,9 @@ async fn for_robot(
 ) -> Result<Response, HttpRefusal> {
     match call.access.password_token(Some(login)).await {
         Ok(Some(issued)) => Ok(token_response(&issued)),
-        Ok(None) | Err(LoginRejection::Invalid(_) | LoginRejection::Wrong) => Err(refused(endpoint)),
+        Ok(None) | Err(LoginRejection::Invalid(_) | LoginRejection::Wrong) => {
+            Err(refused(endpoint))
+        }
         Err(LoginRejection::Refused(reason)) => Err(refused_for(endpoint, &reason)),
         Err(unavailable @ LoginRejection::Unavailable { .. }) => Err(unavailable.into()),
     }

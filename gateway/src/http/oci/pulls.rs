@@ -175,7 +175,9 @@ impl<'a> RuledPull<'a> {
         let Self { call, repository, reference, is_of_project } = self;
         let mut passed = PassedFor::Everyone;
         for rule in repository.rules.set() {
-            let is_exempt = || call.permit.is_exempt(exemption(rule), repository.name, reference, *is_of_project);
+            let is_exempt = || {
+                call.permit.is_exempt(exemption(rule), repository.name, reference, *is_of_project)
+            };
             let verdict = match call.pull_rules.recall(repository, rule, image.digest).await? {
                 Some(known) => known,
                 // Looking for signatures takes long, and says nothing that matters to this client.

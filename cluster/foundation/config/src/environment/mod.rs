@@ -108,6 +108,7 @@ fn files(config: &Config, part: ServerProgram) -> Vec<NamedFile> {
     let mut files = Vec::new();
     if part.serves_clients() {
         files.extend(http_files(&config.http));
+        files.extend(logins::files_of_robots(&config.projects));
     }
     if part.serves_clients() || config.extensions.verifies_new_images() {
         let trust = config.extensions.trust.as_ref().filter(|trust| trust.enable);

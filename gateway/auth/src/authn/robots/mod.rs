@@ -8,11 +8,12 @@ mod subject;
 use std::sync::Arc;
 
 use serde_json::Value;
-use zot_config::{Secret, http::{access_control::ROBOT_GROUP, auth::BearerOidc}};
-use zot_contract::{CallSubject, RegistryError};
-use zot_projects::{
-    ProjectDirectory, ProjectSnapshot, ROBOT_PREFIX, RobotEntry, UtcTime,
+use zot_config::{
+    Secret,
+    http::{access_control::ROBOT_GROUP, auth::BearerOidc},
 };
+use zot_contract::{CallSubject, RegistryError};
+use zot_projects::{ProjectDirectory, ProjectSnapshot, ROBOT_PREFIX, RobotEntry, UtcTime};
 
 use self::secret::has_secret_format;
 use super::{

@@ -357,7 +357,9 @@ impl AccessPolicy {
             AccessPolicyMode::Open => false,
             AccessPolicyMode::LoggedIn => true,
             AccessPolicyMode::Rules(rules) => {
-                self.projects.is_enabled() || rules.admin.grants_anything() || rules.all().any(RepositoryRules::are_for_users)
+                self.projects.is_enabled()
+                    || rules.admin.grants_anything()
+                    || rules.all().any(RepositoryRules::are_for_users)
             }
         }
     }

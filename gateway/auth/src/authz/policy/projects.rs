@@ -48,7 +48,8 @@ impl AccessPolicy {
         holds: impl FnMut(&[CompiledCondition]) -> bool,
     ) -> bool {
         let snapshot = self.snapshot();
-        let found = snapshot.as_deref().and_then(|all| Some((all, all.project_of(wish.repository)?)));
+        let found =
+            snapshot.as_deref().and_then(|all| Some((all, all.project_of(wish.repository)?)));
         let Some((snapshot, (project, relative))) = found else {
             return rules.grant(who, wish, None, holds);
         };
@@ -62,7 +63,9 @@ impl AccessPolicy {
                 return rules.grant(who, wish, Some(project.name()), holds);
             }
             // This is a restriction, which no project lifts.
-            RepositoryAction::DetectManifestCollision => return rules.grant(who, wish, None, holds),
+            RepositoryAction::DetectManifestCollision => {
+                return rules.grant(who, wish, None, holds);
+            }
         };
         ProjectRights::of_owner(snapshot, project, who).may_in(action, relative)
             || rules.grant(who, wish, Some(project.name()), holds)
@@ -82,7 +85,9 @@ impl AccessPolicy {
         });
         let layers = [(of_file, false), (of_project, true)].into_iter();
         layers
-            .filter_map(|(rules, is_of_project)| Some(PullPolicyLayer { rules: rules?, is_of_project }))
+            .filter_map(|(rules, is_of_project)| {
+                Some(PullPolicyLayer { rules: rules?, is_of_project })
+            })
             .collect()
     }
 

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use zot_auth::{AuthDependencies, AuthService, sessions::MemoryStore};
 use zot_config::Config;
 use zot_contract::{CallContext, MemoryRegistry};
+use zot_projects::ProjectDirectory;
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::sandbox::{GatewaySandbox, SandboxResponse, SandboxSettings};
@@ -76,6 +77,7 @@ async fn configured(http: &Value) -> GatewaySandbox {
         internal: Arc::new(CallContext::internal),
         logins,
         shared_keys: None,
+        projects: ProjectDirectory::off(),
     };
     let access = AuthService::open(&config, &surroundings).await.unwrap();
     GatewaySandbox::with(SandboxSettings { registry, access, ..SandboxSettings::default() }).await
