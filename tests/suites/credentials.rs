@@ -74,7 +74,7 @@ async fn a_profile_with_a_wrong_secret_is_told_as_denied() {
     let mut sandbox = with_profile(builder, "default").tolerate_errors(denied).prepare();
     sandbox.spawn();
     assert!(!sandbox.ended().await.success());
-    assert!(sandbox.logs().text().contains(denied), "{}", sandbox.logs());
+    zot_tests::wait::until_logged(denied, || sandbox.logs()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -95,7 +95,7 @@ async fn a_fresh_server_with_a_dump_replaces_a_promoted_one() {
     server.replace_by(fresh).await;
     assert!(client.get_manifest("app", "v1").await.expect(200).body == image.manifest.bytes);
     client.push_image("app", "v2", &Image::small(2)).await;
-    assert!(registry.logs().text().contains("upgraded or replaced by another instance"));
+    wait::until_logged("upgraded or replaced by another instance", || registry.logs()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -79,7 +79,7 @@ async fn a_registry_whose_stores_are_remote_needs_no_directory_of_its_own() {
         .await;
     let image = Image::with_layers(30, vec![content::bytes(30, 200_000)]);
     sandbox.client().push_image("app", "v1", &image).await;
-    assert!(sandbox.logs().text().contains("kept in a temporary directory"));
+    zot_tests::wait::until_logged("kept in a temporary directory", || sandbox.logs()).await;
     assert!(sandbox.terminate().await.success());
 
     sandbox.restart().await;

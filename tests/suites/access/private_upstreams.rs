@@ -120,7 +120,8 @@ async fn refuses_to_expose(shape: Shape) {
 
     let reason = "cached private images would become readable";
     cache.expect_refused_restart(&[(SYNC, moved)], reason).await;
-    assert!(cache.logs().contains(reason) && cache.logs().contains("`team/app` from 127.0.0.1"));
+    wait::until_logged(reason, || cache.logs()).await;
+    wait::until_logged("`team/app` from 127.0.0.1", || cache.logs()).await;
     cache.restart(&[(SYNC, private.clone())]).await;
     let manifest = format!("/v2/team/app/manifests/{}", image.digest());
     cache.client().get(&manifest).await.expect(401);

@@ -115,7 +115,7 @@ async fn with_ollama(shape: Shape) {
     assert_eq!(added.get("apiKey"), None);
     add("bob").await.expect(409);
     ollama.round_trip(&private).await;
-    assert!(registry.logs().contains("?signature=******"), "the ranges have a masked signature");
+    zot_tests::wait::until_logged("?signature=******", || registry.logs()).await;
 
     revoke(&client, added["uuid"].as_str().expect("an ID")).await;
     add("bob").await.expect(201);

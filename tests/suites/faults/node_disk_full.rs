@@ -159,7 +159,7 @@ async fn a_cache_gives_room_back_when_something_else_fills_the_disk_of_its_node(
     }
     pull_all().await;
     assert!(cluster.node(0).is_running(), "{}", cluster.node(0).logs());
-    assert!(cluster.node(0).logs().text().contains("is getting full"));
+    wait::until_logged("is getting full", || cluster.node(0).logs()).await;
     disk.free();
     wait::until("the cache is used again", async || {
         pull_all().await;

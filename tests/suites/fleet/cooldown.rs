@@ -40,7 +40,7 @@ async fn withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow(shape: Sh
             && following.body != good.manifest.bytes
     })
     .await;
-    assert!(registry.logs().contains("there/frozen:latest is frozen"));
+    wait::until_logged("there/frozen:latest is frozen", || registry.logs()).await;
     assert!(!registry.logs().contains("there/following:latest is frozen"));
     assert!(operations_page(&client).await.contains("frozen: the tag moves more often"));
 

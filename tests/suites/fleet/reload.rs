@@ -107,7 +107,7 @@ async fn an_upstream_that_cannot_be_used_leaves_the_others_as_they_were() {
     config["extensions"]["sync"]["registries"] = json!([{"hosts": ["*.co.uk"], "onDemand": true}]);
     std::fs::write(cache.config_file(), config.to_string()).unwrap();
     wait::until("the change is refused", async || cache.logs().text().contains(refusal)).await;
-    assert!(cache.logs().text().contains("public suffix `co.uk`"));
+    wait::until_logged("public suffix `co.uk`", || cache.logs()).await;
     pull(&cache.client(), APP, "v1", &image).await;
 }
 

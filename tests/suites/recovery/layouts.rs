@@ -32,7 +32,7 @@ async fn the_start_writes_a_deleted_prefix_again() {
     })
     .await;
     assert!(sandbox.terminate().await.success());
-    assert!(sandbox.logs().text().contains(WARNING));
+    wait::until_logged(WARNING, || sandbox.logs()).await;
 
     let tables =
         sandbox.setting("/storage/cacheDriver/versionTablename").trim_end_matches("version");

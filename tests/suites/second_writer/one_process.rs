@@ -145,7 +145,7 @@ async fn staging_that_started_while_production_was_frozen_deletes_nothing_once_b
 
     production.signal(Signal::CONT);
     wait::until("both alert", async || alerts(&production).await && alerts(&staging).await).await;
-    assert!(production.logs().text().contains(OTHER_DATABASE), "{}", production.logs());
+    wait::until_logged(OTHER_DATABASE, || production.logs()).await;
     production.client().push_image("app", "v2", &image(3)).await;
     staging.client().delete(&format!("/v2/app/manifests/{}", image(1).digest())).await.expect(202);
     for registry in [&production, &staging] {

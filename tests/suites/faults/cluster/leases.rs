@@ -171,7 +171,7 @@ async fn tags_stay_linearizable(test: &str, database: Option<Value>) {
 
     let refused = cluster.nodes()[1].run("downgrade", &[]);
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(cluster.logs().contains("format version 4 for read leases"));
+    wait::until_logged("format version 4 for read leases", || cluster.logs()).await;
     cluster.kill9();
     // A port that accepts connections counts as a running node.
     drop(proxies);
