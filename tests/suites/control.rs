@@ -190,7 +190,7 @@ async fn in_a_cluster_with_shared_stores_commands_work_beside_the_nodes() {
             &reason,
         );
     }
-    let builder = Cluster::builder().sized(1, 2).shared(&Services::shared().await.endpoints());
+    let builder = Cluster::builder().sized(1, 2).shared(&Services::shared_with_postgresql().await);
     let cluster = builder
         .set("/storage/gcDelay", "2s")
         .set("/storage/gcTimeWindow", another_time())

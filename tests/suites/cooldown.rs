@@ -138,7 +138,7 @@ async fn a_new_image_waits_also_if_the_node_dies_that_has_it() {
     }
     let images = Replaced::start().await;
     let mut section = section(&images.there.url());
-    let builder = Cluster::builder().sized(1, 3).shared(&Services::shared().await.endpoints());
+    let builder = Cluster::builder().sized(1, 3).shared(&Services::shared_with_postgresql().await);
     section["downloadDir"] = builder.directory().join("downloads").to_str().into();
     let mut cluster = builder.set("/extensions/sync", section).start().await;
     cluster.all_nodes_up().await;

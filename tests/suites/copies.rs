@@ -216,7 +216,7 @@ async fn another_node_goes_on_with_the_copies_of_one_that_was_killed() {
     // dies before the third votes, no majority is left to give its repositories to others.
     way.set(Fault::Hang);
     let mut section = section(&format!("http://127.0.0.1:{}", way.port()));
-    let builder = Cluster::builder().sized(1, 3).shared(&Services::shared().await.endpoints());
+    let builder = Cluster::builder().sized(1, 3).shared(&Services::shared_with_postgresql().await);
     section["downloadDir"] = builder.directory().join("downloads").to_str().into();
     let mut cluster = builder.set("/extensions/sync", section).start().await;
     cluster.all_nodes_up().await;

@@ -155,7 +155,7 @@ async fn the_next_owner_sends_the_events_of_a_node_that_died() {
         return skip("events::the_next_owner_sends_the_events_of_a_node_that_died", &reason);
     }
     let port = port::free();
-    let servers = Services::shared().await.endpoints();
+    let servers = Services::shared_with_postgresql().await;
     let mut cluster = Cluster::builder()
         .shared(&servers)
         .set("/extensions", extensions(webhook(port)))

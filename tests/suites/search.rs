@@ -129,7 +129,7 @@ async fn a_node_that_dies_takes_nothing_out_of_the_search() {
     if let Err(reason) = Services::available() {
         return skip("search::a_node_that_dies_takes_nothing_out_of_the_search", &reason);
     }
-    let servers = Services::shared().await.endpoints();
+    let servers = Services::shared_with_postgresql().await;
     let mut cluster =
         Cluster::builder().shared(&servers).set("/extensions/search", json!({})).start().await;
     cluster.all_nodes_up().await;

@@ -332,7 +332,7 @@ fn spawn(directory: &TempDir, port: u16) -> Process {
         "listen_addresses=127.0.0.1".to_owned(),
         format!("unix_socket_directories={}", directory.path().display()),
         format!("ssl_ca_file={}", file(authority::FILE)),
-        "max_connections=300".to_owned(),
+        "max_connections=600".to_owned(),
         "shared_buffers=32MB".to_owned(),
         "wal_retrieve_retry_interval=100ms".to_owned(),
         "ssl=on".to_owned(),

@@ -1,5 +1,5 @@
-//! The servers that the nodes of a cluster share: S3 for bytes, DynamoDB for rows, Redis for upload
-//! sessions and other temporary data.
+//! The servers that the nodes of a cluster share: S3 for bytes, DynamoDB or PostgreSQL for rows,
+//! Redis for upload sessions and other temporary data.
 
 use std::sync::{
     Arc,
@@ -9,7 +9,7 @@ use std::sync::{
 use serde_json::{Map, Value, json};
 use tokio::sync::{Mutex, OnceCell};
 use zot_services::{
-    DynamoDb, Redis, S3,
+    DynamoDb, Postgres, Redis, S3,
     s3::{ACCESS_KEY, REGION, SECRET_KEY},
 };
 
@@ -42,13 +42,17 @@ pub struct Endpoints {
 }
 
 static SHARED: OnceCell<Arc<Services>> = OnceCell::const_new();
+static POSTGRESQL: OnceCell<Postgres> = OnceCell::const_new();
 static TRIED: AtomicBool = AtomicBool::new(false);
 static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
 
 impl Services {
     /// Returns why the servers cannot be started here, if they cannot.
     pub fn available() -> Result<(), String> {
-        S3::available().and_then(|()| DynamoDb::available()).and_then(|()| Redis::available())
+        S3::available()
+            .and(DynamoDb::available())
+            .and(Postgres::available())
+            .and(Redis::available())
     }
 
     /// Starts servers for one test.
@@ -81,6 +85,14 @@ impl Services {
             Self::start().await
         };
         SHARED.get_or_init(start).await.clone()
+    }
+
+    /// Returns the URLs of the shared servers, with PostgreSQL for the rows. This is for tests that
+    /// are not about the database: the DynamoDB emulator takes several times the CPU time.
+    pub async fn shared_with_postgresql() -> Endpoints {
+        let (services, server) =
+            tokio::join!(Self::shared(), POSTGRESQL.get_or_init(Postgres::start));
+        Endpoints { postgresql: Some(server.url("postgres")), ..services.endpoints() }
     }
 
     /// Returns the URLs of the servers.
@@ -135,7 +147,7 @@ impl Endpoints {
             }
             for at in ["/cluster/redis", "/http/auth/sessionDriver"] {
                 if let Some(redis) = config.pointer_mut(at) {
-                    replace(redis, json!({"url": self.redis, "keyprefix": name}));
+                    replace(redis, self.redis_at(&name));
                 }
             }
         }
@@ -148,7 +160,16 @@ impl Endpoints {
         if self.postgresql.is_some() {
             return json!({"storage": self.store_at(&name)});
         }
-        json!({"storage": self.store_at(&name), "cluster": {"redis": {"url": self.redis, "keyprefix": name}}})
+        json!({"storage": self.store_at(&name), "cluster": {"redis": self.redis_at(&name)}})
+    }
+
+    /// Returns the setting `cluster.redis` with a separate place in Redis.
+    pub(crate) fn cluster_redis(&self) -> Value {
+        self.redis_at(&unique())
+    }
+
+    fn redis_at(&self, name: &str) -> Value {
+        json!({"url": self.redis, "keyprefix": name})
     }
 
     /// Returns a separate store for all nodes of a cluster.

@@ -114,7 +114,7 @@ impl Settings {
         self
     }
 
-    /// Makes a cluster store everything in S3, DynamoDB and Redis. An all-in-one process still uses
+    /// Makes a cluster store everything in S3, PostgreSQL and Redis. An all-in-one process still uses
     /// its disk.
     #[must_use]
     pub fn shared(mut self) -> Self {
@@ -123,7 +123,7 @@ impl Settings {
     }
 
     /// Gives the repositories below a path like `/infra` their own store: another directory, or
-    /// another part of the bucket and other tables.
+    /// another part of the bucket and another schema.
     #[must_use]
     pub fn sub_path(mut self, path: &str) -> Self {
         self.sub_paths.push(path.to_owned());

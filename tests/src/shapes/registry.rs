@@ -48,7 +48,8 @@ impl Registry {
     pub(super) async fn own_cluster(Settings { changes, is_shared, sub_paths }: Settings) -> Self {
         let mut builder = Cluster::builder();
         if is_shared {
-            let servers = Services::shared().await.endpoints();
+            let servers = Services::shared_with_postgresql().await;
+            builder = builder.set("/cluster/redis", servers.cluster_redis());
             builder = sub_paths.iter().fold(builder.shared(&servers), |builder, path| {
                 builder.set(&setting_of(path), servers.store())
             });

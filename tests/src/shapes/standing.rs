@@ -38,8 +38,9 @@ async fn start() -> Standing {
         !TRIED.swap(true, Ordering::Relaxed),
         "the standing cluster could not be started: see the test that tried"
     );
-    let services = Services::shared().await;
-    let mut cluster = Cluster::builder().shared(&services.endpoints()).prepare();
+    let servers = Services::shared_with_postgresql().await;
+    let builder = Cluster::builder().shared(&servers);
+    let mut cluster = builder.set("/cluster/redis", servers.cluster_redis()).prepare();
     guardian::remove(cluster.directory());
     cluster.start().await;
     // The last node takes over repositories when it joins, which should not happen during a test.
