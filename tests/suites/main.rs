@@ -26,6 +26,7 @@ mod fleet;
 mod front;
 mod hostile;
 mod http_caching;
+mod immutable_tags;
 mod last_modified;
 mod limits;
 mod lint;

@@ -15,6 +15,7 @@ mod docker;
 mod docker_tls;
 mod everyday_pages;
 mod helm;
+mod immutable_tags;
 mod large;
 mod layout;
 mod layouts;

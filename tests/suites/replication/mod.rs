@@ -1,6 +1,7 @@
 //! `extensions.replication`: sites keep in step, and targets follow.
 
 mod between_sites;
+mod immutable_tags;
 mod operating;
 mod rights;
 mod target_quirks;
