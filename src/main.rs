@@ -11,7 +11,6 @@ mod progress;
 mod readable;
 mod rebuild;
 mod serve;
-mod table;
 
 use std::{
     env,

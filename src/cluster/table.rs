@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, time::SystemTime};
 
 use zot_cluster::{ClusterState, MemberStorage, NodeId};
+use zot_process::table::align;
 
 use super::{MemberDetails, RefusingNode, SecretAge};
-use crate::{readable::ago, table::align};
+use crate::readable::ago;
 
 /// Draws a status as tables: the members, their unavailable stores, then the jobs.
 pub(super) fn draw(

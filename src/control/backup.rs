@@ -8,13 +8,10 @@ use serde_json::Value;
 use zot_node::control::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, back_up, list_backups, verify_backups,
 };
-use zot_process::output;
+use zot_process::{output, table::align};
 
 use super::{ControlArguments, print, watch};
-use crate::{
-    readable::{count, size},
-    table::align,
-};
+use crate::readable::{count, size};
 
 /// The arguments of the command.
 #[derive(Debug, Args)]

@@ -8,12 +8,10 @@ use std::{
 
 use clap::Subcommand;
 use zot_node::control::{CollectedRepository, ControlRequest, PlannedContent};
+use zot_process::table::align;
 
 use super::ControlArguments;
-use crate::{
-    readable::{count, duration, size},
-    table::align,
-};
+use crate::readable::{count, duration, size};
 
 /// The commands on garbage.
 #[derive(Debug, Subcommand)]

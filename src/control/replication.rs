@@ -4,9 +4,10 @@ use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
 use zot_node::control::{ControlRequest, ReplicationLine};
+use zot_process::table::align;
 
 use super::ControlArguments;
-use crate::{readable::ago, table::align};
+use crate::readable::ago;
 
 /// The commands on replication.
 #[derive(Debug, Subcommand)]

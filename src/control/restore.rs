@@ -8,13 +8,10 @@ use zot_node::control::{
     ControlRequest, RegistryOrigin, RestoreRequest, RestoredRepository, TextValue,
 };
 use zot_oci::RepositoryName;
-use zot_process::output;
+use zot_process::{output, table::align};
 
 use super::{ControlArguments, ask, backup::place, print, watch};
-use crate::{
-    readable::{count, size},
-    table::align,
-};
+use crate::readable::{count, size};
 
 /// The arguments of the command.
 #[derive(Debug, Args)]

@@ -9,12 +9,10 @@ use std::{
 use clap::Subcommand;
 use zot_node::control::{ConfirmedRetention, ControlRequest, DecidedTag, TextValue};
 use zot_oci::RepositoryName;
+use zot_process::table::align;
 
 use super::ControlArguments;
-use crate::{
-    readable::{ago, count, date, duration, size},
-    table::align,
-};
+use crate::readable::{ago, count, date, duration, size};
 
 /// The characters of a digest that are shown, with its algorithm.
 const DIGEST_SHOWN: usize = 19;

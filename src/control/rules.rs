@@ -7,10 +7,10 @@ use serde::Serialize;
 use serde_json::Value;
 use zot_gateway::pull_rules::{CheckedRule, PullRuleReport, RefusedImage};
 use zot_oci::{ManifestReference, RepositoryName};
-use zot_process::output;
+use zot_process::{output, table::align};
 
 use super::{ControlArguments, registry::with_registry};
-use crate::{readable::ago, table::align};
+use crate::readable::ago;
 
 /// The commands on pull policies.
 #[derive(Debug, Subcommand)]

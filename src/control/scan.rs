@@ -6,9 +6,9 @@ use clap::Args;
 use serde_json::Value;
 use zot_node::control::{ControlRequest, FoundVulnerability, ImageName, TextValue};
 use zot_oci::{RepositoryName, Tag};
+use zot_process::table::align;
 
 use super::{ControlArguments, tags::repository_or_tag};
-use crate::table::align;
 
 /// The longest title in the table, in characters.
 const TITLE_MAX: usize = 60;

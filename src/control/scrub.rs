@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use zot_node::control::{CheckedImage, ControlRequest};
+use zot_process::table::align;
 
 use super::ControlArguments;
-use crate::table::align;
 
 /// Runs the command. Fails if an image is damaged, or if its content could not be read.
 pub(crate) fn run(arguments: &ControlArguments) -> ExitCode {

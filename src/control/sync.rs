@@ -10,12 +10,10 @@ use zot_node::control::{
     AcceptedName, ControlRequest, CopiedRepository, CopyResult, ImageName, TextValue, WaitingTag,
 };
 use zot_oci::{RepositoryName, Tag};
+use zot_process::table::align;
 
 use super::{ControlArguments, tags::repository_or_tag};
-use crate::{
-    readable::{ago, count, duration, size},
-    table::align,
-};
+use crate::readable::{ago, count, duration, size};
 
 /// The commands for the pull-through cache and scheduled sync.
 #[derive(Debug, Subcommand)]

@@ -9,13 +9,10 @@ use clap::Subcommand;
 use serde_json::Value;
 use zot_node::control::{ControlRequest, EarlierTag, RestoredTag, RestoredTagCounts, TextValue};
 use zot_oci::{Digest, RepositoryName, Tag};
-use zot_process::output;
+use zot_process::{output, table::align};
 
 use super::ControlArguments;
-use crate::{
-    readable::{ago, count, date},
-    table::align,
-};
+use crate::readable::{ago, count, date};
 
 /// The advice for tags that cannot be found or restored.
 const COLLECTED: &str = "garbage collection removes deleted tags and their images for good; \

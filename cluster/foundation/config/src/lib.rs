@@ -33,6 +33,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 pub use environment::address::{ListenAddressError, try_listening};
+pub use environment::client::ClientVariables;
 pub use environment::docker::docker_logins;
 pub use environment::scanners::for_scanners;
 pub use external_service::ExternalService;
@@ -46,7 +47,7 @@ pub use setting::json_form::{JsonForm, join_problems};
 pub use setting::restriction::Restriction;
 pub use setting::secret::Secret;
 pub use setting::size::{ByteSize, SpaceShare};
-pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json};
+pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json, read_document};
 
 use cluster::ClusterConfig;
 use distribution::DistributionVariables;

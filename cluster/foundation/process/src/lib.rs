@@ -12,6 +12,7 @@ mod reopen;
 mod serve;
 mod services;
 mod shutdown_steps;
+pub mod table;
 mod temporary;
 mod tls;
 mod traces;

@@ -2,6 +2,7 @@
 //! changing anything.
 
 pub(crate) mod address;
+pub(crate) mod client;
 mod disk;
 pub(crate) mod docker;
 mod logins;

@@ -122,6 +122,14 @@ pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
     decode(&file).map_err(|reason| ConfigError::Encoding { path: path.to_owned(), reason })
 }
 
+/// Reads a file in any format of the configuration, without interpreting its keys.
+///
+/// # Errors
+/// The file cannot be read, is empty or too large, or has a syntax error.
+pub fn read_document(path: &Path) -> Result<Value, ConfigError> {
+    parse(path, &read(path)?)
+}
+
 fn bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut file = Vec::new();
     File::open(path)?.take(CONFIG_BYTES_MAX + 1).read_to_end(&mut file)?;

@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use zot_process::escape;
+use crate::escape;
 
 /// Writes rows with each column as wide as its widest cell. Escapes control characters.
-pub(crate) fn align<const COLUMNS: usize>(text: &mut String, rows: &[[String; COLUMNS]]) {
+pub fn align<const COLUMNS: usize>(text: &mut String, rows: &[[String; COLUMNS]]) {
     let rows: Vec<_> =
         rows.iter().map(|row| row.each_ref().map(|cell| escape::line(cell))).collect();
     let width = |column: usize| {
