@@ -23,7 +23,6 @@ mod images;
 mod manifest_cache;
 mod metrics;
 mod pull_through;
-mod pulled_blobs;
 mod referrers;
 mod storage_availability;
 mod tag_lists;

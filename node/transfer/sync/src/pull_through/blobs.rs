@@ -6,7 +6,8 @@ use tokio::time::timeout;
 use zot_contract::{BlobBody, BlobInfo, CallContext, RegistryError, Result};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
-use crate::{PullThrough, failure::is_absence};
+use super::PullThrough;
+use crate::failure::is_absence;
 
 /// How long to wait for the size of an upstream blob.
 const SIZE_PATIENCE: Duration = Duration::from_secs(10);
