@@ -184,8 +184,8 @@ for (const form of all("form[data-key]")) {
     event.preventDefault();
     const scopes = form.scopes.value.split(/\s+/).filter(Boolean);
     const expirationDate = form.expires.value ? `${form.expires.value}T23:59:59Z` : "";
-    const publicKey = form.publicKey.value.trim() || undefined;
-    const response = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate, publicKey }));
+    const [publicKey, signature] = [form.publicKey, form.signature].map((field) => field.value.trim() || undefined);
+    const response = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate, publicKey, signature }));
     if (!response.ok) return showError(form, await reason(response));
     showError(form, "");
     const { apiKey } = await response.json();

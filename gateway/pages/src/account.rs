@@ -101,6 +101,7 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
                     label { "Expires" input name="expires" type="date"; }
                     label { "Scopes, such as " code { "team/**:read,create" } " (all your permissions if empty)" input name="scopes"; }
                     label { "Only for Ollama: the public key in " code { "~/.ollama/id_ed25519.pub" } input name="publicKey"; }
+                    label { "Its signature (leave it empty to get the command that makes it)" input name="signature"; }
                     p.error role="alert" hidden {}
                     button.main { "Create key" }
                     p.secret role="status" hidden { "Copy the key now. It will not be shown again: " code {} " " button type="button" data-copy hidden { "Copy" } }

@@ -2,7 +2,10 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use aws_lc_rs::{
+    digest,
+    signature::{Ed25519KeyPair, KeyPair as _},
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use zot_tests::{
@@ -12,6 +15,20 @@ use zot_tests::{
 };
 
 const URL: &str = "https://registry.test";
+
+/// Returns what `echo USER | ssh-keygen -Y sign -n URL` prints. The test with Ollama runs that command.
+fn proof(pair: &Ed25519KeyPair, user: &str) -> String {
+    let strings = |all: &[&[u8]]| -> Vec<u8> {
+        all.iter().flat_map(|it| [&(it.len() as u32).to_be_bytes()[..], it].concat()).collect()
+    };
+    let hash = digest::digest(&digest::SHA512, format!("{user}\n").as_bytes());
+    let context = strings(&[URL.as_bytes(), b"", b"sha512"]);
+    let signed = pair.sign(&[&b"SSHSIG"[..], &context, &strings(&[hash.as_ref()])].concat());
+    let [key, signed] = [pair.public_key().as_ref(), signed.as_ref()]
+        .map(|bytes| strings(&[&strings(&[b"ssh-ed25519", bytes])]));
+    let encoded = STANDARD.encode([&b"SSHSIG\0\0\0\x01"[..], &key, &context, &signed].concat());
+    format!("-----BEGIN SSH SIGNATURE-----\n{encoded}\n-----END SSH SIGNATURE-----\n")
+}
 
 async fn signs_downloads(shape: Shape) {
     let rules = json!({"repositories": {"**": {"anonymousPolicy": ["create"], "defaultPolicy": ["read", "delete"]}}});
@@ -31,7 +48,17 @@ async fn signs_downloads(shape: Shape) {
     };
     add(json!({"publicKey": "ssh-rsa AAAA"})).await.expect(400);
     add(json!({"scopes": ["home/${username}/**"]})).await.expect(400);
-    let key = add(json!({"publicKey": format!("ssh-ed25519 {public}")})).await.expect(201).json();
+    let wish = |signature: &str| json!({"publicKey": format!("ssh-ed25519 {public}"), "signature": signature});
+    let other_pair = Ed25519KeyPair::from_seed_unchecked(&[2; 32]).unwrap();
+    for signature in [String::new(), proof(&pair, "bob"), proof(&other_pair, "alice")] {
+        let refusal = add(wish(&signature)).await.expect(400).text();
+        assert!(
+            refusal.contains("echo 'alice' | ssh-keygen") && refusal.contains(URL),
+            "{refusal}"
+        );
+    }
+    let proven = wish(&proof(&pair, "alice"));
+    let key = add(proven.clone()).await.expect(201).json();
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let log_in = |signed_for: &str| {
@@ -70,7 +97,7 @@ async fn signs_downloads(shape: Shape) {
     for gateway in registry.gateways() {
         wait::until("the key is revoked", async || gateway.get(&url).await.status == 401).await;
     }
-    let again = json!({"publicKey": format!("ssh-ed25519 {public}")}).to_string();
+    let again = proven.to_string();
     client.post("/zot/auth/apikey").basic("alice", "secret").body(again).await.expect(201);
     client.get(&url).await.expect(401);
     assert!(!registry.logs().contains(signature));

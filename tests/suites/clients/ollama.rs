@@ -47,8 +47,15 @@ impl Ollama {
         Some(Self { client, home, _daemon: daemon, _proxy: proxy })
     }
 
-    fn public_key(&self) -> String {
-        fs::read_to_string(self.home.home().join(".ollama/id_ed25519.pub")).expect("its key")
+    /// Returns the request that adds its key to a user's account.
+    async fn key_request(&self, keygen: &Program, user: &str, registry: &str) -> String {
+        let key = self.home.home().join(".ollama/id_ed25519");
+        fs::write(keygen.home().join(user), format!("{user}\n")).expect("a file");
+        keygen.run(&format!("-q -Y sign -f {} -n {registry} {user}", key.display())).await;
+        let signature =
+            fs::read_to_string(keygen.home().join(format!("{user}.sig"))).expect("a signature");
+        let public = fs::read_to_string(key.with_extension("pub")).expect("its key");
+        json!({"label": "laptop", "scopes": ["team/**"], "publicKey": public, "signature": signature}).to_string()
     }
 
     async fn create(&self, name: &str) {
@@ -85,6 +92,7 @@ fn gguf() -> Vec<u8> {
 }
 
 async fn with_ollama(shape: Shape) {
+    let Some(keygen) = Program::find("ssh-keygen") else { return };
     let Some(ollama) = Ollama::start().await else { return };
     // The registry has to know its address before it starts.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -109,16 +117,21 @@ async fn with_ollama(shape: Shape) {
     let refusal = ollama.client.refused(&format!("push --insecure {private}")).await;
     assert!(refusal.contains("this public key is unknown"), "{refusal}");
     let client = registry.client();
-    let wish = json!({"label": "laptop", "scopes": ["team/**"], "publicKey": ollama.public_key()});
-    let add = |user| client.post("/zot/auth/apikey").basic(user, "secret").body(wish.to_string());
-    let added = add("alice").await.expect(201).json();
+    let url = format!("http://{address}");
+    let of_alice = ollama.key_request(&keygen, "alice", &url).await;
+    let of_bob = ollama.key_request(&keygen, "bob", &url).await;
+    let add = |user, wish: &str| {
+        client.post("/zot/auth/apikey").basic(user, "secret").body(wish.to_owned())
+    };
+    add("bob", &of_alice).await.expect(400);
+    let added = add("alice", &of_alice).await.expect(201).json();
     assert_eq!(added.get("apiKey"), None);
-    add("bob").await.expect(409);
+    add("bob", &of_bob).await.expect(409);
     ollama.round_trip(&private).await;
     zot_tests::wait::until_logged("?signature=******", || registry.logs()).await;
 
     revoke(&client, added["uuid"].as_str().expect("an ID")).await;
-    add("bob").await.expect(201);
+    add("bob", &of_bob).await.expect(201);
     let refusal = ollama.client.refused(&format!("pull --insecure {private}")).await;
     assert!(refusal.contains("403"), "bob may not read it: {refusal}");
 }

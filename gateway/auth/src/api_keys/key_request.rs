@@ -24,6 +24,8 @@ pub struct ApiKeyRequest {
     pub expires_unix_ms: Option<u64>,
     /// The public key of a client, which then needs no secret.
     pub public_key: Option<SshPublicKey>,
+    /// The proof that the user has the private key; empty if there is none.
+    pub signature: String,
 }
 
 /// The request is invalid.
@@ -44,10 +46,13 @@ pub enum InvalidApiKeyRequest {
     /// The public key is malformed.
     #[error(transparent)]
     PublicKey(#[from] InvalidPublicKey),
+    /// There is a signature without its key.
+    #[error("`signature` needs `publicKey`")]
+    Signature,
 }
 
 /// The fields of a request.
-const FIELDS: &[&str] = &["label", "scopes", "expirationDate", "publicKey"];
+const FIELDS: &[&str] = &["label", "scopes", "expirationDate", "publicKey", "signature"];
 
 /// The body of a request. Field names match in any letter case, as in Go. An unknown or repeated
 /// field is an error, because ignoring it could create a key with fewer limits than intended.
@@ -57,6 +62,7 @@ struct ApiKeyRequestBody {
     scopes: Option<Vec<String>>,
     expiration_date: Option<String>,
     public_key: Option<String>,
+    signature: Option<String>,
 }
 
 struct BodyVisitor;
@@ -86,6 +92,7 @@ impl<'de> Visitor<'de> for BodyVisitor {
                 Some("scopes") => body.scopes = map.next_value()?,
                 Some("expirationDate") => body.expiration_date = map.next_value()?,
                 Some("publicKey") => body.public_key = map.next_value()?,
+                Some("signature") => body.signature = map.next_value()?,
                 _ => return Err(M::Error::unknown_field(&name, FIELDS)),
             }
             seen.push(field);
@@ -111,7 +118,12 @@ impl ApiKeyRequest {
             return Err(InvalidApiKeyRequest::Past);
         }
         let public_key = written.public_key.map(|text| text.parse()).transpose()?;
-        Ok(Self { label: written.label.unwrap_or_default(), scopes, expires_unix_ms, public_key })
+        if written.signature.is_some() && public_key.is_none() {
+            return Err(InvalidApiKeyRequest::Signature);
+        }
+        let (label, signature) =
+            (written.label.unwrap_or_default(), written.signature.unwrap_or_default());
+        Ok(Self { label, scopes, expires_unix_ms, public_key, signature })
     }
 }
 

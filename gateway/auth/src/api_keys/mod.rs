@@ -7,6 +7,7 @@ mod canonical_names;
 mod date;
 mod key_filter;
 mod key_owners;
+mod key_proof;
 mod key_request;
 mod last_uses;
 mod public_key;
@@ -34,6 +35,7 @@ use crate::{
 };
 
 pub use key_filter::ApiKeyFilter;
+pub use key_proof::UnprovenKey;
 pub use key_request::{ApiKeyRequest, InvalidApiKeyRequest, KeyDescription};
 pub use public_key::{InvalidPublicKey, InvalidSignedRequest, SignedTokenRequest, SshPublicKey};
 pub use public_key_logins::PublicKeyLogins;

@@ -52,6 +52,10 @@ impl SshPublicKey {
         STANDARD.decode(encoded).ok()?.strip_prefix(KEY_PREFIX)?.try_into().ok().map(Self)
     }
 
+    pub(super) fn has_signed(self, message: &[u8], signature: &[u8]) -> bool {
+        UnparsedPublicKey::new(&ED25519, self.0).verify(message, signature).is_ok()
+    }
+
     pub(super) fn hash(self) -> KeyHash {
         KeyHash::of_public_key(&self.0)
     }
@@ -87,9 +91,9 @@ impl SignedTokenRequest {
     ) -> Result<SshPublicKey, InvalidSignedRequest> {
         let empty_body = STANDARD.encode(hex::encode(Sha256::digest(b"")));
         let signed = format!("GET,{realm}?{query},{empty_body}");
-        UnparsedPublicKey::new(&ED25519, self.key.0)
-            .verify(signed.as_bytes(), &self.signature)
-            .map_err(|_| InvalidSignedRequest::Signature { realm: realm.to_owned() })?;
+        if !self.key.has_signed(signed.as_bytes(), &self.signature) {
+            return Err(InvalidSignedRequest::Signature { realm: realm.to_owned() });
+        }
         let time = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "ts");
         match time.and_then(|(_, time)| time.parse::<u64>().ok()) {
             Some(time) if time.abs_diff(now_unix_seconds) <= CLOCK_SKEW_SECONDS_MAX => Ok(self.key),

@@ -14,6 +14,7 @@ use zot_macros::boxed;
 
 use super::{
     ApiKeys, key_owners,
+    key_proof::{self, UnprovenKey},
     key_request::ApiKeyRequest,
     public_key::{InvalidSignedRequest, SignedTokenRequest, SshPublicKey},
     secret::KeyHash,
@@ -36,8 +37,8 @@ const TOKEN_CONTEXT: &[u8] = b"token for a public key";
 pub struct PublicKeyLogins {
     keys: ApiKeys,
     tokens: PasswordTokens,
-    /// The URL of the token endpoint.
-    realm: String,
+    /// `http.externalUrl`.
+    external_url: String,
 }
 
 /// The key that a token or a download signature names. A key that is added again has another ID.
@@ -49,10 +50,23 @@ struct NamedKey {
 
 impl PublicKeyLogins {
     pub(crate) fn new(keys: ApiKeys, tokens: PasswordTokens, external_url: &str) -> Self {
-        Self { keys, tokens, realm: format!("{external_url}/zot/auth/token") }
+        Self { keys, tokens, external_url: external_url.to_owned() }
     }
 
-    /// Adds a public key to a user's API keys. Returns nothing if any user has it already.
+    /// Checks that a user has the private half of a key.
+    ///
+    /// # Errors
+    /// The signature is absent, or by another key, or for another user or registry.
+    pub fn expect_possession(
+        &self,
+        user: &UserName,
+        key: SshPublicKey,
+        signature: &str,
+    ) -> std::result::Result<(), UnprovenKey> {
+        key_proof::verify(key, signature, (user.as_str(), &self.external_url))
+    }
+
+    /// Adds a [proven](Self::expect_possession) key to a user's API keys. Returns nothing if any user has it already.
     ///
     /// # Errors
     /// The user's record is full, or records cannot be changed at the moment.
@@ -91,7 +105,11 @@ impl PublicKeyLogins {
         request: &SignedTokenRequest,
         query: &str,
     ) -> std::result::Result<SshPublicKey, InvalidSignedRequest> {
-        request.verify(&self.realm, query, now_unix_ms() / 1000)
+        request.verify(
+            &format!("{}/zot/auth/token", self.external_url),
+            query,
+            now_unix_ms() / 1000,
+        )
     }
 
     /// Issues a token for a [verified](Self::verify) key. Returns nothing if no user has the key.

@@ -50,6 +50,9 @@ pub(crate) async fn make(
         .unwrap_or_default();
     if let Some(public_key) = wish.public_key {
         let logins = public_key_logins(call, StatusCode::BAD_REQUEST)?;
+        logins
+            .expect_possession(&user, public_key, &wish.signature)
+            .map_err(|reason| HttpRefusal::bad_request(ErrorCode::Unsupported, reason))?;
         let key = logins.register(&user, public_key, wish, user_agent).await?.ok_or_else(|| {
             HttpRefusal::new(StatusCode::CONFLICT, ErrorCode::Denied).detail(
                 "reason",
