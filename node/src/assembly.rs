@@ -36,6 +36,7 @@ use crate::{
     guarded_registry::GuardedRegistry,
     jobs,
     private_copies::PrivateCopies,
+    private_reads::PrivateReads,
     reserved_names::ReservedNames,
     retention::ForecastCache,
     routed_registry::{RoutedRegistry, route_of},
@@ -308,6 +309,15 @@ impl StorageNode {
     /// All stores as one registry.
     pub fn registry(&self) -> Arc<dyn Registry> {
         Arc::clone(&self.registry)
+    }
+
+    /// All stores as one registry for callers with their own configuration: gateways of a cluster, and
+    /// commands.
+    pub(crate) fn registry_for_others(&self) -> Arc<dyn Registry> {
+        Arc::new(PrivateReads {
+            registry: self.registry(),
+            copies: Arc::clone(&self.private_copies),
+        })
     }
 
     /// Returns a function that reports everything that this process changes in the stores from then

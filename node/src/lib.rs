@@ -21,6 +21,7 @@ mod owned_registry;
 mod plane;
 mod plane_revoker;
 mod private_copies;
+mod private_reads;
 mod program;
 mod quotas;
 mod rebuild;

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use zot_config::{Config, extensions::PrivateUpstreams};
 use zot_contract::{
     BoxError, CallContext, Registry, RegistryCall, RegistryError, RegistryGate, RegistryMethod,
     Work,
 };
+use zot_oci::RepositoryName;
 
 use crate::{OpenStoreError, routed_registry::RoutedRegistry};
 
@@ -20,7 +21,7 @@ const NAMED_MAX: usize = 20;
 pub(crate) struct PrivateCopies {
     registry: Arc<dyn Registry>,
     stores: Arc<RoutedRegistry>,
-    upstreams: Mutex<PrivateUpstreams>,
+    upstreams: RwLock<PrivateUpstreams>,
 }
 
 impl PrivateCopies {
@@ -30,7 +31,7 @@ impl PrivateCopies {
         stores: Arc<RoutedRegistry>,
         config: &Config,
     ) -> Result<Arc<Self>, OpenStoreError> {
-        let copies = Self { registry, stores, upstreams: Mutex::default() };
+        let copies = Self { registry, stores, upstreams: RwLock::default() };
         copies.configure(config)?;
         Ok(Arc::new(copies))
     }
@@ -40,22 +41,33 @@ impl PrivateCopies {
         let Some(sync) = &config.extensions.sync else { return Ok(()) };
         let mut next = PrivateUpstreams::new(sync)
             .map_err(|error| OpenStoreError::new("extensions.sync", error))?;
-        let mut upstreams = self.upstreams.lock();
+        let mut upstreams = self.upstreams.write();
         next.keep(&upstreams);
         *upstreams = next;
         Ok(())
     }
 
+    /// Whether an upstream decides who may read a repository; without one, whether that is so for any.
+    pub(crate) fn is_private(&self, repository: Option<&RepositoryName>) -> bool {
+        let upstreams = self.upstreams.read();
+        repository.map_or(!upstreams.is_empty(), |name| upstreams.of(name.as_str()).is_some())
+    }
+
+    /// Whether the upstream at `host` decides who may read a repository.
+    pub(crate) fn is_guarded_by(&self, repository: &RepositoryName, host: &str) -> bool {
+        self.upstreams.read().of(repository.as_str()).is_some_and(|it| it.namespace == host)
+    }
+
     /// Fails if a marked repository has content, and its upstream no longer guards it. Removes the
     /// marks of such repositories that are empty.
     pub(crate) async fn expect_guarded(&self) -> Result<(), BoxError> {
-        let upstreams = self.upstreams.lock().clone();
         let contents: Vec<_> = self.stores.stores().map(|store| store.content.clone()).collect();
         let mut exposed = Vec::new();
         for content in contents {
             for (name, host) in content.private_repositories().await? {
-                let is_guarded = upstreams.of(name.as_str()).is_some_and(|it| it.namespace == host);
-                if !is_guarded && !content.unmark_private_if_empty(&name).await? {
+                if !self.is_guarded_by(&name, &host)
+                    && !content.unmark_private_if_empty(&name).await?
+                {
                     exposed.push(format!("`{name}` from {host}"));
                 }
             }
@@ -99,7 +111,7 @@ impl RegistryGate for PrivateCopies {
                 | RegistryMethod::RestorePastTag
         );
         let Some(name) = call.scope.repository().filter(|_| adds_content) else { return work };
-        let host = self.upstreams.lock().of(name.as_str()).map(|it| it.namespace.clone());
+        let host = self.upstreams.read().of(name.as_str()).map(|it| it.namespace.clone());
         let Some(host) = host else { return work };
         let (content, name) = (self.stores.store(name).content.clone(), name.clone());
         Box::pin(async move {

@@ -67,6 +67,12 @@ pub(crate) fn run(arguments: &ExportArguments) -> ExitCode {
     let Some((config, _logs)) = output::begin_to_print(&arguments.control.config) else {
         return ExitCode::FAILURE;
     };
+    let mut upstreams = config.extensions.sync.iter().flat_map(|sync| &sync.registries);
+    if upstreams.any(|upstream| upstream.client_credentials) {
+        output::print_stderr(
+            "the repositories of upstreams with `clientCredentials` are never exported: an archive cannot keep them private",
+        );
+    }
     let finished = options(arguments).and_then(|options| {
         with_archive_access(&config, async |access, progress| {
             Ok(zot_archive::export(&access, options, progress).await?)

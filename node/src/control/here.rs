@@ -44,9 +44,12 @@ pub(super) async fn with_registry<T>(
     check_metadata(config, false).await?;
     let (config, _temporary) = for_command(config, false)?;
     let node = open(&config, take).await?;
-    let done = work(node.registry()).await;
+    let done = match node.private_copies().expect_guarded().await {
+        Ok(()) => Ok(work(node.registry_for_others()).await),
+        Err(exposed) => Err(ControlError::Failed(exposed)),
+    };
     node.close(CLOSE_WITHIN).await.map_err(|error| ControlError::Failed(error.into()))?;
-    Ok(done)
+    done
 }
 
 /// Returns a configuration as a command uses it, and the temporary directory that it may need. That
@@ -58,9 +61,8 @@ fn for_command(
     let mut config = config.clone();
     // They have directories of their own, and few commands need them.
     config.storage.all.blob_cache = None;
-    if !needs_upstreams {
-        config.extensions.sync = None;
-    }
+    // The entries stay, because they say which repositories are private.
+    config.extensions.sync.iter_mut().for_each(|sync| sync.enable &= needs_upstreams);
     // Changes of a command are queued for other sites. It shows only what is here.
     for site in config.extensions.replication.iter_mut().flat_map(|it| &mut it.sites) {
         site.pull_at_once = zot_config::extensions::PullAtOnce::Never;

@@ -31,7 +31,7 @@ pub(crate) fn start(executor: ControlExecutor, config: &Config, tasks: &Backgrou
     match ControlSocket::listen(&directory) {
         Ok(socket) => {
             let (stop, connections) = (tasks.stop(), tasks.clone());
-            let registry = RegistryConnections::serve(executor.node.registry(), tasks);
+            let registry = RegistryConnections::serve(executor.node.registry_for_others(), tasks);
             let taking = take_commands(socket, executor, registry, connections);
             tasks.spawn("take-commands", async move {
                 stop.run_until_cancelled(taking).await;

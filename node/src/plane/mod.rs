@@ -133,8 +133,11 @@ impl ClusteredNode {
                 stop.run_until_cancelled(looking).await;
             });
         }
-        let owned =
-            Arc::new(OwnedRegistry::new(node.registry(), consensus.id(), ownership.placement()));
+        let owned = Arc::new(OwnedRegistry::new(
+            node.registry_for_others(),
+            consensus.id(),
+            ownership.placement(),
+        ));
         let vouched = AuthorizedRegistry::new(owned, claims.clone());
         let registry: Arc<dyn Registry> = Arc::new(TracedRegistry::new(Arc::new(vouched)));
         let (described, probed) = (Arc::clone(node), Arc::clone(node));

@@ -10,6 +10,7 @@ mod foreign_logins;
 mod matrix;
 mod namespaces;
 mod passwords;
+mod private_marks;
 mod private_upstreams;
 mod public_keys;
 mod rate;

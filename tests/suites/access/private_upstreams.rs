@@ -23,7 +23,7 @@ use zot_tests::{
 const CAROL: &str = "carol:$2y$04$4QX9o67odHjqIMEQDgiXM.9tgvuk5ZVS/m.qkaBHMQlF3jdl.4e5.\n";
 
 /// Starts an upstream with `team/app:v1`, which only alice may read.
-async fn upstream(image: &Image) -> Sandbox {
+pub(super) async fn upstream(image: &Image) -> Sandbox {
     let alice = json!([{"users": ["alice"], "actions": ["read"]}]);
     let rules = json!({"repositories": {"**": {"anonymousPolicy": ["create"], "policies": alice}}});
     let builder = Sandbox::builder().set("/http/auth/htpasswd/path", PASSWORDS);
@@ -32,7 +32,7 @@ async fn upstream(image: &Image) -> Sandbox {
     upstream
 }
 
-fn sync(upstream: &Sandbox, cached_for: &str) -> Value {
+pub(super) fn sync(upstream: &Sandbox, cached_for: &str) -> Value {
     json!({"registries": [{
         "urls": [upstream.url()], "onDemand": true, "content": [{"prefix": "team/**"}],
         "clientCredentials": true, "clientCredentialsCache": cached_for,
@@ -45,7 +45,7 @@ fn requests(upstream: &Sandbox, text: &str) -> usize {
     lines.iter().filter(|line| line.to_string().contains(text)).count()
 }
 
-async fn search(client: &Client) -> String {
+pub(super) async fn search(client: &Client) -> String {
     let query = json!({"query": "{GlobalSearch(query: \":v1\") {Images {RepoName}}}"});
     client.post("/v2/_zot/ext/search").body(query.to_string()).await.expect(200).text()
 }

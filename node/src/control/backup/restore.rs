@@ -130,9 +130,16 @@ impl ControlExecutor {
         let engine = &self.node.store_of(name).engine;
         let restored = if engine.is_shared() || (self.owns)(name) {
             match read_repository(files.as_ref(), repository).await {
-                Ok(record) => {
-                    engine.restore_repository(files.as_ref(), name, &record, options).await?
-                }
+                Ok(record) => match &record.private_upstream {
+                    Some(host) if !self.node.private_copies().is_guarded_by(name, host) => failed(
+                        repository,
+                        &format!(
+                            "it has cached private images of {host}, which would become readable without that upstream's \
+                             permission: add its `clientCredentials` entry to `extensions.sync` first"
+                        ),
+                    ),
+                    _ => engine.restore_repository(files.as_ref(), name, &record, options).await?,
+                },
                 Err(error) => failed(repository, &zot_runtime::telemetry::chain(&error)),
             }
         } else {

@@ -28,6 +28,7 @@ use crate::{
     ContentStore, Error, Result,
     metadata::{
         MetadataStore, Row, RowKey, RowRange,
+        private_mark::PrivateMark,
         rows::{
             BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, SchemaRow, TagRow,
             is_push_time_exact,
@@ -117,7 +118,9 @@ async fn send(parts: &Sender<ContentPart>, part: ContentPart) -> Result<()> {
 
 impl RepositoryListing<'_> {
     async fn send_all(mut self) -> Result<()> {
-        send(self.parts, ContentPart::Repository { name: self.name.clone() }).await?;
+        let private_upstream = PrivateMark::read(self.rows, self.name).await?;
+        send(self.parts, ContentPart::Repository { name: self.name.clone(), private_upstream })
+            .await?;
         let tags = self.tags().await?;
         self.list_manifests().await?;
         for (tag, row) in tags {

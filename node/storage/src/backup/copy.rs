@@ -95,6 +95,7 @@ struct GatheredRepository {
     named: HashMap<Digest, bool>,
     /// Whether some manifests are unknown, so that any blob may belong to them.
     has_unknown: bool,
+    private_upstream: Option<String>,
 }
 
 impl BackupWriter {
@@ -205,10 +206,13 @@ impl BackupWriter {
                 // The first store has the users.
                 self.users.entry(name.to_string()).or_insert(record);
             }
-            ContentPart::Repository { name } => {
+            ContentPart::Repository { name, private_upstream } => {
                 self.end_repository()?;
                 let blobs_of = blobs_of(&name);
-                self.repository = Some(GatheredRepository::new(name, blobs_of));
+                self.repository = Some(GatheredRepository {
+                    private_upstream,
+                    ..GatheredRepository::new(name, blobs_of)
+                });
             }
             ContentPart::Manifest { content, pushed, bytes } => {
                 if let Some(repository) = &mut self.repository {
@@ -371,7 +375,16 @@ impl BackupWriter {
 impl GatheredRepository {
     fn new(name: RepositoryName, blobs_of: Arc<dyn BlobStore>) -> Self {
         let (manifests, tags, blobs) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { name, blobs_of, manifests, tags, blobs, named: HashMap::new(), has_unknown: false }
+        Self {
+            name,
+            blobs_of,
+            manifests,
+            tags,
+            blobs,
+            named: HashMap::new(),
+            has_unknown: false,
+            private_upstream: None,
+        }
     }
 
     /// Notes the content that a manifest names. Larger manifests are not in the list.
@@ -415,7 +428,9 @@ impl GatheredRepository {
                     .annotate(&content, Some(tag.as_str()))
             }));
         }
-        (self.name, RepositoryRecord::new(entries, self.blobs.into_values().collect()))
+        let mut record = RepositoryRecord::new(entries, self.blobs.into_values().collect());
+        record.private_upstream = self.private_upstream;
+        (self.name, record)
     }
 }
 

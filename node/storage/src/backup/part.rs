@@ -28,6 +28,9 @@ pub enum ContentPart {
         /// Its name.
         #[serde(with = "text")]
         name: RepositoryName,
+        /// The host of the upstream with `clientCredentials` from which it has content.
+        #[serde(default)]
+        private_upstream: Option<String>,
     },
     /// A manifest.
     Manifest {

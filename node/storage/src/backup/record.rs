@@ -161,11 +161,20 @@ pub struct RepositoryRecord {
     /// The blobs.
     #[serde(default)]
     pub blobs: Vec<Descriptor>,
+    /// The host of the upstream with `clientCredentials` from which the repository has content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub private_upstream: Option<String>,
 }
 
 impl RepositoryRecord {
     pub(super) fn new(manifests: Vec<Descriptor>, blobs: Vec<Descriptor>) -> Self {
-        Self { schema_version: 2, media_type: media_types::OCI_INDEX.to_string(), manifests, blobs }
+        Self {
+            schema_version: 2,
+            media_type: media_types::OCI_INDEX.to_string(),
+            manifests,
+            blobs,
+            private_upstream: None,
+        }
     }
 
     /// All content of the repository. Manifests with several tags are repeated.

@@ -112,6 +112,9 @@ impl Engine {
         backup: &RepositoryRecord,
         options: RestoreOptions,
     ) -> Result<RestoredContent> {
+        if let Some(host) = backup.private_upstream.as_ref().filter(|_| !options.is_dry_run) {
+            self.content.mark_private(name, host).await?;
+        }
         let mut manifests: HashMap<Digest, (Vec<&Descriptor>, OnceCell<()>)> = HashMap::new();
         for entry in &backup.manifests {
             manifests.entry(entry.digest).or_default().0.push(entry);

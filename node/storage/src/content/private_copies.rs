@@ -1,40 +1,26 @@
 //! Records which repositories have content from an upstream with `clientCredentials`, so that it is
 //! still known after the configuration has changed.
 
-use prost::Message;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 
 use super::ContentStore;
 use crate::{
     Result,
-    metadata::{RowCondition, RowKey, RowRange, Transaction},
+    metadata::{
+        RowCondition, RowKey, RowRange, Transaction,
+        private_mark::{PRIVATE_MARKS, PrivateMark},
+    },
 };
 
-/// The beginning of the names of all records.
-const PREFIX: &str = "private/";
 /// Records read at a time.
 const PAGE: usize = 1000;
-
-/// Row of [`RowKey::Progress`] for a repository of a private upstream.
-#[derive(Clone, PartialEq, Message)]
-struct PrivateCopyRow {
-    #[prost(string, tag = "1")]
-    upstream: String,
-}
 
 impl ContentStore {
     /// Records that a repository gets content from a private upstream. An earlier record stays.
     #[boxed]
     pub async fn mark_private(&self, repository: &RepositoryName, upstream: &str) -> Result<()> {
-        if self.metadata.get(&key(repository)).await?.is_none() {
-            let row = PrivateCopyRow { upstream: upstream.to_owned() };
-            let mut mark = Transaction::new();
-            mark.put(key(repository), RowCondition::Absent, row.encode_to_vec());
-            // After a conflict, the record is there too.
-            self.metadata.commit(mark).await.map(drop)?;
-        }
-        Ok(())
+        PrivateMark::write(&*self.metadata, repository, upstream).await
     }
 
     /// Returns the repositories that are marked as private, each with its upstream.
@@ -42,13 +28,13 @@ impl ContentStore {
     pub async fn private_repositories(&self) -> Result<Vec<(RepositoryName, String)>> {
         let (mut marked, mut after) = (Vec::new(), None);
         loop {
-            let range = RowRange::Progress(PREFIX.to_owned(), after.take());
+            let range = RowRange::Progress(PRIVATE_MARKS.to_owned(), after.take());
             let rows = self.metadata.scan(&range, PAGE).await?;
             let is_full = rows.len() == PAGE;
             for (key, row) in rows {
-                let record: PrivateCopyRow = row.read(&key)?;
+                let record: PrivateMark = row.read(&key)?;
                 let RowKey::Progress(name) = key else { continue };
-                let repository = name.strip_prefix(PREFIX).map(str::parse::<RepositoryName>);
+                let repository = name.strip_prefix(PRIVATE_MARKS).map(str::parse::<RepositoryName>);
                 if let Some(Ok(repository)) = repository {
                     marked.push((repository, record.upstream));
                 }
@@ -70,11 +56,7 @@ impl ContentStore {
             }
         }
         let mut unmark = Transaction::new();
-        unmark.delete(key(repository), RowCondition::Anything);
+        unmark.delete(PrivateMark::key(repository), RowCondition::Anything);
         self.metadata.commit(unmark).await.map(|_| true)
     }
-}
-
-fn key(repository: &RepositoryName) -> RowKey {
-    RowKey::Progress(format!("{PREFIX}{repository}"))
 }

@@ -8,6 +8,7 @@ pub(crate) mod format;
 mod key;
 mod memory;
 mod outage;
+pub(crate) mod private_mark;
 pub mod redb;
 pub(crate) mod rows;
 #[cfg(any(test, feature = "testing"))]

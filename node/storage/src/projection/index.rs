@@ -10,6 +10,7 @@ use crate::{
     Error, Result,
     metadata::{
         MetadataStore, RowKey, RowRange,
+        private_mark::PrivateMark,
         rows::{ManifestRow, TagRow},
     },
 };
@@ -33,6 +34,9 @@ const AS_OF: &str = "dev.zotregistry.layout.as-of";
 
 /// The annotation of entries whose manifest stays without a tag, so that it does after a rebuild.
 pub(crate) const PINNED: &str = "dev.zotregistry.layout.pinned";
+
+/// The annotation of a repository with content from a private upstream, whose host it names.
+const PRIVATE: &str = "dev.zotregistry.layout.private-upstream";
 
 /// Rows read at a time.
 const ROWS_AT_A_TIME: usize = 1000;
@@ -89,6 +93,11 @@ impl FoundIndex {
     /// The seal of this registry's index from which this one was made; empty if there is none.
     pub(crate) fn seal(&self) -> String {
         self.annotations.get(SEAL).and_then(|seal| seal.as_str()).unwrap_or_default().to_owned()
+    }
+
+    /// The host in its annotation [`PRIVATE`].
+    pub(crate) fn private_upstream(&self) -> Option<String> {
+        self.annotations.get(PRIVATE)?.as_str().map(str::to_owned)
     }
 
     /// The time of its annotation [`AS_OF`]; zero without one.
@@ -163,7 +172,11 @@ impl LayoutIndex {
                 ));
             }
             if !full {
-                return Ok(Self::new(manifests));
+                // After the manifests, because the mark is written before them.
+                let (mut index, host) =
+                    (Self::new(manifests), PrivateMark::read(metadata, name).await?);
+                index.annotations.extend(host.map(|host| (PRIVATE.to_owned(), host)));
+                return Ok(index);
             }
         }
     }

@@ -38,6 +38,8 @@ pub(super) struct ChangedIndex {
     pub(super) unusable: usize,
     pub(super) seal: String,
     pub(super) as_of_unix_ms: u64,
+    /// The host of the private upstream from which the repository has content.
+    pub(super) private_upstream: Option<String>,
     /// Whether the file is an index at all.
     pub(super) is_readable: bool,
 }

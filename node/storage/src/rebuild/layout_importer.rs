@@ -14,7 +14,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::Mutex;
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::{Descriptor, Digest, RepositoryName};
 
 use super::{
     RebuildResult, RebuildWriter,
@@ -31,6 +31,7 @@ use crate::{
     layouts::LayoutStore,
     metadata::{
         CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction,
+        private_mark::PrivateMark,
         rows::{AgreedIndex, RepositoryRow},
     },
     projection::{FoundIndex, seal},
@@ -138,6 +139,7 @@ impl LayoutImporter {
         }
         let mut any = false;
         if !plan.is_empty() {
+            self.keep_private(name, &changed, &plan.manifests).await?;
             let applied = self.apply(name, plan, &held, changed.unusable, None).await?;
             let LayoutMergeResult { manifests, tags, deleted_tags, blobs, damaged, .. } = applied;
             if applied.changed_rows() {
@@ -246,6 +248,7 @@ impl LayoutImporter {
                 .map(|entry| entry.digest)
                 .chain(plan.tags.values().copied())
                 .collect();
+            self.keep_private(name, &found, &plan.manifests).await?;
             let applied =
                 self.apply(name, plan, &held, found.unusable, Some(self.blobs.as_ref())).await?;
             let LayoutMergeResult { manifests, tags, blobs, damaged, .. } = applied;
@@ -266,13 +269,35 @@ impl LayoutImporter {
         Ok(Some(taken))
     }
 
+    /// Marks a repository before it gets the `added` manifests of a private index. An index that adds
+    /// none may be from before the mark was removed.
+    async fn keep_private(
+        &self,
+        name: &RepositoryName,
+        index: &ChangedIndex,
+        added: &[Descriptor],
+    ) -> Result<()> {
+        match index.private_upstream.as_ref().filter(|_| !added.is_empty()) {
+            Some(host) => PrivateMark::write(self.metadata.as_ref(), name, host).await,
+            None => Ok(()),
+        }
+    }
+
     async fn read(&self, name: &RepositoryName, index: Option<Bytes>) -> Result<ChangedIndex> {
         let Some(index) = index else { return Ok(ChangedIndex::default()) };
         match FoundIndex::decode(&index, name) {
             Ok(index) => {
                 let (seal, as_of_unix_ms) = (index.seal(), index.as_of_unix_ms());
+                let private_upstream = index.private_upstream();
                 let (manifests, unusable) = index.descriptors();
-                Ok(ChangedIndex { manifests, unusable, seal, as_of_unix_ms, is_readable: true })
+                Ok(ChangedIndex {
+                    manifests,
+                    unusable,
+                    seal,
+                    as_of_unix_ms,
+                    private_upstream,
+                    is_readable: true,
+                })
             }
             Err(error) => {
                 let kept = self.layouts.keep_index(name).await?;

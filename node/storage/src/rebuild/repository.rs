@@ -23,6 +23,7 @@ use crate::{
     layouts::{LayoutBlob, LayoutStore},
     metadata::{
         INLINE_BYTES_MAX, RowChange, RowKey, Transaction,
+        private_mark::PrivateMark,
         rows::{AgreedIndex, BlobRow, BytesLocation, LinkRow, ManifestRow, RepositoryRow},
     },
     projection::{FoundIndex, PINNED, REFERENCE_NAME},
@@ -91,6 +92,9 @@ impl<'a, 'b> RepositoryRebuild<'a, 'b> {
         match FoundIndex::decode(&index, &self.name) {
             Ok(index) => {
                 (seal, as_of_unix_ms) = (index.seal(), index.as_of_unix_ms());
+                if let Some(host) = index.private_upstream() {
+                    self.rows.put(PrivateMark::key(&self.name), PrivateMark::value(&host)).await?;
+                }
                 let (manifests, unusable) = index.descriptors();
                 self.left_out_entries(unusable);
                 self.read_manifests(manifests).await?;

@@ -16,6 +16,7 @@ use crate::{
     ContentStore, Result,
     metadata::{
         Row, RowCondition, RowKey, RowRange,
+        private_mark::PrivateMark,
         rows::{ImageOrigin, ManifestRow, TagRow},
     },
 };
@@ -64,6 +65,10 @@ impl ContentStore {
     ) -> Result<Vec<KnownChange>> {
         let Some(site) = self.site.as_deref() else { return Ok(Vec::new()) };
         self.compare_layout(repository).await;
+        // After a rebuild, only the mark shows that these images are copies from a private upstream.
+        if PrivateMark::read(&*self.metadata, repository).await?.is_some() {
+            return Ok(Vec::new());
+        }
         let mut known = Vec::with_capacity(references.len());
         let states = self.stamped_states(site, repository, references).await?;
         let stored = |state: &StampedState| state.last.as_ref()?.digest.filter(|_| state.is_stored);
