@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zot_services::{Webhook, port, skip::skip};
 use zot_tests::{
-    Client, Image, Sandbox,
+    Client, Cluster, Image, Sandbox,
     cluster::Services,
     content, digest_of, in_each_shape,
     shapes::{Settings, Shape},
@@ -49,6 +49,36 @@ async fn upstreams_come_and_go_and_clients_reach_only_listed_hosts(shape: Shape)
     pull(&client, &local(&listed), "v1", &images[1]).await;
 }
 in_each_shape!(upstreams, upstreams_come_and_go_and_clients_reach_only_listed_hosts);
+
+/// No DNS knows these hosts. The upstream is the cache's HTTP proxy, so it gets the requests for all.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wildcard_covers_one_label_and_each_host_has_its_own_repositories() {
+    let (there, image) = (Sandbox::start().await, Image::small(1));
+    there.client().push_image("app", "v1", &image).await;
+    let sync = json!({"registries": [{"hosts": ["http://*.mirror.test"], "onDemand": true}]});
+    let builder = Sandbox::builder().set("/extensions/sync", sync.clone());
+    let mut cluster = Cluster::builder().sized(1, 1).set("/extensions/sync", sync).prepare();
+    let variables = [("HTTP_PROXY", there.url()), ("http_proxy", there.url())];
+    variables.iter().for_each(|(name, value)| cluster.node(0).set_variable(name, value));
+    let builder = variables.iter().fold(builder, |all, (name, value)| all.environment(name, value));
+    let (alone, ()) = tokio::join!(builder.start(), cluster.start());
+
+    for client in [alone.client(), cluster.gateways()[0].client()] {
+        let from = |host: &str| client.get(&format!("/v2/app/manifests/v1?ns={host}"));
+        for host in
+            ["mirror.test", "a.b.mirror.test", "eu.mirror.test:81", "eu.mirror.test.other.test"]
+        {
+            from(host).await.expect(404);
+            client.get_manifest(&format!("{}/app", host.replace(':', "_")), "v1").await.expect(404);
+        }
+        assert!(from("eu.mirror.test").await.expect(200).body == image.manifest.bytes);
+        pull(&client, "us.mirror.test/app", "v1", &image).await;
+        wait::until("both copies are stored", async || {
+            client.catalog().await == ["eu.mirror.test/app", "us.mirror.test/app"]
+        })
+        .await;
+    }
+}
 
 /// Pushes a blob of 30,000 new bytes, and returns the status.
 async fn push(client: &Client, seed: u64) -> u16 {

@@ -1,7 +1,7 @@
 //! Images that machines use stay: in the cache, and at a registry with retention.
 
 use serde_json::json;
-use zot_services::Fault;
+use zot_services::{Fault, skip::skip, wrong_clock};
 use zot_tests::{
     Client, Image, Sandbox, digest_of, in_each_shape,
     shapes::{Settings, Shape},
@@ -58,6 +58,46 @@ async fn pinned_and_resolved_images_outlast_garbage_collection_and_an_outage(sha
     registry.gateways()[0].get_blob(APP, &digest_of(&crawled.config)).await.expect(503);
 }
 in_each_shape!(pinned, pinned_and_resolved_images_outlast_garbage_collection_and_an_outage);
+
+#[tokio::test]
+async fn a_pinned_image_expires_a_week_after_its_last_pull() {
+    if let Err(reason) = wrong_clock::available() {
+        return skip("fleet::usage::a_pinned_image_expires_a_week_after_its_last_pull", &reason);
+    }
+    let (there, [forgotten, used]) = (Sandbox::start().await, [1, 2].map(Image::small));
+    let root = tempfile::tempdir().unwrap();
+    let start_after = async |offset: &str| {
+        let sync = json!({"registries": [upstream(&there.url(), json!({}))]});
+        let mut builder = Sandbox::builder().root(root.path()).set("/extensions/sync", sync);
+        for (name, value) in wrong_clock::variables(offset) {
+            builder = builder.environment(name, &value);
+        }
+        builder.set("/storage/gc", true).set("/storage/gcInterval", "1s").start().await
+    };
+    let is_stored = |image: &Image| {
+        let index = std::fs::read_to_string(root.path().join(APP).join("index.json")).unwrap();
+        index.contains(&image.digest())
+    };
+    let mut cache = start_after("+0d").await;
+    for image in [&forgotten, &used] {
+        there.client().push_image("app", &image.digest(), image).await;
+        pull(&cache.client(), APP, &image.digest(), image).await;
+        let copied = format!("copied {} of {APP}", image.digest());
+        wait::until("the image is stored", async || cache.logs().text().contains(&copied)).await;
+    }
+    assert!(cache.terminate().await.success());
+
+    let mut cache = start_after("+6d").await;
+    assert_eq!(cache.run("gc run").code, Some(0));
+    pull(&cache.client(), APP, &used.digest(), &used).await;
+    assert!(cache.terminate().await.success());
+    assert!(is_stored(&forgotten) && is_stored(&used));
+
+    let mut cache = start_after("+8d").await;
+    assert_eq!(cache.run("gc run").code, Some(0));
+    assert!(cache.terminate().await.success());
+    assert!(!is_stored(&forgotten) && is_stored(&used));
+}
 
 async fn runtimes_keep_images_also_through_a_cache_and_crawlers_do_not(shape: Shape) {
     let policy = json!({"repositories": ["**"], "keepTags": [{"pulledWithin": "8s"}]});
