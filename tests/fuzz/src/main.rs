@@ -3,6 +3,7 @@
 
 #![no_main]
 
+mod distribution;
 mod graphql;
 mod images;
 mod lanes;
@@ -17,11 +18,13 @@ use libfuzzer_sys::fuzz_target;
 type FuzzTarget = fn(&[u8]);
 
 /// The targets by their names. Each has a directory of inputs to begin with in `seeds/`.
-const TARGETS: [(&str, FuzzTarget); 16] = [
+const TARGETS: [(&str, FuzzTarget); 18] = [
     ("answers", neighbours::answer),
     ("archives", images::archive),
     ("claims", neighbours::claim),
     ("configuration", neighbours::configuration),
+    ("distribution-settings", distribution::settings),
+    ("distribution-trees", distribution::tree),
     ("graphql", graphql::query),
     ("lane-answers", lanes::answers),
     ("lane-requests", lanes::requests),
