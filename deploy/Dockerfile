@@ -35,7 +35,8 @@ RUN apt-get update \
 COPY --from=trivy /usr/local/bin/trivy /usr/local/bin/
 USER 10001:10001
 WORKDIR /var/lib/zot
-VOLUME /var/lib/zot
+# The default configuration stores images in the first. The clusters of this directory use the second.
+VOLUME /var/lib/registry /var/lib/zot
 EXPOSE 5000 8080 9090
 # zot's image takes arguments without the binary's name. So its users write `docker run IMAGE serve FILE`.
 ENTRYPOINT ["sh", "-c", "case $1 in serve|verify|verify-feature|scrub|schema|-*) set -- zot \"$@\" ;; esac; exec \"$@\"", "sh"]

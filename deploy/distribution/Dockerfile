@@ -1,7 +1,8 @@
-# The variant that replaces `registry:2` and `registry:3`: it has their entry point, paths and user, and reads their settings.
+# The variants that replace `registry:2` and `registry:3`: they have their entry point, paths, user and defaults, and read their settings.
 #
 #   docker build -f deploy/Dockerfile -t localhost/zot .
-#   docker build -t localhost/zot:distribution deploy/distribution
+#   docker build -t localhost/zot:distribution2 deploy/distribution
+#   docker build -t localhost/zot:distribution3 --build-arg RELEASE=3 deploy/distribution
 #
 # deploy/release makes a smaller image without Docker. It reads the lines from USER to HEALTHCHECK here.
 ARG IMAGE=localhost/zot
@@ -18,7 +19,6 @@ RUN apt-get update \
     && ln -s /usr/local/bin/zot /bin/registry \
     && ln -s busybox /bin/wget \
     && ln -s busybox /bin/nc
-COPY default.yml /etc/docker/registry/config.yml
 COPY entrypoint.sh /
 WORKDIR /
 VOLUME /var/lib/registry
@@ -27,3 +27,6 @@ ENTRYPOINT ["registry"]
 CMD ["serve", "/etc/distribution/config.yml"]
 # Distribution's image has none, and the command may name another configuration.
 HEALTHCHECK NONE
+# The variants differ only in this file.
+ARG RELEASE=2
+COPY default$RELEASE.yml /etc/docker/registry/config.yml

@@ -46,10 +46,11 @@ program_files() {
   link_roles "$root/usr/local/bin"
 }
 
-# The layer "distribution" for the architecture $1: the paths of Distribution's image, and the commands of its usual health checks.
+# The layer "distribution$2" for the architecture $1: the paths and defaults of that release of Distribution's image, and the commands of its usual
+# health checks.
 distribution_files() {
-  local root="$work/$1/distribution" name
-  install -D -m 0644 "$source/deploy/distribution/default.yml" "$root/etc/docker/registry/config.yml"
+  local root="$work/$1/distribution$2" name
+  install -D -m 0644 "$source/deploy/distribution/default$2.yml" "$root/etc/docker/registry/config.yml"
   install -m 0755 -t "$root" "$source/deploy/distribution/entrypoint.sh"
   ln -s docker/registry "$root/etc/distribution"
   mkdir "$root/bin"
@@ -78,13 +79,14 @@ labels() {
 # Prints the configuration of the image for the architecture $1, with the layers in the file $2. `Healthcheck` is Docker's addition to the format.
 image_config() {
   jq -cs --arg architecture "$1" --arg created "$created" --argjson labels "$(labels)" \
-    --arg user "$(dockerfile USER)" --arg directory "$(dockerfile WORKDIR)" --arg volume "$(dockerfile VOLUME)" --arg ports "$(dockerfile EXPOSE)" \
+    --arg user "$(dockerfile USER)" --arg directory "$(dockerfile WORKDIR)" --arg volumes "$(dockerfile VOLUME)" --arg ports "$(dockerfile EXPOSE)" \
     --argjson entrypoint "$(dockerfile ENTRYPOINT)" --argjson command "$(dockerfile CMD)" --arg check "$(dockerfile HEALTHCHECK)" '
     def nanoseconds(option): $check | capture("--" + option + "=(?<count>[0-9]+)(?<unit>[smh]) ") | (.count | tonumber) * {s: 1, m: 60, h: 3600}[.unit] * 1e9;
     {
       created: $created, architecture: $architecture, os: "linux",
       config: {
-        User: $user, WorkingDir: $directory, Entrypoint: $entrypoint, Cmd: $command, Labels: $labels, Volumes: {($volume): {}},
+        User: $user, WorkingDir: $directory, Entrypoint: $entrypoint, Cmd: $command, Labels: $labels,
+        Volumes: ($volumes | split(" ") | map({(.): {}}) | add),
         Env: ["PATH=/usr/local/bin:/usr/bin:/bin"],
         ExposedPorts: ($ports | split(" ") | map({(. + "/tcp"): {}}) | add),
         Healthcheck: (if $check == "NONE" then {Test: ["NONE"]} else {

@@ -39,6 +39,10 @@ pub enum InvalidOption {
     Sync(#[from] InvalidPrefix),
 }
 
+/// How long after the start requests wait for a previous registry to release the storage. Clients
+/// give up soon after that.
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(30);
+
 impl GatewayOptions {
     /// The options of a configuration.
     pub fn configured(config: &Config) -> Result<Self, InvalidOption> {
@@ -56,6 +60,11 @@ impl GatewayOptions {
             manifest_bytes_max: http.limits.manifest_bytes_max,
             page_entries_max: http.limits.page_entries_max,
             body_progress: limit(http.read_timeout),
+            early_requests_wait: config
+                .storage
+                .all
+                .handover_timeout
+                .clamp(Self::default().early_requests_wait, HANDOVER_WAIT_MAX),
             trusted_proxies: http.trusted_proxies.clone(),
             external_url: http.external_url.clone(),
             metrics: config.extensions.metrics.clone().filter(|metrics| metrics.enable),

@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
+use tokio::time::{Instant, sleep};
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_graph::{FindingKind, MigrationReport};
@@ -18,6 +19,16 @@ const LOGGED_MAX: usize = 50;
 /// The pause between two runs, of which only the first in a process has work.
 const TIMING: JobTiming =
     JobTiming { period: Duration::from_secs(30), run_max: Duration::from_secs(24 * 60 * 60) };
+
+/// The shortest pause between two searches for the pushes of a Distribution that still runs. With a
+/// large tree, it is this many times as long as a search.
+const FOLLOW_PAUSE_MIN: Duration = Duration::from_secs(2);
+const FOLLOW_PAUSE_FACTOR: u32 = 5;
+
+/// How long the members of a cluster take to report their releases after a start, and how often the
+/// job checks meanwhile.
+const RELEASES_KNOWN_WITHIN: Duration = Duration::from_secs(5);
+const RELEASES_POLL_EVERY: Duration = Duration::from_millis(500);
 
 /// Refuses a cluster whose nodes would each find only their own disk.
 pub(crate) fn expect_adoptable(config: &Config) -> Result<(), BoxError> {
@@ -56,6 +67,14 @@ impl StorageNode {
         };
         for (store, adoption) in self.adoptions() {
             expect_adoptable(config).map_err(|error| OpenStoreError::new(store.place(), error))?;
+            let awaits_upgrade = adoption.awaits_upgrade().await;
+            if awaits_upgrade.map_err(|error| OpenStoreError::new(store.place(), error))? {
+                tracing::warn!(
+                    place = adoption.place(),
+                    "found Distribution's storage; its images are adopted once all nodes of the cluster run this release"
+                );
+                continue;
+            }
             tracing::info!(
                 place = adoption.place(),
                 "found Distribution's storage, checking it for images to adopt"
@@ -106,15 +125,44 @@ fn log(report: &MigrationReport) {
 }
 
 /// Starts the job, if a store has Distribution's storage.
-pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
+pub(crate) fn start(node: &Arc<StorageNode>, config: &Config, scheduler: &Scheduler) {
     if !node.adoptions().is_empty() {
-        scheduler.start(AdoptDistribution { node: Arc::clone(node) }, TIMING).now();
+        let (started, handover) = (Instant::now(), config.storage.all.handover_timeout);
+        let job = AdoptDistribution { node: Arc::clone(node), started, handover };
+        scheduler.start(job, TIMING).now();
     }
 }
 
-/// Adopts what Distribution has stored while this registry was stopped.
+/// Adopts what Distribution has stored while this registry was stopped, and while both run.
 struct AdoptDistribution {
     node: Arc<StorageNode>,
+    started: Instant,
+    /// How long after the start Distribution may still take pushes.
+    handover: Duration,
+}
+
+impl AdoptDistribution {
+    /// Looks for new images until the handover is over. The last search begins after that. Returns
+    /// the number of adopted tags and manifests.
+    async fn follow(
+        &self,
+        adoption: &DistributionAdoption,
+        cx: AdoptionContext<'_>,
+    ) -> zot_storage::Result<u64> {
+        let (mut added, mut begun, mut took) = (0, Instant::now(), Duration::ZERO);
+        while begun.duration_since(self.started) < self.handover {
+            sleep(FOLLOW_PAUSE_MIN.max(took * FOLLOW_PAUSE_FACTOR)).await;
+            begun = Instant::now();
+            added += adoption.follow(cx).await?.as_ref().map_or(0, log_added);
+            took = begun.elapsed();
+        }
+        Ok(added)
+    }
+}
+
+fn log_added(report: &MigrationReport) -> u64 {
+    log(report);
+    report.added_tags + report.added_manifests
 }
 
 impl Job for AdoptDistribution {
@@ -124,13 +172,22 @@ impl Job for AdoptDistribution {
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let mut added = 0;
         for (store, adoption) in self.node.adoptions() {
+            let asked = Instant::now();
+            while adoption.awaits_upgrade().await? {
+                if asked.elapsed() >= RELEASES_KNOWN_WITHIN {
+                    return Ok(JobReport::did("waiting until all nodes run this release"));
+                }
+                sleep(RELEASES_POLL_EVERY).await;
+            }
             let serves = |name: &RepositoryName| self.node.routes_to(store, name);
             let cx = AdoptionContext { serves: &serves, progress: &|_, _, _| {} };
-            if let Some(report) = adoption.catch_up(cx).await? {
-                added += report.added_tags + report.added_manifests;
-                log(&report);
-            }
-            adoption.note_projection().await?;
+            let catching_up = async {
+                let report = adoption.catch_up(cx).await?;
+                let added = report.as_ref().map_or(0, log_added);
+                adoption.note_projection().await.map(|()| added)
+            };
+            let (caught_up, followed) = tokio::try_join!(catching_up, self.follow(adoption, cx))?;
+            added += caught_up + followed;
         }
         Ok(match added {
             0 => JobReport::nothing(),

@@ -72,7 +72,7 @@ pub(crate) fn start(
         .writing(node.journal().clone());
     scheduler.start(ReapOpenUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
     scheduler.start(ReapUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
-    adoption::start(node, &scheduler);
+    adoption::start(node, config, &scheduler);
     retention::start(node, &scheduler);
     reload::start(node, config, configurations, &scheduler, tasks);
     scrub::start(node, config, &scheduler);

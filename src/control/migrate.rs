@@ -43,6 +43,9 @@ pub(crate) struct MigrateArguments {
     /// With `--release storage`, also delete content that could not be adopted.
     #[arg(long, requires = "release")]
     force: bool,
+    /// With `--release storage`, confirm that Distribution has stopped, although it has written in the last hour.
+    #[arg(long, requires = "release")]
+    source_stopped: bool,
     /// Copy from the registry at this URL, instead of adopting Distribution's storage.
     #[arg(long, value_name = "URL")]
     from: Option<String>,
@@ -197,8 +200,12 @@ fn release(arguments: &MigrateArguments, protection: ReleasedProtection) -> Exit
         ReleasedProtection::Storage => ReleaseSubject::Storage,
         ReleasedProtection::Untagged => ReleaseSubject::Untagged,
     };
-    let request =
-        ReleaseRequest { subject, is_dry_run: arguments.dry_run, is_forced: arguments.force };
+    let request = ReleaseRequest {
+        subject,
+        is_dry_run: arguments.dry_run,
+        is_forced: arguments.force,
+        is_source_stopped: arguments.source_stopped,
+    };
     super::run(
         &arguments.control,
         &ControlRequest::ReleaseAdopted(request),

@@ -6,7 +6,7 @@ use zot_config::Config;
 use zot_graph::MigrationReport;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_storage::adoption::{AdoptionContext, survey_tree};
+use zot_storage::adoption::{AdoptionContext, ReleaseOptions, survey_tree};
 
 use super::{
     ControlError, ControlProgress, ControlResponse,
@@ -42,6 +42,8 @@ pub struct ReleaseRequest {
     pub is_dry_run: bool,
     /// Whether to delete content that could not be adopted too.
     pub is_forced: bool,
+    /// Whether Distribution is known to have stopped, although it has written lately.
+    pub is_source_stopped: bool,
 }
 
 fn progress_of(doing: &str, done: u64, all: u64) -> ControlProgress {
@@ -108,11 +110,12 @@ impl ControlExecutor {
     /// Ends a protection in each store that has adopted a tree.
     pub(super) async fn release_adopted(
         &self,
-        ReleaseRequest { subject, is_dry_run, is_forced }: ReleaseRequest,
+        ReleaseRequest { subject, is_dry_run, is_forced, is_source_stopped }: ReleaseRequest,
         answers: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let progress =
             |doing: &'static str, done, all| answers.progress(progress_of(doing, done, all));
+        let options = ReleaseOptions { is_dry_run, is_forced, is_source_stopped };
         let mut has_adopted = false;
         for store in self.node.stores() {
             let Some(adoption) = &store.adoption else {
@@ -121,7 +124,7 @@ impl ControlExecutor {
             let serves = |name: &RepositoryName| self.node.routes_to(store, name);
             let cx = AdoptionContext { serves: &serves, progress: &progress };
             let releasing = match subject {
-                ReleaseSubject::Storage => adoption.release_storage(cx, is_dry_run, is_forced),
+                ReleaseSubject::Storage => adoption.release_storage(cx, options),
                 ReleaseSubject::Untagged => adoption.release_untagged(cx, is_dry_run),
             };
             let released = tokio::select! {

@@ -6,7 +6,7 @@ use zot_config::storage::{StorageDriver, StoreConfig};
 use zot_contract::BoxError;
 use zot_runtime::telemetry::chain;
 use zot_storage::{
-    Engine, StoreIdentity,
+    Engine, FormatCheck, StoreIdentity,
     adoption::{AdoptionState, DistributionAdoption, DistributionDirectory, DistributionTree},
     drivers::ImageBucket,
 };
@@ -84,9 +84,10 @@ pub(super) async fn open_adoption(
     store: &StoreConfig,
     bucket: Option<&dyn ImageBucket>,
     engine: &Engine,
+    format_check: Option<FormatCheck>,
 ) -> Result<Option<DistributionAdoption>, BoxError> {
     let Some(tree) = find(store, bucket).await? else { return Ok(None) };
-    Ok(Some(DistributionAdoption::open(engine.clone(), tree).await?))
+    Ok(Some(DistributionAdoption::open(engine.clone(), tree, format_check).await?))
 }
 
 /// Finds Distribution's storage without opening the store.

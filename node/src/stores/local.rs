@@ -21,7 +21,7 @@ pub(super) async fn open(
     adopted(&place, local.adopted);
     let (engine, collector) = configured(local.engine.clone(), config, store)?;
     Ok(OpenedStore {
-        adoption: open_adoption(store, None, &engine).await?,
+        adoption: open_adoption(store, None, &engine, None).await?,
         adopts: store.adopt_distribution,
         engine,
         collector,

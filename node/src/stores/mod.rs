@@ -5,6 +5,7 @@ mod bytes;
 mod check;
 mod distribution;
 mod drivers;
+mod handover;
 mod identity;
 mod leases;
 mod local;
@@ -36,6 +37,7 @@ pub(crate) use bytes::open_bytes;
 pub use check::check_stores;
 pub(crate) use distribution::{find_tree, is_new_bucket};
 pub(crate) use drivers::bucket_driver;
+use handover::StoreHandover;
 pub(crate) use identity::used;
 pub(crate) use locked_directory::{metadata_file, own_directory};
 pub(crate) use opened::OpenedStore;
@@ -85,16 +87,22 @@ pub(crate) async fn open(
     user: StoreUser,
     progress: Progress<'_>,
 ) -> Result<OpenedStore, OpenStoreError> {
-    let opened = match &store.storage_driver {
-        None => local::open(config, store, progress).await,
-        Some(_) => {
-            open_patiently(&store.place(), || {
-                remote::open(config, store, services, ownership, user, progress)
-            })
-            .await
+    let mut handover = StoreHandover::begin(config, user);
+    loop {
+        let opened = match &store.storage_driver {
+            None => local::open(config, store, progress).await,
+            Some(_) => {
+                open_patiently(&store.place(), || {
+                    remote::open(config, store, services, ownership, user, progress)
+                })
+                .await
+            }
+        };
+        match opened {
+            Ok(opened) => return Ok(opened),
+            Err(error) => handover.wait(store.place(), error).await?,
         }
-    };
-    opened.map_err(|source| OpenStoreError::new(store.place(), source))
+    }
 }
 
 /// Gives an engine the options of its store. Returns what removes garbage from the store too.

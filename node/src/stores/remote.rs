@@ -65,6 +65,7 @@ pub(super) async fn open(
     let cache = store
         .database()
         .map(|_| leases::start_cache(config, user, Arc::clone(&metadata), format_check.clone()));
+    let format_check = format_check.filter(|_| store.database().is_some());
     let shared = SharedStores {
         metadata: cache.clone().map_or(metadata, |cache| cache as Arc<dyn MetadataStore>),
         blobs,
@@ -72,7 +73,7 @@ pub(super) async fn open(
         layouts,
         dedupe: store.dedupe,
         mine: store.database().map(|_| mine),
-        format_check: format_check.filter(|_| store.database().is_some()),
+        format_check: format_check.clone(),
     };
     let (engine, found) =
         writers::leave_on_error(writer_guard.as_deref(), shared.open(progress).await).await?;
@@ -89,7 +90,7 @@ pub(super) async fn open(
     });
     let (engine, collector) = configured(engine, config, store)?;
     let (identity, garbage) = (Some(identity), GarbageSettings::of(store)?);
-    let adoption = open_adoption(store, Some(&*bucket), &engine).boxed().await;
+    let adoption = open_adoption(store, Some(&*bucket), &engine, format_check).boxed().await;
     Ok(OpenedStore {
         adoption: writers::leave_on_error(writer_guard.as_deref(), adoption).await?,
         adopts: store.adopt_distribution,

@@ -95,6 +95,11 @@ fn it_starts_without_a_configuration_as_zots_image_does() {
         config,
         json!({"storage": {"rootDirectory": "/var/lib/registry"}, "http": {"address": "0.0.0.0", "port": "5000"}})
     );
+    let volumes = dockerfile.lines().find_map(|line| line.strip_prefix("VOLUME ")).unwrap();
+    assert!(
+        volumes.split(' ').any(|volume| config["storage"]["rootDirectory"] == volume),
+        "a new container would lose the images"
+    );
     let user = dockerfile.lines().find_map(|line| line.strip_prefix("USER ")).unwrap();
     let page = fs::read_to_string(path("../docs/get-started/migration-from-zot.md")).unwrap();
     assert!(page.contains(&format!("chown -R {user} ")), "the page says who must own the images");

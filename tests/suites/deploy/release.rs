@@ -119,7 +119,7 @@ fn the_same_programs_give_the_same_bytes() {
         fs::read_to_string(directory.at(output).join("SHA256SUMS")).unwrap()
     });
     assert_eq!(first, second);
-    assert_eq!(first.lines().count(), 8, "{first}");
+    assert_eq!(first.lines().count(), 9, "{first}");
 
     let package = first.split_whitespace().find(|name| name.ends_with(".deb")).unwrap();
     let field = ["--field", &format!("first/{package}"), "Version"];

@@ -5,6 +5,7 @@ mod changes;
 mod command;
 mod logins;
 mod notifications;
+mod rolling_update;
 
 use std::{fs, os::unix::process::CommandExt as _, process::Command};
 

@@ -13,6 +13,9 @@ use std::{
 use serde_json::Value;
 use zot_tests::{Client, Image, Reply, content, digest_of, sandbox::Output};
 
+/// The arguments that release a tree which was written a moment ago.
+const RELEASE: [&str; 4] = ["--release", "storage", "--source-stopped", "--json"];
+
 /// Returns an image whose layer is too large for a row.
 fn large(seed: u64) -> Image {
     Image::with_layers(seed, vec![content::bytes(seed, 50_000)])

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::symlink, time::Duration};
 use serde_json::{Value, json};
 use zot_tests::{Image, Sandbox, digest_of, distribution_tree::TreeBuilder, wait};
 
-use super::{assert_image, files, large, report};
+use super::{RELEASE, assert_image, files, large, report};
 
 /// Returns the kinds of the findings whose names contain a text.
 fn kinds<'a>(report: &'a Value, name: &str) -> Vec<&'a str> {
@@ -105,7 +105,9 @@ async fn damage_is_reported_and_costs_nothing_else() {
     let refused = zot.run_with("migrate", &["--release", "storage"]);
     assert!(refused.code == Some(1) && refused.stderr.contains("--force"), "{refused:?}");
     assert!(tree.data(&large(1).digest()).exists());
-    report(zot.run_with("migrate", &["--release", "storage", "--force", "--json"]));
+    report(
+        zot.run_with("migrate", &["--release", "storage", "--force", "--source-stopped", "--json"]),
+    );
     assert_eq!(files(&elsewhere), beside);
     assert_image(&client, "app", "v1", &large(1)).await;
 }
@@ -154,7 +156,7 @@ async fn a_release_never_removes_the_last_copy() {
     tree.image("app", "v1", &large(1));
     let (blobs, away) = (root.join("docker/registry/v2/blobs"), zot.directory().join("away"));
     fs::rename(&blobs, &away).unwrap();
-    for arguments in [&[][..], &["--release", "storage"][..]] {
+    for arguments in [&[][..], &RELEASE[..]] {
         assert_eq!(zot.run_with("migrate", arguments).code, Some(1), "{arguments:?}");
     }
     fs::rename(&away, &blobs).unwrap();
@@ -164,9 +166,37 @@ async fn a_release_never_removes_the_last_copy() {
     for lost in ["_blobs", "app"] {
         fs::remove_dir_all(root.join(lost)).unwrap();
     }
-    report(zot.run_with("migrate", &["--release", "storage", "--json"]));
+    report(zot.run_with("migrate", &RELEASE));
     zot.restart().await;
     assert_image(&zot.client(), "app", "v1", &large(1)).await;
+}
+
+#[test]
+fn a_release_waits_until_distribution_has_written_nothing_for_an_hour() {
+    let zot = Sandbox::builder().prepare();
+    let (tree, old) = (TreeBuilder::new(zot.root()), zot.root().join("docker"));
+    tree.image("app", "v1", &large(1));
+    let age = || {
+        let earlier = std::time::SystemTime::now() - Duration::from_secs(61 * 60);
+        files(&old)
+            .keys()
+            .for_each(|file| fs::File::open(file).unwrap().set_modified(earlier).unwrap());
+    };
+    let is_refused = |name: &str, more: &[&str]| {
+        let output = zot.run_with("migrate", &[&["--release", "storage"], more].concat());
+        let reason = format!("may still run, and would lose its images: it wrote to `{name}`");
+        assert!(output.code == Some(1) && output.stderr.contains(&reason), "{output:?}");
+    };
+    report(zot.run_with("migrate", &["--json"]));
+    is_refused("app", &["--dry-run"]);
+    age();
+    tree.write(&tree.path("new/_uploads/1/data"), b"the first bytes of a push");
+    let before = files(&old);
+    is_refused("new", &["--force"]);
+    assert_eq!(files(&old), before);
+    age();
+    report(zot.run_with("migrate", &["--release", "storage", "--json"]));
+    assert!(!old.exists());
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use zot_services::{DockerRegistry, docker_registry::DistributionRelease, skip::skip};
 use zot_tests::{Client, Cluster, Image, Sandbox, cluster::Services, digest_of, wait};
 
-use super::{assert_image, files, get_manifest, large, report};
+use super::{RELEASE, assert_image, files, get_manifest, large, report};
 use crate::movers::{
     assert_complete,
     odd_images::{OddRepository, odd_repositories},
@@ -152,7 +152,7 @@ async fn take_turns(test: &str, release: DistributionRelease, is_in_bucket: bool
     .await;
     assert_changes_stand(&client).await;
 
-    let released = report(zot.run_with("migrate", &["--release", "storage", "--json"]));
+    let released = report(zot.run_with("migrate", &RELEASE));
     assert!(released["freedBytes"].as_u64().unwrap() >= 100_000, "{released}");
     assert!(!tree.exists());
     let (_running, emptied) = old.start().await;
@@ -213,7 +213,39 @@ async fn release_2_in_the_bucket_of_a_cluster() {
     );
     assert_image(&client, "app", "later", &large(5)).await;
     assert_changes_stand(&client).await;
-    let released = report(cluster.nodes()[0].run("migrate", &["--release", "storage", "--json"]));
+    let released = report(cluster.nodes()[0].run("migrate", &RELEASE));
     assert!(released["freedBytes"].as_u64().unwrap() >= 50_000, "{released}");
     old.assert_adopted(&client).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_an_earlier_release_may_use_is_adopted_only_by_a_running_cluster() {
+    let release = DistributionRelease::V2;
+    if let Err(reason) = release.available().and(Services::available()) {
+        return skip(
+            "distribution_storage::real_registries::a_store_of_an_earlier_release",
+            &reason,
+        );
+    }
+    let servers = Services::shared().await.endpoints();
+    let driver = servers.storage_driver();
+    let builder = Cluster::builder().sized(1, 1).shared(&servers);
+    let mut cluster = builder.set("/storage/storageDriver", driver.clone()).start().await;
+    cluster.terminate().await;
+    let lowered = cluster.nodes()[0].run("downgrade", &[]);
+    assert_eq!(lowered.code, Some(0), "{lowered:?}");
+    let old = DockerRegistry::serve(release, s3_section(&driver)).await;
+    Client::new(&old.url()).push_image("app", "v1", &large(1)).await;
+
+    let refused = cluster.nodes()[0].run("migrate", &[]);
+    assert!(refused.code == Some(1) && refused.stderr.contains("upgrade all nodes"), "{refused:?}");
+    assert_eq!(cluster.nodes()[0].run("downgrade", &[]).stdout, lowered.stdout, "the format stays");
+    cluster.start().await;
+    let client = cluster.gateways()[0].client().patient();
+    wait::until("the image is adopted", async || {
+        client.get_manifest("app", "v1").await.status == 200
+            && cluster.logs().contains("adopted once all nodes of the cluster run this release")
+    })
+    .await;
+    assert_image(&client, "app", "v1", &large(1)).await;
 }

@@ -11,21 +11,26 @@
 //! | `pass.rs` | a pass, which reads with `listing.rs`, `sizes.rs` and `images.rs`, and writes with `writer.rs` and `deletions.rs` |
 //! | `comparison.rs` | the final comparison of `zot migrate` |
 //! | `release.rs` | the end of the hold on untagged images, and the removal of the tree |
+//! | `recent_writes.rs` | the signs that Distribution still runs |
 
 mod comparison;
 mod deletions;
 mod directory;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
 mod images;
 mod lease;
 mod listing;
 mod notes;
 mod pass;
+mod recent_writes;
 mod release;
 mod sizes;
 mod tree;
 mod writer;
 
 use std::{
+    fmt,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -49,7 +54,10 @@ use crate::{
     error::chain,
     metadata::{
         CommitOutcome, RowKey, RowRange, Transaction,
-        format::{FormatNeed, SCHEMA_WITH_LEASES, forget_pulls, raise_format},
+        format::{
+            FormatCheck, FormatNeed, SCHEMA_WITH_LEASES, forget_pulls, may_have_older_users,
+            raise_format,
+        },
     },
 };
 pub use directory::DistributionDirectory;
@@ -57,7 +65,7 @@ pub use notes::AdoptionState;
 use notes::TreeOwnership;
 pub use pass::AdoptionContext;
 use pass::AdoptionPass;
-pub use release::ReleasedContent;
+pub use release::{ReleaseOptions, ReleasedContent};
 pub use tree::{DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile, is_inside_tree};
 use writer::{ADOPTION_MARK, put};
 
@@ -80,10 +88,11 @@ const LOST_BY_RELEASE: [FindingKind; 5] = [
 ];
 
 /// The adoption of one tree by one store.
-#[derive(Debug)]
 pub struct DistributionAdoption {
     engine: Engine,
     tree: Arc<dyn DistributionTree>,
+    /// Asks the members of the cluster, if they share the store.
+    format_check: Option<FormatCheck>,
     /// Held while this process works on the adoption.
     working: Mutex<()>,
     /// Whether this process has finished a pass.
@@ -103,8 +112,13 @@ pub async fn survey_tree(
 impl DistributionAdoption {
     /// Prepares the adoption. If one has begun, protects its images in rows that a rebuild has replaced.
     #[boxed]
-    pub async fn open(engine: Engine, tree: Arc<dyn DistributionTree>) -> Result<Self> {
-        let adoption = Self { engine, tree, working: Mutex::default(), is_current: false.into() };
+    pub async fn open(
+        engine: Engine,
+        tree: Arc<dyn DistributionTree>,
+        format_check: Option<FormatCheck>,
+    ) -> Result<Self> {
+        let (working, is_current) = (Mutex::default(), false.into());
+        let adoption = Self { engine, tree, format_check, working, is_current };
         if let Some(state) = AdoptionState::read(&*adoption.tree).await? {
             adoption.update_row(&state).await?;
         }
@@ -120,6 +134,16 @@ impl DistributionAdoption {
     #[boxed]
     pub async fn has_adopted(&self) -> Result<bool> {
         Ok(AdoptionState::read(&*self.tree).await?.is_some_and(|state| state.ended > 0))
+    }
+
+    /// Returns whether the adoption cannot begin yet: it raises the format of the store, which members
+    /// of an earlier release may still use. A node knows their releases only once it has joined them.
+    #[boxed]
+    pub async fn awaits_upgrade(&self) -> Result<bool> {
+        let is_refused = |check: &FormatCheck| check(SCHEMA_WITH_LEASES).is_err();
+        Ok(self.format_check.as_ref().is_some_and(is_refused)
+            && AdoptionState::read(&*self.tree).await?.is_none()
+            && may_have_older_users(&*self.engine.content.metadata, SCHEMA_WITH_LEASES).await?)
     }
 
     /// Adopts the tree before a registry serves it. Returns nothing if no pass was needed, or if it is
@@ -149,6 +173,16 @@ impl DistributionAdoption {
     #[boxed]
     pub async fn catch_up(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
         if self.is_current.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        self.exclusively(Box::pin(self.serving_pass(cx))).await
+    }
+
+    /// Adopts what a Distribution that still runs has stored. Writes nothing if that is nothing.
+    #[boxed]
+    pub async fn follow(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
+        let new = survey_tree(&*self.tree, cx).await?;
+        if new.added_tags + new.added_manifests == 0 {
             return Ok(None);
         }
         self.exclusively(Box::pin(self.serving_pass(cx))).await
@@ -201,14 +235,13 @@ impl DistributionAdoption {
         self.exclusively(Box::pin(releasing)).await
     }
 
-    /// Removes the tree, after a last pass. Without `is_forced`, refuses if that leaves anything out.
-    /// Returns nothing if no adoption has begun.
+    /// Removes the tree, after a last pass. Refuses if that leaves anything out, or if Distribution may
+    /// still run. Returns nothing if no adoption has begun.
     #[boxed]
     pub async fn release_storage(
         &self,
         cx: AdoptionContext<'_>,
-        is_dry_run: bool,
-        is_forced: bool,
+        ReleaseOptions { is_dry_run, is_forced, is_source_stopped }: ReleaseOptions,
     ) -> Result<Option<ReleasedContent>> {
         let (content, tree) = (&self.engine.content, &*self.tree);
         let releasing = async {
@@ -233,6 +266,9 @@ impl DistributionAdoption {
                         "the content of {lost} findings is not adopted and would be lost: `zot migrate` lists them, and `--force` deletes them"
                     ),
                 ));
+            }
+            if !is_source_stopped {
+                recent_writes::expect_none(tree, content.wall.unix_ms()).await?;
             }
             if is_dry_run {
                 return release::remove_tree(content, tree, cx, true).await.map(Some);
@@ -298,6 +334,13 @@ impl DistributionAdoption {
         if tree.repositories(1).await?.is_empty() {
             return Ok(None);
         }
+        if self.awaits_upgrade().await? {
+            return Err(Error::remote(
+                format!("adopt `{}`", tree.place()),
+                "members of an earlier release may use this store, and could not read it afterwards: upgrade all nodes, \
+                 and start them; they adopt it then",
+            ));
+        }
         // A tree that has repositories after its release is in use again.
         let mut state =
             AdoptionState { begun: before.begun + 1, storage: TreeOwnership::Kept, ..before };
@@ -362,5 +405,11 @@ impl DistributionAdoption {
                 _ => return Ok(false),
             }
         }
+    }
+}
+
+impl fmt::Debug for DistributionAdoption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DistributionAdoption").field("tree", &self.tree).finish_non_exhaustive()
     }
 }

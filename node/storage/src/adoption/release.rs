@@ -32,6 +32,17 @@ const MANIFESTS_AT_A_TIME: usize = 250;
 /// Unneeded files that are collected before they are removed. Each batch lists the image layouts.
 const FILES_AT_A_TIME: usize = 100_000;
 
+/// The operator's choices for the removal of the tree.
+#[derive(Debug, Clone, Copy)]
+pub struct ReleaseOptions {
+    /// Whether to count only.
+    pub is_dry_run: bool,
+    /// Whether to delete content that could not be adopted too.
+    pub is_forced: bool,
+    /// Whether Distribution is known to have stopped, although it has written lately.
+    pub is_source_stopped: bool,
+}
+
 /// The result of a release, or of its dry run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

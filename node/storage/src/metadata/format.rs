@@ -138,6 +138,17 @@ pub(crate) async fn raise_format(
     }
 }
 
+/// Whether processes that cannot read `format` may be using a store: they can open it, and no later
+/// release has created it.
+pub(crate) async fn may_have_older_users(
+    metadata: &dyn MetadataStore,
+    format: u32,
+) -> Result<bool> {
+    let Some(row) = metadata.get(&RowKey::Schema).await? else { return Ok(false) };
+    let schema: SchemaRow = row.read(&RowKey::Schema)?;
+    Ok(schema.version.max(schema.creator_format) < format)
+}
+
 /// Gives a store the oldest format that its content allows, and returns it; nothing if the store is
 /// empty. No other process may use the store.
 pub async fn lower_format(metadata: &dyn MetadataStore) -> Result<Option<u32>> {
@@ -146,10 +157,10 @@ pub async fn lower_format(metadata: &dyn MetadataStore) -> Result<Option<u32>> {
         is_complete(&row)?;
         let schema: SchemaRow = row.read(&RowKey::Schema)?;
         let version = schema.version_of_content();
-        if version == schema.version {
+        if version == schema.version && schema.creator_format == 0 {
             return Ok(Some(version));
         }
-        let lowered = SchemaRow { version, version_without_leases: 0, ..schema };
+        let lowered = SchemaRow { version, version_without_leases: 0, creator_format: 0, ..schema };
         let mut lowering = Transaction::new();
         lowering.put(RowKey::Schema, RowCondition::Version(row.version), lowered.encode_to_vec());
         metadata.commit(lowering).await?;

@@ -183,6 +183,7 @@ impl<'a> RebuildWriter<'a> {
             is_indexed: true,
             pulls_since_unix_ms: now,
             tags_since_unix_ms: now,
+            creator_format: crate::FORMAT,
             ..Default::default()
         };
         transaction.put(RowKey::Schema, expect, row.encode_to_vec());

@@ -1,75 +1,182 @@
-//! The image of `deploy/distribution/`, started as Distribution's deployment guide and Helm chart
+//! The images of `deploy/distribution/`, started as Distribution's deployment guide and Helm chart
 //! start `registry:2` and `registry:3`.
 
-use std::{fs, os::unix::fs::PermissionsExt as _};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use rcgen::generate_simple_self_signed;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use serde_json::json;
 use zot_tests::{PASSWORDS, wait};
 
 use super::{deploy, engine::Engine, stand_in};
 use crate::program::Program;
 
-const IMAGE: &str = "localhost/zot:distribution";
+const RELEASE_2: &str = "localhost/zot:distribution2";
+const RELEASE_3: &str = "localhost/zot:distribution3";
 
-/// Starts a container, and waits until a request for `/v2/` has this status.
-async fn start(engine: &Engine, curl: &Program, arguments: &str, url: &str, status: &str) {
-    engine.run(&format!("run -d {arguments}")).await;
-    let line = format!("{} -sk -o /dev/null -w %{{http_code}} {url}/v2/", curl.path().display());
-    let responds = async || engine.inside(&line).await.is_ok_and(|said| said.trim() == status);
-    wait::until(&format!("{url} responds with {status}"), responds).await;
+/// An engine with the images, and a directory with `certs`, `auth` and `data`.
+struct DockerHost {
+    engine: Engine,
+    curl: Program,
+}
+
+impl DockerHost {
+    async fn prepare() -> Option<Self> {
+        let (curl, engine) = (Program::find("curl")?, Engine::start().await?);
+        stand_in::make_our_image(&engine, curl.home()).await?;
+        let variant = deploy().join("distribution");
+        for (image, options) in [(RELEASE_2, ""), (RELEASE_3, "--build-arg RELEASE=3")] {
+            engine.build(image, &variant.join("Dockerfile"), options, &variant).await;
+        }
+        for directory in ["auth", "certs", "data", "mnt"].map(|name| curl.home().join(name)) {
+            fs::create_dir(&directory).unwrap();
+            fs::set_permissions(directory, fs::Permissions::from_mode(0o700)).unwrap();
+        }
+        fs::copy(PASSWORDS, curl.home().join("auth/htpasswd")).unwrap();
+        write_certificates(curl.home());
+        Some(Self { engine, curl })
+    }
+
+    /// Sends a request. Returns the headers of the response; nothing if there is none.
+    async fn request(&self, arguments: &str) -> String {
+        let (curl, home) = (self.curl.path().display(), self.curl.home().display());
+        let line = format!("{curl} -s --cacert {home}/root.crt -o /dev/null -D - {arguments}");
+        self.engine.inside(&line).await.unwrap_or_default()
+    }
+
+    /// Waits until a request has this status. Returns the headers.
+    async fn expect(&self, arguments: &str, status: &str) -> String {
+        let responds = async || self.request(arguments).await.split(' ').nth(1) == Some(status);
+        wait::until(&format!("{arguments} gets {status}"), responds).await;
+        self.request(arguments).await
+    }
+
+    async fn run(&self, arguments: &str) {
+        self.engine.run(&format!("run -d {arguments}")).await;
+    }
+}
+
+/// Writes a certificate of an intermediate CA, as a bundle with that CA's. Clients trust only the root.
+fn write_certificates(home: &Path) {
+    let authority = |name: &str| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params
+    };
+    let key = || KeyPair::generate().unwrap();
+    let root = CertifiedIssuer::self_signed(authority("root"), key()).unwrap();
+    let intermediate = CertifiedIssuer::signed_by(authority("intermediate"), key(), &root).unwrap();
+    let (own, names) = (key(), ["localhost".to_owned()]);
+    let certificate =
+        CertificateParams::new(names).unwrap().signed_by(&own, &intermediate).unwrap();
+    fs::write(home.join("root.crt"), root.pem()).unwrap();
+    fs::write(home.join("certs/domain.crt"), certificate.pem() + &intermediate.pem()).unwrap();
+    fs::write(home.join("certs/domain.key"), own.serialize_pem()).unwrap();
+}
+
+/// Pushes a small image, removes it from the engine, and pulls it.
+async fn copy_an_image(engine: &Engine, name: &str) {
+    for command in [&format!("tag small {name}"), &format!("push {name}"), &format!("rmi {name}")] {
+        engine.run(command).await;
+    }
+    engine.run(&format!("pull {name}")).await;
+}
+
+/// The guide's sections "Run a local registry" to "Storage customization".
+async fn local_registries(host: &DockerHost) {
+    let (engine, home) = (&host.engine, host.curl.home().display());
+    let volume = format!("-v {home}/mnt:/var/lib/registry -e OTEL_TRACES_EXPORTER=none");
+    host.run(&format!(
+        "-p 5000:5000 -p 5009:5001 --restart=always --name registry {volume} {RELEASE_3}"
+    ))
+    .await;
+    host.run(&format!("-e REGISTRY_HTTP_ADDR=0.0.0.0:5001 -p 5001:5001 {RELEASE_3}")).await;
+    host.run(&format!("-p 5002:5000 {RELEASE_2}")).await;
+    for (port, deletion) in [(5000, "404"), (5001, "404"), (5002, "405")] {
+        host.expect(
+            &format!("-X DELETE localhost:{port}/v2/app/manifests/sha256:{:064}", 0),
+            deletion,
+        )
+        .await;
+    }
+    host.expect("localhost:5009/metrics", "200").await;
+    copy_an_image(engine, "localhost:5000/my-ubuntu").await;
+    engine.run("container stop registry").await;
+    engine.run("container rm -v registry").await;
+    assert!(host.curl.home().join("mnt/my-ubuntu/index.json").exists());
+}
+
+/// The sections from "Run an externally-accessible registry" on. A Swarm service is a container that
+/// has its secrets in `/run/secrets`. The Compose file has the settings of "Native basic auth".
+async fn secured_registries(host: &DockerHost) {
+    let (engine, home) = (&host.engine, host.curl.home().display());
+    host.run(&format!(
+        "--name service -p 443:443 -v {home}/certs:/run/secrets:ro --mount type=bind,src={home}/mnt,dst=/var/lib/registry \
+         -e REGISTRY_HTTP_ADDR=0.0.0.0:443 -e REGISTRY_HTTP_TLS_CERTIFICATE=/run/secrets/domain.crt \
+         -e REGISTRY_HTTP_TLS_KEY=/run/secrets/domain.key {RELEASE_3}"
+    ))
+    .await;
+    host.expect("https://localhost/v2/my-ubuntu/tags/list", "200").await;
+    let collect = "bin/registry garbage-collect -m /etc/docker/registry/config.yml";
+    for command in ["exec service".to_owned(), format!("run --rm {RELEASE_2}")] {
+        assert!(engine.run(&format!("{command} {collect}")).await.contains("Nothing was removed"));
+    }
+
+    let Some(compose) = Program::find("docker-compose-v2") else { return };
+    let compose = compose.environment("DOCKER_HOST", engine.host());
+    let file = json!({"services": {"registry": {
+        "restart": "always", "image": RELEASE_3, "ports": ["5000:5000"],
+        "environment": {
+            "REGISTRY_HTTP_TLS_CERTIFICATE": "/certs/domain.crt", "REGISTRY_HTTP_TLS_KEY": "/certs/domain.key",
+            "REGISTRY_AUTH": "htpasswd", "REGISTRY_AUTH_HTPASSWD_PATH": "/auth/htpasswd", "REGISTRY_AUTH_HTPASSWD_REALM": "Registry Realm",
+        },
+        "volumes": [format!("{home}/data:/var/lib/registry"), format!("{home}/certs:/certs"), format!("{home}/auth:/auth")],
+    }}});
+    fs::write(compose.home().join("docker-compose.yml"), file.to_string()).unwrap();
+    compose.run("-p guide up -d").await;
+    // Load balancers rely on these.
+    let challenge = host.expect("https://localhost:5000/v2/", "401").await;
+    assert!(
+        challenge.contains("Basic realm=\"Registry Realm\"") && challenge.contains("registry/2.0"),
+        "{challenge}"
+    );
+    host.expect("https://localhost:5000/", "200").await;
+    engine.run("login -u alice -p secret localhost:5000").await;
+    copy_an_image(engine, "localhost:5000/private").await;
+}
+
+/// A file with passwords must count at the path of either release.
+async fn files_and_charts(host: &DockerHost) {
+    let home = host.curl.home().display();
+    let file =
+        "version: 0.1\nstorage: filesystem\nauth: {htpasswd: {realm: r, path: /auth/htpasswd}}\n";
+    fs::write(host.curl.home().join("config.yml"), file).unwrap();
+    let passwords = format!("-v {PASSWORDS}:/auth/htpasswd:ro");
+    let mount = |path: &str| format!("{passwords} -v {home}/config.yml:{path}/config.yml");
+    let chart = format!(
+        "--user 1000:1000 --read-only --cap-drop ALL --entrypoint /bin/registry {RELEASE_3} serve /etc/distribution/config.yml"
+    );
+    let variables = "-e REGISTRY_AUTH=htpasswd -e REGISTRY_AUTH_HTPASSWD_PATH=/auth/htpasswd";
+    for (port, arguments) in [
+        (5003, format!("{} {RELEASE_2}", mount("/etc/docker/registry"))),
+        (5004, format!("{} {chart}", mount("/etc/distribution"))),
+        // The usual image follows the variables too, as long as it has its default configuration. Its
+        // storage is a volume, so the rest may be read-only.
+        (5005, format!("--read-only {passwords} {variables} localhost/zot")),
+    ] {
+        host.run(&format!("-p {port}:5000 {arguments}")).await;
+        host.expect(&format!("localhost:{port}/v2/"), "401").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_commands_for_distributions_image_work_with_ours() {
-    let Some(curl) = Program::find("curl") else { return };
-    let Some(engine) = Engine::start().await else { return };
-    if stand_in::make_our_image(&engine, curl.home()).await.is_none() {
-        return;
-    }
-    let variant = deploy().join("distribution");
-    engine.build(IMAGE, &variant.join("Dockerfile"), "", &variant).await;
-
-    let home = curl.home().display();
-    let pair = generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    for directory in ["data", "certs"].map(|name| curl.home().join(name)) {
-        fs::create_dir(&directory).unwrap();
-        fs::set_permissions(directory, fs::Permissions::from_mode(0o700)).unwrap();
-    }
-    fs::write(curl.home().join("certs/domain.crt"), pair.cert.pem()).unwrap();
-    fs::write(curl.home().join("certs/domain.key"), pair.signing_key.serialize_pem()).unwrap();
-    let passwords = format!("-v {PASSWORDS}:/auth/htpasswd:ro");
-    let auth = format!(
-        "{passwords} -e REGISTRY_AUTH=htpasswd -e REGISTRY_AUTH_HTPASSWD_PATH=/auth/htpasswd"
-    );
-    let guide = format!(
-        "--name guide -p 443:443 -v {home}/data:/var/lib/registry -v {home}/certs:/certs {auth} -e REGISTRY_HTTP_ADDR=0.0.0.0:443 \
-         -e REGISTRY_HTTP_TLS_CERTIFICATE=/certs/domain.crt -e REGISTRY_HTTP_TLS_KEY=/certs/domain.key {IMAGE}"
-    );
-    start(&engine, &curl, &guide, "https://localhost", "401").await;
-    let upload = "-sfk -u alice:secret -X POST https://localhost/v2/app/blobs/uploads/";
-    engine.inside(&format!("{} {upload}", curl.path().display())).await.unwrap();
-    let collect = "bin/registry garbage-collect -m /etc/docker/registry/config.yml";
-    assert!(engine.run(&format!("exec guide {collect}")).await.contains("Nothing was removed"));
-    assert!(
-        engine.run(&format!("run --rm {IMAGE} {collect}")).await.contains("Nothing was removed")
-    );
-
-    // A file with passwords must count at the path of either release.
-    let file =
-        "version: 0.1\nstorage: filesystem\nauth: {htpasswd: {realm: r, path: /auth/htpasswd}}\n";
-    fs::write(curl.home().join("config.yml"), file).unwrap();
-    let chart = format!(
-        "--user 1000:1000 --read-only --cap-drop ALL --entrypoint /bin/registry {IMAGE} serve /etc/distribution/config.yml"
-    );
-    let mount = |path: &str| format!("{passwords} -v {home}/config.yml:{path}/config.yml");
-    for (port, arguments, status) in [
-        (5000, IMAGE.to_owned(), "200"),
-        (5001, format!("{} {IMAGE}", mount("/etc/docker/registry")), "401"),
-        (5002, format!("{} {chart}", mount("/etc/distribution")), "401"),
-        // The usual image follows the variables too, as long as it has its default configuration.
-        (5003, format!("{auth} localhost/zot"), "401"),
-    ] {
-        let url = format!("http://localhost:{port}");
-        start(&engine, &curl, &format!("-p {port}:5000 {arguments}"), &url, status).await;
-    }
+    let Some(host) = DockerHost::prepare().await else { return };
+    let context = host.curl.home().join("small");
+    fs::create_dir(&context).unwrap();
+    fs::write(context.join("Dockerfile"), "FROM scratch\nCOPY Dockerfile /\n").unwrap();
+    host.engine.build("small", &context.join("Dockerfile"), "", &context).await;
+    local_registries(&host).await;
+    secured_registries(&host).await;
+    files_and_charts(&host).await;
 }

@@ -8,6 +8,9 @@ use crate::http::{DISTRIBUTION, DOCKER_SCHEMA_2};
 /// The address of Distribution's image.
 const ADDRESS: &str = ":5000";
 
+/// The host of an address that names none.
+const ALL_ADDRESSES: &str = "0.0.0.0";
+
 /// The ciphers of TLS 1.2 that the registry offers, each with ECDHE.
 const CIPHERS: [&str; 3] = ["AES_128_GCM", "AES_256_GCM", "CHACHA20_POLY1305"];
 
@@ -42,7 +45,7 @@ pub(super) fn translate(settings: &mut SettingsTranslator<'_>) {
 /// Splits an address of Go, in which no host means all addresses.
 fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
-    Some((if host.is_empty() { "0.0.0.0" } else { host }, port.parse().ok()?))
+    Some((if host.is_empty() { ALL_ADDRESSES } else { host }, port.parse().ok()?))
 }
 
 fn translate_tls(settings: &mut SettingsTranslator<'_>) {
@@ -109,13 +112,20 @@ fn translate_debug_port(settings: &mut SettingsTranslator<'_>) {
     settings.refuse_if_set("http.debug.tls", message);
     if let Some(address) = settings.text("http.debug.addr") {
         match host_and_port(&address) {
+            // The default file of `registry:3` has port 5001, which users also give the registry.
+            Some((ALL_ADDRESSES, port @ 1..))
+                if settings.ours("http.port") == Some(&json!(port)) =>
+            {
+                let message = "has the port of `http.addr`, so there is no metrics port";
+                settings.warn("http.debug.addr", message);
+            }
             Some((host, port)) => {
                 let listen = format!("{host}:{port}");
                 settings.set("http.debug.addr", "extensions.metrics.prometheus.listen", listen);
+                settings.rename("http.debug.prometheus.path", "extensions.metrics.prometheus.path");
             }
             None => settings.refuse("http.debug.addr", "must be `HOST:PORT` or `:PORT`"),
         }
-        settings.rename("http.debug.prometheus.path", "extensions.metrics.prometheus.path");
     }
     settings.ignore(&["http.debug.prometheus"]);
 }

@@ -103,8 +103,10 @@ fn settings_of(tree: &Value, variables: &DistributionVariables) -> Option<Value>
         return Some(tree.clone());
     }
     let of_image = || json!({"storage": {"rootDirectory": VOLUME}, "http": {"address": "0.0.0.0", "port": "5000"}});
-    (variables.has_settings() && *tree == of_image())
-        .then(|| json!({"storage": {"filesystem": {"rootdirectory": VOLUME}}}))
+    (variables.has_settings() && *tree == of_image()).then(|| {
+        let headers = json!({"X-Content-Type-Options": ["nosniff"]});
+        json!({"storage": {"filesystem": {"rootdirectory": VOLUME}}, "http": {"headers": headers}})
+    })
 }
 
 /// Masks the values of a file that are masked in `shown`, the configuration that it results in.

@@ -83,6 +83,10 @@ const POLICIES: &str = "storage.retention.policies";
 /// The lifetime of uploads that are never purged.
 const TEN_YEARS: &str = "87600h";
 
+/// Distribution takes no lock, so its deployments start the new container before they stop the old
+/// one. Kubernetes gives the old one 30 seconds by default.
+const HANDOVER_TIMEOUT: &str = "2m";
+
 /// Translates the section. Returns whether deletion is enabled.
 pub(super) fn translate(settings: &mut SettingsTranslator<'_>) -> bool {
     let mut drivers = settings.keys("storage");
@@ -105,6 +109,7 @@ pub(super) fn translate(settings: &mut SettingsTranslator<'_>) -> bool {
     // Distribution keeps untagged images, and deployments pin their digests.
     let keep_all = json!([{"repositories": ["**"], "deleteUntagged": false}]);
     settings.set("", POLICIES, keep_all);
+    settings.set("", "storage.handoverTimeout", HANDOVER_TIMEOUT);
     translate_maintenance(settings);
     settings.ignore(&["storage.cache", "storage.tag", "redis"]);
     let deletes = settings.permission("storage.delete.enabled");

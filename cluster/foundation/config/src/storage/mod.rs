@@ -70,6 +70,9 @@ section! {
         "metadataCache" => metadata_cache: MetadataCacheConfig = MetadataCacheConfig::default();
         /// Time without progress after which an upload is removed.
         "uploadExpiry" => upload_expiry: Duration = Duration::from_secs(24 * 60 * 60);
+        /// Time after the start during which a previous registry may still use the storage, as in a
+        /// rolling update; 0 to exit at once if the storage is locked.
+        "handoverTimeout" => handover_timeout: Duration = Duration::ZERO;
         /// Cache of remote blobs on the local disk; none if absent.
         "blobCache" => blob_cache: Option<BlobCacheConfig> = None;
         /// Immutable tag rules; all rules that match a tag apply.

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use zot_config::distribution::{DistributionVariables, TranslatedConfig, translate_text};
 use zot_config::{Config, ConfigError};
 
-const DEFAULT: &str = include_str!("../../../../../deploy/distribution/default.yml");
+const DEFAULT: &str = include_str!("../../../../../deploy/distribution/default2.yml");
+const DEFAULT_3: &str = include_str!("../../../../../deploy/distribution/default3.yml");
 
 /// Reads `NAME=value` pairs whose names lack `REGISTRY_`.
 fn variables(pairs: &[&str]) -> DistributionVariables {
@@ -34,14 +35,24 @@ fn warnings(text: &str, pairs: &[&str]) -> Vec<String> {
 #[test]
 fn the_default_file_keeps_untagged_images_and_deletes_nothing() {
     let expected = json!({
-        "storage": {"rootDirectory": "/var/lib/registry", "retention": {"policies": [{"repositories": ["**"], "deleteUntagged": false}]}},
-        "http": {"address": "0.0.0.0", "port": 5000, "allowDelete": false, "compat": ["docker2s2", "distribution"]},
+        "storage": {"rootDirectory": "/var/lib/registry", "handoverTimeout": "2m", "retention": {"policies": [{"repositories": ["**"], "deleteUntagged": false}]}},
+        "http": {"address": "0.0.0.0", "port": 5000, "allowDelete": false, "compat": ["docker2s2", "distribution"], "headers": {"X-Content-Type-Options": ["nosniff"]}},
         "log": {"level": "info", "format": "text"},
     });
     let translated = translate(DEFAULT, &[]).unwrap();
     assert_eq!(translated.printable, expected);
     let printed = Config::parse(Path::new("c.json"), &expected.to_string()).unwrap();
     assert_eq!(printed.config, translated.loaded.config);
+}
+
+#[test]
+fn the_default_file_of_release_3_deletes_and_has_a_metrics_port_unless_the_registry_takes_it() {
+    let TranslatedConfig { loaded, printable } = translate(DEFAULT_3, &[]).unwrap();
+    assert!(loaded.config.http.allow_delete && loaded.warnings.is_empty());
+    assert_eq!(printable["extensions"]["metrics"]["prometheus"]["listen"], "0.0.0.0:5001");
+    let moved = ["HTTP_ADDR=0.0.0.0:5001"];
+    assert_eq!(translate(DEFAULT_3, &moved).unwrap().loaded.config.extensions.metrics, None);
+    assert_eq!(warnings(DEFAULT_3, &moved), ["http.debug.addr"]);
 }
 
 #[test]

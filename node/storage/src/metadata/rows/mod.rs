@@ -42,6 +42,10 @@ pub(crate) struct SchemaRow {
     /// The version that the content needs, if only read leases need `version`; otherwise zero.
     #[prost(uint32, tag = "6")]
     pub(crate) version_without_leases: u32,
+    /// The newest format of the release that created the store. Zero for earlier releases, which
+    /// also drop it from this row, and after a downgrade.
+    #[prost(uint32, tag = "7")]
+    pub(crate) creator_format: u32,
 }
 
 /// Row of [`RowKey::Repository`].
