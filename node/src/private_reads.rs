@@ -4,8 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{
-    CallContext, ListPage, PAGE_ENTRIES_MAX, PageRequest, Registry, RegistryCall, RegistryError,
-    RegistryGate, RegistryMethod, Result,
+    CallContext, CallPermission, ListPage, PAGE_ENTRIES_MAX, PageRequest, Registry, RegistryCall,
+    RegistryError, RegistryGate, RegistryMethod, Result,
 };
 use zot_oci::{Digest, RepositoryName};
 
@@ -28,11 +28,14 @@ pub(crate) struct PrivateReads {
 impl RegistryGate for PrivateReads {
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
         let needs_no_check = cx.upstream_login.is_some()
+            // The gateway's own calls name a repository only to choose a node.
+            || call.method.permission() == CallPermission::Users
             || matches!(
                 call.method,
                 RegistryMethod::AcceptImage
                     | RegistryMethod::DeleteBlob
                     | RegistryMethod::DeleteManifest
+                    | RegistryMethod::GetQuotas
                     | RegistryMethod::RenewLease
                     | RegistryMethod::RevokeLease
             );
