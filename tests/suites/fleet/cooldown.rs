@@ -8,10 +8,15 @@ use super::{APP, cache, operations_page, pull, stored, upstream};
 async fn withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow(shape: Shape) {
     let entry = |prefix: &str, follows: bool| json!({"prefix": prefix, "destination": "there", "cooldown": "3s", "cooldownServeReplaced": follows});
     let there = Sandbox::start().await;
-    let content = json!({"content": [entry("following", true), entry("**", false)]});
+    let charts = json!({"prefix": "chart", "destination": "there", "cooldown": "1h", "cooldownNewTags": "wait", "cooldownExcept": ["chart:edge"]});
+    let content = json!({"content": [charts, entry("following", true), entry("**", false)]});
     let registry = shape.start(cache(&[upstream(&there.url(), content)])).await;
     let (client, publisher, [good, bad]) =
         (registry.client(), there.client(), [1, 2].map(Image::small));
+    for (tag, image) in [("1.0.0", &bad), ("edge", &good)] {
+        publisher.push_image("chart", tag, image).await;
+    }
+    assert_eq!(client.tags("there/chart").await, ["edge"], "a list has no tag that is refused");
     for name in ["app", "frozen", "following"] {
         publisher.push_image(name, "latest", &good).await;
         pull(&client, &format!("there/{name}"), "latest", &good).await;

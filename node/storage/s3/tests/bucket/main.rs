@@ -3,6 +3,7 @@
 
 #![cfg(test)]
 
+mod adoption;
 mod calls;
 mod damage;
 mod faults;
