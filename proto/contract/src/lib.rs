@@ -1,9 +1,9 @@
 //! The contract of a registry, for all implementations: a storage engine on this machine, a node
 //! across the network, a cluster, or memory.
 //!
-//! [`Registry`] combines seven roles: [`Blobs`], [`Uploads`], [`Manifests`], [`Catalog`],
-//! [`Images`], [`Users`] and [`Administration`]. `calls/table.rs` declares them. The HTTP layer
-//! holds an `Arc<dyn Registry>` and does not depend on the implementation. The documentation of
+//! [`Registry`] combines eight roles: [`Blobs`], [`Uploads`], [`Manifests`], [`Catalog`],
+//! [`Images`], [`Users`], [`Projects`] and [`Administration`]. `calls/table.rs` declares them. The
+//! HTTP layer holds an `Arc<dyn Registry>` and does not depend on the implementation. The documentation of
 //! these traits is the contract. One [`suite`] tests it, and every implementation must pass.
 //! [`MemoryRegistry`] is the shortest implementation. A wrapper implements [`RegistryGate`] instead
 //! of the roles, and writes only the methods that it changes.
@@ -38,6 +38,8 @@ mod memory;
 mod paging;
 mod piece;
 mod policies;
+};
+mod projects;
 mod segments;
 #[cfg(any(test, feature = "testing"))]
 pub mod suite;
@@ -79,6 +81,10 @@ pub use piece::{
 pub use policies::{
     DESCRIBED_TAGS_MAX, PREVIEWED_REMOVALS_MAX, QuotaKind, QuotaStatus, RetentionPreview,
     RetentionRemoval, TagConflict, TagProtection, TagStatus,
+};
+pub use projects::{
+    PROJECT_READS_MAX, PROJECT_RESPONSE_BYTES, PROJECT_ROW_BYTES_MAX, PROJECT_WRITES_MAX,
+    ProjectRow, ProjectRowCondition, ProjectRowRange, ProjectRowWrite, project_rows_that_fit,
 };
 pub use segments::{
     DigestCheck, DigestCheckError, OpenedSegment, PieceStream, SEGMENT_BYTES, first_segment_of,

@@ -26,6 +26,11 @@ impl UserName {
         Self("(trusted keys)".into())
     }
 
+    /// The name that decides which node serves the rows of projects. It has no record.
+    pub fn of_projects() -> Self {
+        Self("(projects)".into())
+    }
+
     /// The name of a record with values that gateways share, for one purpose. They are spread over
     /// many records, which stay small. A user who logs in with such a name does no harm either.
     pub fn of_gateway_values(purpose: &'static str, part: u16) -> Self {

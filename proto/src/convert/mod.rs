@@ -11,6 +11,7 @@ mod images;
 mod leases;
 mod manifests;
 mod policies;
+mod projects;
 mod reason;
 mod uploads;
 mod users;

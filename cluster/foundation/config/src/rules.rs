@@ -38,6 +38,10 @@ pub(crate) fn check(config: &Config, report: &ConfigReport) {
     check_local_parts(storage, cluster.as_ref(), report);
     check_pull_rules(config, report);
     check_extensions(extensions, storage, http, report);
+    if config.projects.enable && http.access_control.is_none() {
+        let message = "needs `http.accessControl`, with an `adminPolicy` that names the administrators: without it, everybody may do everything";
+        report.problem(&KeyPath::of("projects.enable"), message);
+    }
     if let Some(cluster) = cluster {
         check_plane_port(cluster, http, report);
         check_cluster_directory(cluster, storage, report);

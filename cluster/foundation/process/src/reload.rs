@@ -130,6 +130,8 @@ fn taken_up(old: &Config, new: &Config) -> Config {
     let HttpConfig { auth, access_control, realm, read_only, allow_delete, headers, .. } =
         new.http.clone();
     let log = LogConfig { level: new.log.level, ..old.log.clone() };
+    // Switching projects on or off needs a restart.
+    let projects = if new.projects.enable == old.projects.enable { new } else { old };
     Config {
         http: HttpConfig {
             auth,
@@ -141,6 +143,7 @@ fn taken_up(old: &Config, new: &Config) -> Config {
             ..old.http.clone()
         },
         log,
+        projects: projects.projects.clone(),
         storage: storage_taken_up(&old.storage, &new.storage),
         extensions: ExtensionsConfig {
             sync: sync_taken_up(old.extensions.sync.as_ref(), new.extensions.sync.clone()),

@@ -67,6 +67,15 @@ impl AuditEntry {
     }
 }
 
+/// The origin of a transaction, for the audit log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChangeAuthor {
+    /// The user or robot; empty for the registry itself.
+    pub actor: String,
+    /// The ID of the request.
+    pub request: String,
+}
+
 /// Changes and their audit entries, which are stored together or not at all.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProjectTransaction {

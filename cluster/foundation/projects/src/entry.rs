@@ -1,6 +1,6 @@
 //! The entries of a snapshot: projects, roles and robots, prepared for decisions.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use serde::{Deserialize, Serialize};
 use zot_config::{
@@ -91,6 +91,8 @@ pub struct RobotEntry {
     /// Its origin.
     pub info: RecordInfo,
     scopes: Vec<(ProjectActions, RelativePatterns)>,
+    /// The last use that this process has noted, in seconds since the Unix epoch.
+    pub(crate) use_noted: AtomicU64,
 }
 
 /// Actions on some repositories of a project.
@@ -184,6 +186,7 @@ impl RobotEntry {
             project: project.to_owned(),
             login: robot_login(project, &robot.name).into(),
             scopes: scopes.collect(),
+            use_noted: AtomicU64::new(0),
             robot,
             info,
         }

@@ -4,23 +4,43 @@
 //! current, and writes changes.
 
 mod action_set;
+mod audit;
 mod change;
+mod directory;
 mod entry;
 mod immutable_tags;
+mod error;
+mod follow;
+mod layout;
+mod load;
+mod metrics;
 mod patterns;
+mod plan;
+mod restore;
 mod robot;
+mod rows;
 mod snapshot;
 mod time;
+mod uses;
+mod write;
 
 pub use action_set::ProjectActions;
-pub use change::{AuditEntry, AuditPage, AuditQuery, ProjectChange, ProjectTransaction};
+pub use audit::TRANSACTION_AUDIT_ENTRIES_MAX;
+pub use change::{
+    AuditEntry, AuditPage, AuditQuery, ChangeAuthor, ProjectChange, ProjectTransaction,
+};
+pub use directory::ProjectDirectory;
 pub use entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry};
 pub use immutable_tags::ImmutableTagMatcher;
+pub use error::ProjectWriteError;
 pub use patterns::RelativePatterns;
+pub use plan::TRANSACTION_RECORDS_MAX;
+pub use restore::{RestoredProjects, has_stored_projects, restore_projects};
 pub use robot::{
     ROBOT_ENTRIES_MAX, ROBOT_PREFIX, ROBOT_SECRETS_MAX, RobotAccount, RobotScope, RobotSecret,
     RobotSubject, robot_login, split_robot_login,
 };
+pub use rows::ProjectCallContext;
 pub use snapshot::ProjectSnapshot;
 pub use time::{InvalidUtcTime, UtcTime};
 pub use zot_config::projects::{

@@ -1,7 +1,7 @@
 //! All projects, roles and robots at one revision.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Bound,
     sync::{Arc, OnceLock},
 };
@@ -15,7 +15,8 @@ use crate::{
     action_set::ProjectActions,
     change::ProjectChange,
     entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry},
-    robot::{robot_login, split_robot_login},
+    layout::JournalPosition,
+    robot::robot_login,
 };
 
 /// A map that snapshots share until one of them changes it.
@@ -25,7 +26,7 @@ type SharedMap<T> = Arc<BTreeMap<Arc<str>, Arc<T>>>;
 /// no method does I/O.
 #[derive(Clone, Debug)]
 pub struct ProjectSnapshot {
-    revision: u64,
+    position: JournalPosition,
     config: Arc<ProjectsConfig>,
     projects: SharedMap<ProjectEntry>,
     roles: SharedMap<RoleEntry>,
@@ -51,7 +52,7 @@ impl ProjectSnapshot {
             (Arc::from(project.name.as_str()), Arc::new(entry))
         });
         Self {
-            revision: 0,
+            position: JournalPosition::default(),
             projects: Arc::new(projects.collect()),
             roles: Arc::new(roles.collect()),
             robots: Arc::default(),
@@ -65,28 +66,24 @@ impl ProjectSnapshot {
     /// runs, previews and tests.
     #[must_use]
     pub fn with(&self, changes: &[ProjectChange]) -> Self {
-        let mut next = self.successor(self.revision + 1);
+        let revision = self.revision() + 1;
+        let mut next = self.successor(JournalPosition::after(self.revision()));
+        let created = RecordInfo { created_revision: revision, ..RecordInfo::default() };
         for change in changes {
-            let mut info = self.info_before(change).cloned().unwrap_or_else(|| RecordInfo {
-                created_revision: next.revision,
-                ..RecordInfo::default()
-            });
-            info.revision = next.revision;
-            if let ProjectChange::DeleteProject(name) = change {
-                let robots: Vec<_> = next.robots_of(name).cloned().collect();
-                for robot in robots {
-                    Arc::make_mut(&mut next.robots).remove(&robot.login);
-                }
-            }
-            next.apply(change.clone(), info);
+            let before = next.info_before(change).unwrap_or(&created).clone();
+            next.apply(change.clone(), RecordInfo { revision, ..before });
         }
         next
     }
 
-    /// A copy for another revision, to which its changes are then applied.
-    pub(crate) fn successor(&self, revision: u64) -> Self {
+    /// A copy for another position, to which its changes are then applied.
+    pub(crate) fn successor(&self, position: JournalPosition) -> Self {
         let (widest_visibility, robots_by_issuer) = (OnceLock::new(), OnceLock::new());
-        Self { revision, widest_visibility, robots_by_issuer, ..self.clone() }
+        Self { position, widest_visibility, robots_by_issuer, ..self.clone() }
+    }
+
+    pub(crate) fn position(&self) -> &JournalPosition {
+        &self.position
     }
 
     /// The origin of the record that a change concerns, if it exists.
@@ -97,10 +94,10 @@ impl ProjectSnapshot {
             ProjectChange::PutRole(role) => self.role(&role.name).map(|it| &it.info),
             ProjectChange::DeleteRole(name) => self.role(name).map(|it| &it.info),
             ProjectChange::PutRobot { project, robot } => {
-                self.robots.get(robot_login(project, &robot.name).as_str()).map(|it| &it.info)
+                self.robot(&robot_login(project, &robot.name)).map(|it| &it.info)
             }
             ProjectChange::DeleteRobot { project, name } => {
-                self.robots.get(robot_login(project, name).as_str()).map(|it| &it.info)
+                self.robot(&robot_login(project, name)).map(|it| &it.info)
             }
         }
     }
@@ -139,7 +136,7 @@ impl ProjectSnapshot {
     /// The number of transactions so far. It goes back if the metadata is restored, so compare
     /// snapshots with `Arc::ptr_eq` to notice a change.
     pub fn revision(&self) -> u64 {
-        self.revision
+        self.position.revision
     }
 
     /// The `projects` section of the file.
@@ -228,23 +225,45 @@ impl ProjectSnapshot {
         })
     }
 
-    /// The robot with this login name. There is none if its project has left the file.
+    /// The robot with this login name.
     pub fn robot(&self, login: &str) -> Option<&Arc<RobotEntry>> {
-        let (project, _) = split_robot_login(login)?;
-        self.robots.get(login).filter(|_| self.projects.contains_key(project))
+        self.robots.get(login).filter(|robot| self.has_project_of(robot))
     }
 
     /// The robots of a project, by name.
     pub fn robots_of<'a>(&'a self, project: &'a str) -> impl Iterator<Item = &'a Arc<RobotEntry>> {
+        self.robot_rows_of(project).filter(|robot| self.has_project_of(robot))
+    }
+
+    /// The robots of all projects.
+    pub fn robots(&self) -> impl Iterator<Item = &Arc<RobotEntry>> {
+        self.robots.values().filter(|robot| self.has_project_of(robot))
+    }
+
+    /// Whether a robot's project exists, and is no later one of the same name. So deleting a
+    /// project revokes all its robots at once, although their rows need several transactions.
+    fn has_project_of(&self, robot: &RobotEntry) -> bool {
+        let project = self.project(&robot.project);
+        project.is_some_and(|it| it.info.created_revision <= robot.info.created_revision)
+    }
+
+    fn robot_rows_of<'a>(&'a self, project: &'a str) -> impl Iterator<Item = &'a Arc<RobotEntry>> {
         let first = robot_login(project, "");
         let after =
             self.robots.range::<str, _>((Bound::Included(first.as_str()), Bound::Unbounded));
         after.map(|(_, robot)| robot).take_while(move |robot| robot.project == project)
     }
 
-    /// The robots of all projects.
-    pub fn robots(&self) -> impl Iterator<Item = &Arc<RobotEntry>> {
-        self.robots.values().filter(|robot| self.projects.contains_key(robot.project.as_str()))
+    /// The first deletions of the robots that deleted projects have left.
+    pub(crate) fn orphan_deletions(&self, projects: &[String], most: usize) -> Vec<ProjectChange> {
+        let projects: BTreeSet<&String> = projects.iter().collect();
+        let robots = projects.into_iter().flat_map(|project| self.robot_rows_of(project));
+        let orphans = robots.filter(|robot| !self.has_project_of(robot)).take(most);
+        let deletion = |robot: &Arc<RobotEntry>| ProjectChange::DeleteRobot {
+            project: robot.project.clone(),
+            name: robot.robot.name.clone(),
+        };
+        orphans.map(deletion).collect()
     }
 
     /// The robots that accept identity tokens of an issuer.

@@ -8,6 +8,7 @@ mod images;
 mod manifests;
 mod named_nodes;
 mod peers;
+mod projects;
 mod uploads;
 mod users;
 

@@ -6,6 +6,7 @@ mod catalog;
 mod cluster;
 mod images;
 mod manifests;
+mod projects;
 mod uploads;
 mod users;
 
@@ -19,7 +20,8 @@ use zot_proto::v1::{
     admin_service_server::AdminServiceServer, blob_service_server::BlobServiceServer,
     catalog_service_server::CatalogServiceServer, cluster_service_server::ClusterServiceServer,
     image_service_server::ImageServiceServer, manifest_service_server::ManifestServiceServer,
-    upload_service_server::UploadServiceServer, user_service_server::UserServiceServer,
+    project_service_server::ProjectServiceServer, upload_service_server::UploadServiceServer,
+    user_service_server::UserServiceServer,
 };
 
 use self::cluster::ServedCluster;
@@ -65,6 +67,9 @@ fn content(registry: Arc<dyn Registry>) -> Routes {
         )
         .add_service(
             UserServiceServer::new(served.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
+        )
+        .add_service(
+            ProjectServiceServer::new(served.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
         .add_service(
             AdminServiceServer::new(served.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),

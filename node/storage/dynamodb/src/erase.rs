@@ -50,8 +50,8 @@ struct RowErasure<'a> {
 }
 
 impl DynamoMetadata {
-    /// Deletes the rows of all tables, except the user records, which exist only here. No other
-    /// process may use the tables. Returns the number of deleted rows. `progress` gets it too, with
+    /// Deletes the rows of all tables, except user records and projects, which exist only here. No
+    /// other process may use the tables. Returns the number of deleted rows. `progress` gets it too, with
     /// the number of all rows, which is an estimate, or zero if there is none.
     ///
     /// The tables stay, and may get other names afterwards. If it is interrupted, the store is
@@ -175,9 +175,9 @@ impl RowErasure<'_> {
     }
 }
 
-/// Returns whether an item is the record of a user, or the name of the table of users.
+/// Returns whether an item is the record of a user, a row of projects, or the name of the table of users.
 fn is_of_user(item: &Item) -> bool {
     let note =
         item::position(item).is_ok_and(|(partition, sort)| partition == NOTES && sort == USERS);
-    note || matches!(item::row_key(item), Ok(RowKey::User(_)))
+    note || item::row_key(item).is_ok_and(|key| key.survives_rebuild())
 }

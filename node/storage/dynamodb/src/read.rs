@@ -127,7 +127,8 @@ impl DynamoMetadata {
         while found.len() < limit {
             let page = (limit - found.len()).min(PAGE_ROWS_MAX);
             let (items, next) = self.page(range, partition, start, page).await?;
-            found.extend(items);
+            // `BETWEEN` includes the row after which the range starts.
+            found.extend(items.into_iter().filter(|item| sort(item) != range.after.as_deref()));
             if next.is_none() {
                 break;
             }
@@ -149,7 +150,6 @@ impl DynamoMetadata {
             (None, None) => "#partition = :partition",
             (Some(_), None) => "#partition = :partition AND #sort > :after",
             (None, Some(_)) => "#partition = :partition AND #sort < :before",
-            // `BETWEEN` includes both ends, but no row is at either.
             (Some(_), Some(_)) => "#partition = :partition AND #sort BETWEEN :after AND :before",
         };
         let mut request = self

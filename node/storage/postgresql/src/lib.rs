@@ -98,8 +98,8 @@ impl PostgresMetadata {
         Ok(risk)
     }
 
-    /// Deletes all rows, except the user records, which exist only here. No other process may use
-    /// the tables. Returns the number of deleted rows. `progress` gets it too, with zero for the
+    /// Deletes all rows, except user records and projects, which exist only here. No other process
+    /// may use the tables. Returns the number of deleted rows. `progress` gets it too, with zero for the
     /// unknown number of all rows.
     ///
     /// If it is interrupted, the store is incomplete; run it again.
@@ -113,7 +113,7 @@ impl PostgresMetadata {
             let mut transaction = Transaction::new();
             for key in keys.iter().map(|key| RowKey::decode(key)) {
                 match key? {
-                    RowKey::User(_) => {}
+                    key if key.survives_rebuild() => {}
                     key => transaction.delete(key, RowCondition::Anything),
                 }
             }

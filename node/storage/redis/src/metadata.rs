@@ -104,8 +104,8 @@ impl RedisMetadata {
         settings::check(connection).await
     }
 
-    /// Deletes all rows, except the user records, which exist only here. No other process may use
-    /// the store. Returns the number of deleted rows. `progress` gets it too, with zero for the
+    /// Deletes all rows, except user records and projects, which exist only here. No other process
+    /// may use the store. Returns the number of deleted rows. `progress` gets it too, with zero for the
     /// unknown number of all rows.
     ///
     /// If it is interrupted, the store is incomplete; run it again.
@@ -120,7 +120,7 @@ impl RedisMetadata {
             let others = rows
                 .into_iter()
                 .map(|(key, _)| key)
-                .filter(|key| !matches!(RowKey::decode(key), Ok(RowKey::User(_))));
+                .filter(|key| !RowKey::decode(key).is_ok_and(|key| key.survives_rebuild()));
             let changes: Vec<Bytes> = others
                 .flat_map(|key| [key, condition(RowCondition::Anything), Bytes::new()])
                 .collect();

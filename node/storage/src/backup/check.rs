@@ -106,6 +106,9 @@ async fn needed(
             }
         };
         need(backup.users.digest, backup.users.size, "the user records".to_owned());
+        if let Some(projects) = &backup.projects {
+            need(projects.digest, projects.size, "the projects".to_owned());
+        }
         // Backups share the records of repositories that did not change.
         for repository in
             backup.repositories.iter().filter(|repository| seen.insert(repository.record.digest))

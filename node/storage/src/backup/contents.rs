@@ -22,6 +22,7 @@ use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName, Tag};
 use super::{
     ContentPart, KeptBytes,
     part::encoded,
+    projects::list_projects,
     record::{PushOrigin, described},
 };
 use crate::{
@@ -54,7 +55,7 @@ struct RepositoryListing<'a> {
 }
 
 impl ContentStore {
-    /// Sends the parts of all repositories that are `wanted`, and of all users.
+    /// Sends the parts of all repositories that are `wanted`, and of all users and projects.
     ///
     /// # Errors
     /// Fails if the metadata cannot be read, or if the receiver is gone.
@@ -68,6 +69,7 @@ impl ContentStore {
         let rows = snapshot.as_deref().unwrap_or(self.metadata.as_ref());
         let schema = rows.get(&RowKey::Schema).await?.map(|row| row.read(&RowKey::Schema));
         let SchemaRow { tags_since_unix_ms, .. } = schema.transpose()?.unwrap_or_default();
+        list_projects(rows, parts).await?;
         let mut after = None;
         loop {
             let users = rows.scan(&RowRange::Users(after.take()), PAGE).await?;

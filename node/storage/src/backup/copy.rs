@@ -20,9 +20,9 @@ use super::{
     files::{Flaw, checked, from_bytes},
     part::FoundBytes,
     record::{
-        BackedUpRepository, BackupName, BackupRecord, FORMAT_VERSION, FORMAT_WITHOUT_BLAKE3,
-        IncompleteImage, PushOrigin, UserRows, content_file, described, encode, media_type, names,
-        read_content, read_repository,
+        BackedUpRepository, BackupName, BackupRecord, FORMAT_VERSION, FORMAT_WITH_BLAKE3,
+        FORMAT_WITHOUT_BLAKE3, IncompleteImage, PushOrigin, UserRows, content_file, described,
+        encode, media_type, names, read_content, read_repository,
     },
     shown::{image_name, write_index},
     tagged::reachable_from_tags,
@@ -51,6 +51,7 @@ pub struct BackupWriter {
     known: HashMap<Digest, KnownContent>,
     record: BackupRecord,
     users: UserRows,
+    projects: UserRows,
     repository: Option<GatheredRepository>,
     /// Repositories with images that name absent blobs.
     doubtful: HashSet<RepositoryName>,
@@ -122,6 +123,7 @@ impl BackupWriter {
             bytes: 0,
             repositories: Vec::new(),
             users,
+            projects: None,
             incomplete: Vec::new(),
         };
         Ok(Self {
@@ -130,6 +132,7 @@ impl BackupWriter {
             known,
             record,
             users: UserRows::new(),
+            projects: UserRows::new(),
             repository: None,
             doubtful: HashSet::new(),
             copying: FuturesUnordered::new(),
@@ -187,6 +190,12 @@ impl BackupWriter {
         self.end_repository()?;
         let users = encode(&self.users)?;
         self.record.users = self.store(users);
+        if !self.projects.is_empty() {
+            // An earlier release would take their file for garbage.
+            let projects = encode(&self.projects)?;
+            self.record.projects = Some(self.store(projects));
+            self.record.version = FORMAT_VERSION;
+        }
         while !self.copying.is_empty() {
             self.settle_one().await?;
             progress(self.copied.bytes as usize, missing.max(self.copied.bytes) as usize);
@@ -205,6 +214,9 @@ impl BackupWriter {
             ContentPart::User { name, record } => {
                 // The first store has the users.
                 self.users.entry(name.to_string()).or_insert(record);
+            }
+            ContentPart::Project { key, value } => {
+                self.projects.entry(key).or_insert(value);
             }
             ContentPart::Repository { name, private_upstream } => {
                 self.end_repository()?;
@@ -243,7 +255,7 @@ impl BackupWriter {
     /// Counts content for this backup. Returns whether it has to be copied.
     fn count(&mut self, content: &Descriptor) -> bool {
         if content.digest.algorithm() == DigestAlgorithm::Blake3 {
-            self.record.version = FORMAT_VERSION;
+            self.record.version = FORMAT_WITH_BLAKE3;
         }
         let is_new = !self.has(content);
         let counted = KnownContent { size: content.size, is_counted: true };

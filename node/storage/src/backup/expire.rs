@@ -81,6 +81,7 @@ async fn needed(files: &dyn BackupFiles, backups: &[&BackupRecord]) -> Result<Ha
     let mut needed = HashSet::new();
     for backup in backups {
         needed.insert(backup.users.digest);
+        needed.extend(backup.projects.as_ref().map(|projects| projects.digest));
         for repository in &backup.repositories {
             // Backups share the records of repositories that did not change.
             if needed.insert(repository.record.digest) {

@@ -35,6 +35,7 @@ mod files;
 mod mark;
 mod origin;
 mod part;
+mod projects;
 mod record;
 mod restore;
 mod shown;
@@ -50,6 +51,7 @@ pub use files::BackupFiles;
 pub use mark::{begin_backups, has_backups};
 pub use origin::{BackupOwner, group_by_owner};
 pub use part::{ContentPart, KeptBytes};
+pub use projects::read_projects;
 pub use record::{
     BackedUpRepository, BackupName, BackupRecord, FoundBackups, IncompleteImage, PushOrigin,
     RepositoryRecord, find_backups, read_backup, read_backups, read_repository,

@@ -23,6 +23,13 @@ pub enum ContentPart {
         /// The row with the record, in base64.
         record: String,
     },
+    /// A row of projects, roles and robots.
+    Project {
+        /// Its key.
+        key: String,
+        /// Its value, in base64.
+        value: String,
+    },
     /// The beginning of a repository.
     Repository {
         /// Its name.

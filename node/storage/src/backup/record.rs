@@ -16,8 +16,11 @@ use zot_oci::{Descriptor, Digest, MediaType, RepositoryName, Tag, media_types};
 use super::BackupFiles;
 use crate::{Error, Result, projection::REFERENCE_NAME};
 
-/// The newest version of the format that this release reads: that of backups with BLAKE3 digests.
-pub(super) const FORMAT_VERSION: u32 = 2;
+/// The newest version of the format that this release reads: that of backups with projects.
+pub(super) const FORMAT_VERSION: u32 = 3;
+
+/// The version of backups with BLAKE3 digests and without projects.
+pub(super) const FORMAT_WITH_BLAKE3: u32 = 2;
 
 /// The version of other backups, which earlier releases read too.
 pub(super) const FORMAT_WITHOUT_BLAKE3: u32 = 1;
@@ -116,6 +119,9 @@ pub struct BackupRecord {
     pub repositories: Vec<BackedUpRepository>,
     /// The content with the user records.
     pub users: Descriptor,
+    /// The content with the projects, roles and robots, if the registry has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub projects: Option<Descriptor>,
     /// Images that are not whole, because the registry could not read a part of them.
     #[serde(default)]
     pub incomplete: Vec<IncompleteImage>,

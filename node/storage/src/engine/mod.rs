@@ -10,6 +10,7 @@ mod images;
 pub(crate) mod links;
 mod manifests;
 mod operations;
+mod projects;
 mod pulls;
 #[cfg(test)]
 mod tests;

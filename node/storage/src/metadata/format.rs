@@ -75,6 +75,7 @@ pub(crate) fn has_blake3(key: &RowKey) -> bool {
         | RowKey::Progress(_)
         | RowKey::Usage(_)
         | RowKey::Event(..)
+        | RowKey::Project(_)
         | RowKey::Identity => false,
     }
 }
@@ -99,6 +100,8 @@ pub(crate) enum FormatNeed {
     Content(u32, &'static str),
     /// Processes hold read leases. [`lower_format`] undoes this.
     Leases,
+    /// Processes enforce the rules of projects. [`lower_format`] undoes this.
+    Projects,
 }
 
 /// Raises the format of a store if `check` allows that, unless it was done before. Returns `false`
@@ -118,6 +121,7 @@ pub(crate) async fn raise_format(
         let (needed, content, reason) = match need {
             FormatNeed::Content(needed, reason) => (needed, before.max(needed), reason),
             FormatNeed::Leases => (SCHEMA_WITH_LEASES, before, "read leases"),
+            FormatNeed::Projects => (SCHEMA_WITH_LEASES, before, "projects"),
         };
         if schema.version >= needed && content == before {
             return Ok(true);

@@ -25,6 +25,7 @@ use crate::{
     DESCRIBED_TAGS_MAX, ManifestOrigin, PAST_TAGS_MAX, REFERRERS_BYTES_MAX, RegistryError,
     USER_RECORD_BYTES_MAX,
 };
+use crate::{ProjectRow, ProjectRowRange, ProjectRowWrite};
 
 declare_calls! {
     /// Reads, mounts and deletes blobs.
@@ -366,6 +367,30 @@ declare_calls! {
             expected: Option<UserRevision>,
             record: &UserRecord,
         ) -> Result<()>;
+    }
+
+    /// Stores the rows of projects, roles and robots, for `zot-projects`. `keeper` is
+    /// [`UserName::of_projects`]: they are on the node that would have the record of that user.
+    pub trait Projects {
+        /// Returns the values of distinct rows, in the order of `keys`. The response may end early,
+        /// but it is empty only if `keys` is.
+        #[call(GetProjectRows, scope = User(keeper), effect = Read, needs = Users)]
+        async fn get_project_rows(
+            &self, cx: &CallContext, keeper: &UserName, keys: &[String],
+        ) -> Result<Vec<Option<Bytes>>>;
+
+        /// Lists the first rows of a range.
+        #[call(ListProjectRows, scope = User(keeper), effect = Read, needs = Users)]
+        async fn list_project_rows(
+            &self, cx: &CallContext, keeper: &UserName, range: &ProjectRowRange,
+        ) -> Result<ListPage<ProjectRow>>;
+
+        /// Changes distinct rows together if all conditions hold, and returns whether they did. If
+        /// a first attempt lost its response, `false` may be the result of its own success.
+        #[call(WriteProjectRows, scope = User(keeper), effect = Change, needs = Users)]
+        async fn write_project_rows(
+            &self, cx: &CallContext, keeper: &UserName, writes: &[ProjectRowWrite],
+        ) -> Result<bool>;
     }
 
     /// Manages replication, the pull-through cache and read leases. OCI clients do not make these

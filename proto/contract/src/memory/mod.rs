@@ -5,6 +5,7 @@ mod blobs;
 mod catalog;
 mod images;
 mod manifests;
+mod projects;
 mod uploads;
 mod users;
 
@@ -34,6 +35,7 @@ struct RegistryState {
     repositories: BTreeMap<RepositoryName, MemoryRepository>,
     uploads: HashMap<UploadId, uploads::MemoryUpload>,
     users: BTreeMap<UserName, FoundUser>,
+    projects: BTreeMap<String, Bytes>,
     scans: HashMap<Digest, Bytes>,
     /// Finished operations, and whether each was successful.
     operations: HashMap<OperationId, bool>,

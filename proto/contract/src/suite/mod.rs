@@ -39,6 +39,7 @@ mod images;
 mod manifests;
 mod operations;
 mod paging;
+mod projects;
 mod referrers;
 mod tags;
 mod uploads;
@@ -260,6 +261,10 @@ tests! {
         only_what_was_found_is_replaced,
         the_largest_record_fits_and_a_larger_one_does_not,
         of_many_savers_no_change_is_lost,
+    }
+    projects {
+        rows_are_written_together_or_not_at_all,
+        the_largest_transaction_is_listed_in_order,
     }
     paging {
         tags_come_in_bytewise_order,

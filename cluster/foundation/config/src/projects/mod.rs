@@ -63,6 +63,8 @@ section! {
         /// The issuers of identity tokens with which robots may log in. Their tokens log in nobody
         /// else.
         "robotIssuers" => robot_issuers: Vec<BearerOidc> = Vec::new();
+        /// How long pulls are decided by the last known projects while these cannot be read.
+        "staleFor" => stale_for: Duration = Duration::from_secs(60 * 60);
         /// How many changes the audit log keeps.
         "auditLogSize" => audit_log_size: u32 = 100_000;
         /// Roles in addition to the built-in ones. They are read-only at run time.

@@ -44,7 +44,7 @@ pub(crate) enum DynamoTable {
     Manifests,
     /// The blobs of each repository, and the manifests that need them (`repoBlobsInfoTablename`).
     RepositoryBlobs,
-    /// Users, with their API keys (`userDataTablename`).
+    /// Users, with their API keys, and projects (`userDataTablename`).
     Users,
     /// The version of the schema (`versionTablename`).
     Version,
@@ -66,7 +66,7 @@ pub(crate) struct DynamoScanRange {
     pub(crate) partitions: Vec<String>,
     /// The position before the first row.
     pub(crate) after: Option<String>,
-    /// The position after the last row. If both ends are given, no row is at either.
+    /// The position after the last row. No row is there.
     pub(crate) before: Option<String>,
 }
 
@@ -153,6 +153,7 @@ impl DynamoItemKey {
             RowKey::Findings(digest) => {
                 (DynamoTable::Manifests, joined(&"findings", digest), "findings".to_owned())
             }
+            RowKey::Project(key) => (DynamoTable::Users, projects(), key.clone()),
             RowKey::Identity => (DynamoTable::Version, "identity".to_owned(), "store".to_owned()),
         };
         Self { table, partition, sort }
@@ -205,6 +206,7 @@ pub(crate) fn key(partition: &str, sort: &str) -> Option<RowKey> {
             RowKey::Event(sink.parse().ok()?, name.parse().ok()?, order.parse().ok()?)
         }
         "findings" => RowKey::Findings(part()?.parse().ok()?),
+        "projects" => RowKey::Project(sort.to_owned()),
         "identity" => RowKey::Identity,
         _ => return None,
     })
@@ -293,6 +295,7 @@ impl DynamoScanRange {
                 one(DynamoTable::Repositories, pulls(name), text(after.as_deref()))
             }
             RowRange::Progress(prefix, after) => Self::of_jobs(prefix, after.as_ref()),
+            RowRange::Projects(prefix, after) => Self::of_projects(prefix, after),
             RowRange::Damaged(after) => one(DynamoTable::Blobs, damaged(), digest(after)),
             RowRange::Events(sink, after) => {
                 let after = after
@@ -300,6 +303,16 @@ impl DynamoScanRange {
                     .map_or_else(|| number(*sink), |(name, order)| event(*sink, name, *order));
                 one(DynamoTable::Repositories, events(), Some(after))
             }
+        }
+    }
+
+    /// Returns the places of the rows of projects whose keys begin with `prefix`.
+    fn of_projects(prefix: &str, after: &str) -> Self {
+        Self {
+            table: DynamoTable::Users,
+            partitions: vec![projects()],
+            after: Some(format!("{prefix}{after}")).filter(|after| !after.is_empty()),
+            before: (!prefix.is_empty()).then(|| after_all_with(prefix)),
         }
     }
 
@@ -325,6 +338,11 @@ fn repositories() -> String {
 /// makes a key.
 fn users() -> String {
     "users".to_owned()
+}
+
+/// All rows of projects are in one partition. Each process reads one of them twice a second.
+fn projects() -> String {
+    "projects".to_owned()
 }
 
 fn tags(name: &RepositoryName) -> String {

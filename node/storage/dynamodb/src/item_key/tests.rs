@@ -80,6 +80,7 @@ fn keys() -> impl Strategy<Value = RowKey> {
             .prop_map(|(sink, name, order)| RowKey::Event(sink, name, order)),
         digests().prop_map(RowKey::Findings),
         Just(RowKey::Identity),
+        "[a-c/#]{1,5}".prop_map(RowKey::Project),
     ]
 }
 
@@ -113,6 +114,7 @@ fn scans() -> impl Strategy<Value = RowRange> {
             let after = after.map(|after| format!("{prefix}{after}"));
             RowRange::Progress(prefix, after)
         }),
+        ("([a-c]/)?", "[a-c/#]{0,3}").prop_map(|(prefix, after)| RowRange::Projects(prefix, after)),
         after().prop_map(RowRange::Damaged),
         (times(), proptest::option::of((names(), times())))
             .prop_map(|(sink, after)| RowRange::Events(sink, after)),
@@ -139,6 +141,7 @@ fn key_near(scan: &RowRange, name: RepositoryName, tag: Tag, digest: Digest) -> 
         RowRange::PastTags(of, _) => RowKey::PastTag(of.clone(), tag, u64::from(digest.value()[0])),
         RowRange::Pulls(of, _) => RowKey::Pulls(of.clone(), ManifestReference::Tag(tag)),
         RowRange::Progress(..) => RowKey::Progress(format!("cooldown/{name}#{tag}")),
+        RowRange::Projects(prefix, _) => RowKey::Project(format!("{prefix}{name}")),
         RowRange::Damaged(_) => RowKey::Damaged(digest),
         RowRange::Events(of, _) => RowKey::Event(*of, name, u64::from(digest.value()[0])),
     }

@@ -36,6 +36,7 @@ proptest! {
             bytes: 1,
             repositories: vec![BackedUpRepository { name, tags: 1, record: entry.clone() }],
             users: entry,
+            projects: None,
             incomplete: Vec::new(),
         };
         let what = String::new;

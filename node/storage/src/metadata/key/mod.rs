@@ -1,12 +1,15 @@
 //! Keys of rows and scans over them, with their one encoding. Its byte order is the order of
 //! listings.
 
+mod decoder;
+
 use std::ops::Bound;
 
 use zot_contract::{OperationId, UserName};
-use zot_oci::{Digest, DigestAlgorithm, ManifestReference, RepositoryName, Tag};
+use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
-use crate::{Error, Result, metadata::RowCursor};
+pub(crate) use self::decoder::KeyReader;
+use crate::{Result, metadata::RowCursor};
 
 /// The key of a row.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -62,6 +65,8 @@ pub enum RowKey {
     Findings(Digest),
     /// The identity of the store: see [`crate::StoreIdentity`].
     Identity,
+    /// A row of projects, roles, robots or their audit log, by the key that `zot-projects` gives it.
+    Project(String),
 }
 
 /// A kind of rows that can be walked over.
@@ -120,6 +125,8 @@ pub enum RowRange {
     /// Events that wait for a sink, by repository and number, and then those for sinks with greater
     /// identifiers.
     Events(u64, Option<(RepositoryName, u64)>),
+    /// Rows of projects whose keys begin with the first text, and whose rest is after the second.
+    Projects(String, String),
 }
 
 const SCHEMA: u8 = 0;
@@ -145,6 +152,7 @@ const USAGE: u8 = 19;
 const EVENT: u8 = 20;
 const FINDINGS: u8 = 21;
 const IDENTITY: u8 = 22;
+const PROJECT: u8 = 23;
 
 /// Ends a name. No name or tag contains it, and it sorts before every character that may follow.
 const END: u8 = 0;
@@ -252,6 +260,7 @@ impl RowKey {
             }
             Self::Findings(digest) => RowKeyEncoder::kind(FINDINGS).digest(digest),
             Self::Identity => RowKeyEncoder::kind(IDENTITY),
+            Self::Project(key) => RowKeyEncoder::kind(PROJECT).text(key),
         };
         encoder.0
     }
@@ -261,25 +270,14 @@ impl RowKey {
         if let Self::User(name) = self { Some(name.as_str()) } else { None }
     }
 
+    /// Whether no image layout has the row, so that a rebuild must keep it.
+    pub fn survives_rebuild(&self) -> bool {
+        matches!(self, Self::User(_) | Self::Project(_))
+    }
+
     /// Decodes a key from [`RowKey::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         KeyReader::default().decode(bytes)
-    }
-}
-
-/// Decodes keys one after another. Consecutive keys of one repository share its name in memory.
-#[derive(Debug, Default)]
-pub(crate) struct KeyReader {
-    name: Option<RepositoryName>,
-}
-
-impl KeyReader {
-    /// Decodes the next key.
-    pub(crate) fn decode(&mut self, bytes: &[u8]) -> Result<RowKey> {
-        let key = RowKeyDecoder { left: bytes, known: &mut self.name }.key();
-        key.ok_or_else(|| {
-            Error::damaged(format!("key {}", bytes.escape_ascii()), "it names no row")
-        })
     }
 }
 
@@ -375,6 +373,9 @@ impl RowRange {
                 let start = |text: &str| RowKeyEncoder::kind(PROGRESS).text(text);
                 start(prefix).range(Some(start(after.as_ref().unwrap_or(prefix))))
             }
+            Self::Projects(prefix, after) => {
+                text_range(|| RowKeyEncoder::kind(PROJECT).text(prefix), Some(after))
+            }
             Self::Damaged(after) => digest_range(|| RowKeyEncoder::kind(DAMAGED), after.as_ref()),
             Self::Events(sink, after) => {
                 let start = RowKeyEncoder::kind(EVENT).number(*sink);
@@ -399,87 +400,6 @@ fn digest_range(
     after: Option<&Digest>,
 ) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
     start().range(after.map(|after| start().digest(after)))
-}
-
-struct RowKeyDecoder<'a> {
-    left: &'a [u8],
-    /// The repository of the previous key.
-    known: &'a mut Option<RepositoryName>,
-}
-
-impl<'a> RowKeyDecoder<'a> {
-    fn key(mut self) -> Option<RowKey> {
-        let key = match self.byte()? {
-            SCHEMA => RowKey::Schema,
-            REPOSITORY => RowKey::Repository(self.rest()?.parse().ok()?),
-            TAG => RowKey::Tag(self.name()?, self.rest()?.parse().ok()?),
-            MANIFEST => RowKey::Manifest(self.name()?, self.digest()?),
-            REFERRER => RowKey::Referrer(self.name()?, self.digest()?, self.digest()?),
-            REFERENCE => RowKey::Reference(self.name()?, self.digest()?, self.digest()?),
-            LINK => RowKey::Link(self.name()?, self.digest()?),
-            BLOB => RowKey::Blob(self.digest()?),
-            UNPROJECTED => RowKey::Unprojected(self.name()?, self.digest()?),
-            USER => RowKey::User(self.rest()?.parse().ok()?),
-            CONDEMNED => RowKey::Condemned(self.rest()?.to_owned()),
-            OPERATION => {
-                RowKey::Operation(OperationId::from_bytes(std::mem::take(&mut self.left)).ok()?)
-            }
-            HOLDER => RowKey::Holder(self.digest()?, self.rest()?.parse().ok()?),
-            CANDIDATE => RowKey::Candidate(self.number()?, self.name()?, self.digest()?),
-            DELETED => RowKey::Deleted(self.name()?, self.digest()?),
-            PAST_TAG => RowKey::PastTag(self.name()?, self.text()?.parse().ok()?, self.number()?),
-            PULLS => RowKey::Pulls(self.name()?, self.rest()?.parse().ok()?),
-            PROGRESS => RowKey::Progress(self.rest()?.to_owned()),
-            DAMAGED => RowKey::Damaged(self.digest()?),
-            USAGE => RowKey::Usage(self.rest()?.to_owned()),
-            EVENT => RowKey::Event(self.number()?, self.name()?, self.number()?),
-            FINDINGS => RowKey::Findings(self.digest()?),
-            IDENTITY => RowKey::Identity,
-            _ => return None,
-        };
-        self.left.is_empty().then_some(key)
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        let (first, rest) = self.left.split_first()?;
-        self.left = rest;
-        Some(*first)
-    }
-
-    fn rest(&mut self) -> Option<&'a str> {
-        std::str::from_utf8(std::mem::take(&mut self.left)).ok()
-    }
-
-    fn number(&mut self) -> Option<u64> {
-        let (number, rest) = self.left.split_first_chunk()?;
-        self.left = rest;
-        Some(u64::from_be_bytes(*number))
-    }
-
-    /// Reads a text that ends with [`END`].
-    fn text(&mut self) -> Option<&'a str> {
-        let end = self.left.iter().position(|byte| *byte == END)?;
-        let (text, rest) = self.left.split_at(end);
-        self.left = rest.get(1..)?;
-        std::str::from_utf8(text).ok()
-    }
-
-    fn name(&mut self) -> Option<RepositoryName> {
-        let name = self.text()?.as_bytes();
-        if self.known.as_ref().is_none_or(|known| known.as_str().as_bytes() != name) {
-            *self.known = Some(std::str::from_utf8(name).ok()?.parse().ok()?);
-        }
-        self.known.clone()
-    }
-
-    fn digest(&mut self) -> Option<Digest> {
-        let code = self.byte()?;
-        let algorithm =
-            DigestAlgorithm::ALL.into_iter().find(|algorithm| *algorithm as u8 == code)?;
-        let (value, rest) = self.left.split_at_checked(algorithm.size())?;
-        self.left = rest;
-        Digest::from_value(algorithm, value)
-    }
 }
 
 #[cfg(test)]

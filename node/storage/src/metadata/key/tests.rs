@@ -3,6 +3,7 @@
 use std::ops::RangeBounds;
 
 use proptest::prelude::*;
+use zot_oci::DigestAlgorithm;
 
 use super::*;
 
@@ -38,6 +39,7 @@ fn every_kind() -> Vec<RowKey> {
         RowKey::Event(u64::MAX, name("a/b"), 256),
         RowKey::Findings(Digest::sha256(b"x")),
         RowKey::Identity,
+        RowKey::Project("record/project/a".to_owned()),
     ]
 }
 

@@ -1,5 +1,5 @@
-//! Removes all rows that a rebuild reads from image layouts. User records stay, because they exist
-//! only here.
+//! Removes all rows that a rebuild reads from image layouts. User records and projects stay,
+//! because they exist only here.
 
 use std::{fs, io, panic::AssertUnwindSafe, path::Path};
 
@@ -11,14 +11,14 @@ use crate::{
     Error, Result,
     blobs::filesystem::{FileDurability, remove},
     error::chain,
-    metadata::{MetadataStore, RowCondition},
+    metadata::{MetadataStore, RowCondition, RowKey},
 };
 
 /// The number of users copied at a time.
 const USERS_AT_A_TIME: usize = 100;
 
-/// Removes all rows except those of users from the database at `path`. If the file is damaged, the
-/// users are lost too, and a warning says so.
+/// Removes all rows except those of users and projects from the database at `path`. If the file is
+/// damaged, these are lost too, and a warning says so.
 #[boxed]
 pub async fn keep_users(path: &Path) -> Result<()> {
     if !fs::exists(path).map_err(Error::file("look for", path))? {
@@ -35,7 +35,7 @@ pub async fn keep_users(path: &Path) -> Result<()> {
         Ok(()) => fs::rename(&beside, path).map_err(Error::file("replace", path))?,
         Err(error @ (Error::File { .. } | Error::InUse { .. })) => return Err(error),
         Err(error) => {
-            tracing::warn!(error = %chain(&error), "the metadata file is damaged: user records are lost, including API keys");
+            tracing::warn!(error = %chain(&error), "the metadata file is damaged: user records are lost, including API keys, and so are projects");
             remove(&beside)?;
             remove(path)?;
             remove(&journal_path(path))?;
@@ -61,8 +61,18 @@ async fn users(from: &RedbMetadata) -> Result<Transaction> {
         after = rows.last().and_then(|(key, _)| key.user()).map(str::to_owned);
         rows.into_iter().for_each(|(key, row)| users.put(key, RowCondition::Anything, row.value));
         if after.is_none() {
-            return Ok(users);
+            return add_projects(from, users).await;
         }
+    }
+}
+
+async fn add_projects(from: &RedbMetadata, mut kept: Transaction) -> Result<Transaction> {
+    let mut after = String::new();
+    loop {
+        let rows = from.scan(&RowRange::Projects(String::new(), after), USERS_AT_A_TIME).await?;
+        let Some((RowKey::Project(last), _)) = rows.last() else { return Ok(kept) };
+        after = last.clone();
+        rows.into_iter().for_each(|(key, row)| kept.put(key, RowCondition::Anything, row.value));
     }
 }
 
@@ -77,7 +87,6 @@ async fn write(to: &Path, rows: Transaction) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::RowKey;
 
     fn user(number: usize) -> RowKey {
         RowKey::User(format!("user-{number}").parse().unwrap())
