@@ -20,6 +20,7 @@ use zot_config::{Config, cluster::ClusterConfig, extensions as config};
 use zot_contract::{Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_process::{ServerProcess, ShutdownStep, http_tls_files};
+use zot_projects::ProjectDirectory;
 use zot_redis::RedisConnection;
 use zot_rpc::NodeDialer;
 use zot_runtime::{
@@ -35,6 +36,7 @@ use crate::{
     announcement::Announcement,
     audit_reports::report_changes,
     cluster_registry::{ClusterOptions, ClusterRegistry, OwnNode, RedisMemory, ViewMemory},
+    followed_projects::{follow_projects, needing_projects},
     http::{Gateway, GatewayOptions, GatewayServices, Health, RequestLogs, SearchExtension},
     internal_context::{internal, internal_for},
     pull_rules::PullRuleJudge,
@@ -172,7 +174,9 @@ impl GatewayServer {
         let keys = process.claim_keys().ok();
         let shared_keys =
             keys.map(|keys| -> SharedKeys { Arc::new(move |purpose| keys.derive(purpose)) });
+        let projects = follow_projects(process, Arc::clone(&registry), claims.clone()).await;
         let doors = AccessReloader {
+            projects: projects.clone(),
             registry: Arc::clone(&registry),
             claims: claims.clone(),
             shared_keys,
@@ -198,7 +202,7 @@ impl GatewayServer {
             claims,
             overlook,
         };
-        self.gateway.health().needs(lacks);
+        self.gateway.health().needs(needing_projects(lacks, projects));
         self.gateway.open(opened);
         let follow = doors.follow(
             process.configurations(),
@@ -237,6 +241,7 @@ impl GatewayServer {
 
 /// Opens logins and access rules, again whenever the configuration changes.
 struct AccessReloader {
+    projects: ProjectDirectory,
     registry: Arc<dyn Registry>,
     claims: Option<Arc<ClaimSealer>>,
     /// Keys that all gateways of the cluster have.
@@ -255,6 +260,7 @@ impl AccessReloader {
         let internal = Arc::new(move || internal(claims.as_deref()));
         let (registry, logins) = (Arc::clone(&self.registry), Arc::clone(&self.logins));
         let surroundings = AuthDependencies {
+            projects: self.projects.clone(),
             registry,
             tasks: tasks.clone(),
             internal,

@@ -5,6 +5,7 @@ mod announcement;
 mod audit_reports;
 pub mod cluster_registry;
 mod configuration;
+mod followed_projects;
 mod gateway_server;
 pub mod http;
 mod internal_context;

@@ -19,6 +19,7 @@ use zot_config::{Config, storage::StoreConfig};
 use zot_contract::{BoxError, Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_projects::ProjectDirectory;
 use zot_replication::{ReplicatedStores, Replicator};
 use zot_runtime::{
     schedule::{JobJournal, ProcessRoles},
@@ -37,6 +38,7 @@ use crate::{
     jobs,
     private_copies::PrivateCopies,
     private_reads::PrivateReads,
+    projects,
     reserved_names::ReservedNames,
     retention::ForecastCache,
     routed_registry::{RoutedRegistry, route_of},
@@ -58,6 +60,8 @@ pub struct StorageNode {
     stores: Vec<OpenedStore>,
     /// The number of the store of each route.
     routes: BTreeMap<String, usize>,
+    /// The projects, roles and robots.
+    projects: ProjectDirectory,
     /// The upstreams. There may be none, until the configuration changes.
     pull_through: Arc<PullThrough>,
     /// Marks the repositories of private upstreams.
@@ -106,6 +110,8 @@ impl StorageNode {
         let open = |store| stores::open(config, store, &services, ownership, user, progress);
         let default = open(&config.storage.default).await?;
         let (registry, mut stores) = (serving(&default, &config.storage.default), vec![default]);
+        let registry = registry.with_project_check(projects::write_check(config, ownership));
+        let projects = projects::open(config, &registry).await?;
         let (mut routes, mut numbers) = (BTreeMap::new(), BTreeMap::new());
         for (route, store) in &config.storage.sub_paths {
             // Routes with the same place share one store.
@@ -161,6 +167,7 @@ impl StorageNode {
             registry,
             stores,
             routes: numbers,
+            projects,
             pull_through,
             private_copies,
             replicator,
@@ -237,6 +244,11 @@ impl StorageNode {
     /// The immutable tag rules of the file and of projects.
     pub(crate) fn tag_rules(&self) -> &NodeTagRules {
         &self.tag_rules
+    }
+
+    /// The projects, roles and robots.
+    pub(crate) fn projects(&self) -> &ProjectDirectory {
+        &self.projects
     }
 
     /// The upstreams, with the copies of their repositories.

@@ -13,7 +13,8 @@ use zot_runtime::{
 };
 
 use crate::{
-    StorageNode, adoption, metrics, reload, retention, scans, scrub, sizes, stores::OpenedStore,
+    StorageNode, adoption, metrics, projects, reload, retention, scans, scrub, sizes,
+    stores::OpenedStore,
 };
 
 /// How often idle uploads are looked for within the time after which they expire.
@@ -66,6 +67,9 @@ pub(crate) fn start(
                 .await;
             });
         }
+    }
+    if let Some(default) = node.stores().first() {
+        projects::start(node.projects(), &default.engine, configurations.clone(), tasks);
     }
     let every = JobTiming { period: upload_expiry / REAPS_PER_EXPIRY, run_max: REAP_MAX };
     let scheduler = Scheduler::new(tasks.clone(), roles, config.scheduler.jobs_max())

@@ -23,6 +23,7 @@ mod plane_revoker;
 mod private_copies;
 mod private_reads;
 mod program;
+mod projects;
 mod quotas;
 mod rebuild;
 mod reload;

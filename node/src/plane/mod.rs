@@ -9,6 +9,7 @@ mod hidden;
 mod named_nodes;
 mod noted_members;
 mod ownership;
+mod project_keeper;
 mod segment_peers;
 mod starting;
 mod state_disk;
@@ -103,7 +104,7 @@ impl ClusteredNode {
         let revoker = PlaneRevoker::new(dialer.clone(), claims.clone());
         let caches = connect_caches(node, &starting.place().advertised, revoker);
         segment_peers::connect(node, &dialer, ownership, &claims);
-        let transport = Arc::new(GrpcConsensusTransport::new(PeerTransport::new(dialer)));
+        let transport = Arc::new(GrpcConsensusTransport::new(PeerTransport::new(dialer.clone())));
         let stores = node.used_stores(&process.config);
         let disk = StateDisk::new(state_directory(&process.config, cluster), node.blob_cache());
         let options = options(&process.config, cluster, starting.place(), stores.clone());
@@ -125,6 +126,7 @@ impl ClusteredNode {
             ownership.follow(consensus.id(), storage, consensus.views(), key, process.tasks.stop()),
         );
         if storage == MemberStorage::Local {
+            project_keeper::connect(node, consensus.id(), dialer, claims.clone(), ownership);
             let (looking, stop) = (
                 hidden::warn(node.registry(), consensus.id(), ownership.placement()),
                 process.tasks.stop(),

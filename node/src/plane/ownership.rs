@@ -70,7 +70,7 @@ impl RepositoryOwnership {
             None => Err(zot_storage::Error::unavailable(
                 "the release of each member of the cluster",
                 MEMBERS_RETRY_AFTER,
-                "it is not known yet whether all members can read BLAKE3 digests; a running node finds out",
+                "it is not known yet whether all members are upgraded; a running node finds out",
             )),
         }
     }

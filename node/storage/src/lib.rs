@@ -61,7 +61,8 @@ pub use cleanup::{
 };
 pub use content::{ComparedTag, ContentStore, CooldownRecord, ImmutableTagRules, NewWait};
 pub use engine::{
-    Engine, PullStatistics, ReceivedChange, ReceivedOutcome, RestoredTags, SCANNER, ScannedImage,
+    Engine, ProjectWriteCheck, PullStatistics, ReceivedChange, ReceivedOutcome, RestoredTags,
+    SCANNER, ScannedImage,
 };
 pub use error::{Error, Result};
 pub use events::{

@@ -102,6 +102,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-oci",
             "zot-postgresql",
             "zot-process",
+            "zot-projects",
             "zot-redis",
             "zot-redis-stores",
             "zot-replication",

@@ -1,13 +1,16 @@
-//! `zot restore`: restores repositories and users from a backup. It runs in the process that has
-//! the metadata.
+//! `zot restore`: restores repositories, users and projects from a backup. It runs in the process
+//! that has the metadata.
 
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
+use zot_projects::restore_projects;
 use zot_storage::backup::{
-    BackedUpRepository, BackupFiles, RestoreOptions, RestoredContent, find_backups, read_repository,
+    BackedUpRepository, BackupFiles, RestoreOptions, RestoredContent, find_backups, read_projects,
+    read_repository,
 };
+use zot_storage::metadata::FORMAT;
 
 use super::{
     BackupPlace,
@@ -103,6 +106,15 @@ impl ControlExecutor {
                 default.engine.restore_users(files.as_ref(), &backup, request.options()).await?;
             let noun = if users == 1 { "user" } else { "users" };
             answers.remark(format!("{changes} {users} {noun} of the backup {name}")).await?;
+            let rows = read_projects(files.as_ref(), &backup).await?;
+            if !rows.is_empty() {
+                if self.is_running && (self.format)() < FORMAT {
+                    return Err("cannot restore the projects: upgrade all members first".into());
+                }
+                let engine = Arc::new(default.engine.clone());
+                let restored = restore_projects(engine, &rows, request.is_dry_run).await?;
+                answers.remark(format!("{changes} {restored} of the backup {name}")).await?;
+            }
         }
         Ok(())
     }

@@ -37,6 +37,7 @@ pub(crate) use findings::scan_of;
 pub use findings::{SCANNER, ScannedImage};
 pub(crate) use manifests::PushRows;
 pub use manifests::{ReceivedChange, ReceivedOutcome, RestoredTags};
+pub use projects::ProjectWriteCheck;
 pub(crate) use pulls::PullCounts;
 pub use pulls::PullStatistics;
 use uploads::{OpenUploads, save_all};
@@ -67,6 +68,8 @@ pub struct Engine {
     pub(crate) pulls: Arc<PullCounts>,
     /// The most repositories that may exist; any number without it.
     repository_limit: Option<RepositoryLimit>,
+    /// Decides whether the rows of projects may be written; always without it.
+    project_check: Option<ProjectWriteCheck>,
     /// The annotations that every image must have.
     mandatory_annotations: Arc<[String]>,
     watchers: ChangeWatchers,
@@ -90,6 +93,7 @@ impl Engine {
             metadata_cache: None,
             pulls: Arc::default(),
             repository_limit: None,
+            project_check: None,
             mandatory_annotations: Arc::default(),
             watchers: ChangeWatchers::default(),
         }

@@ -1,11 +1,12 @@
 //! The rows of projects, roles and robots, which only `zot-projects` interprets.
 
+use std::{fmt, sync::Arc};
+
 use bytes::Bytes;
 use zot_contract::{
     CallContext, ListPage, PROJECT_READS_MAX, ProjectRow, ProjectRowCondition, ProjectRowRange,
     ProjectRowWrite, Projects, Result, UserName, project_rows_that_fit,
 };
-use zot_macros::boxed;
 
 use super::Engine;
 use crate::metadata::{
@@ -13,15 +14,28 @@ use crate::metadata::{
     format::{FormatNeed, raise_format},
 };
 
+/// Fails while a process that serves the registry would not enforce the rules of projects.
+#[derive(Clone)]
+pub struct ProjectWriteCheck(Arc<dyn Fn() -> crate::Result<()> + Send + Sync>);
+
+impl ProjectWriteCheck {
+    /// Wraps the function that checks.
+    pub fn new(check: impl Fn() -> crate::Result<()> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(check))
+    }
+}
+
+impl fmt::Debug for ProjectWriteCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ProjectWriteCheck").finish_non_exhaustive()
+    }
+}
+
 impl Engine {
-    /// Keeps the processes of earlier releases, which would enforce no project's rules, away from a
-    /// database that several processes share.
-    #[boxed]
-    pub async fn raise_format_for_projects(&self) -> crate::Result<()> {
-        if self.is_shared() {
-            raise_format(self.content.metadata.as_ref(), None, FormatNeed::Projects).await?;
-        }
-        Ok(())
+    /// Writes the rows of projects only if `check` allows it.
+    #[must_use]
+    pub fn with_project_check(self, check: ProjectWriteCheck) -> Self {
+        Self { project_check: Some(check), ..self }
     }
 }
 
@@ -66,6 +80,13 @@ impl Projects for Engine {
         _keeper: &UserName,
         writes: &[ProjectRowWrite],
     ) -> Result<bool> {
+        if let Some(ProjectWriteCheck(check)) = &self.project_check {
+            check()?;
+        }
+        if self.is_shared() {
+            // An earlier release must not start on this database: it would enforce no rule.
+            raise_format(self.content.metadata.as_ref(), None, FormatNeed::Projects).await?;
+        }
         let mut transaction = Transaction::new();
         for write in writes {
             let key = RowKey::Project(write.key.clone());
