@@ -38,7 +38,6 @@ mod memory;
 mod paging;
 mod piece;
 mod policies;
-};
 mod projects;
 mod segments;
 #[cfg(any(test, feature = "testing"))]

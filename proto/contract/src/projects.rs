@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::ListPage;
 
-/// The most rows that one transaction writes. Every store has room for them.
+/// The most rows that one transaction writes. Every database has room for them.
 pub const PROJECT_WRITES_MAX: usize = 96;
 
 /// The largest value of a row. Every store has room for it.

@@ -264,7 +264,7 @@ tests! {
     }
     projects {
         rows_are_written_together_or_not_at_all,
-        the_largest_transaction_is_listed_in_order,
+        rows_are_listed_in_order_by_prefix,
     }
     paging {
         tags_come_in_bytewise_order,

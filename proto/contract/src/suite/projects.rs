@@ -44,12 +44,14 @@ pub(super) async fn rows_are_written_together_or_not_at_all(registry: Arc<dyn Re
     assert_eq!(get(&registry, &["head", "other"]).await, [Some("d".into()), None]);
 }
 
-pub(super) async fn the_largest_transaction_is_listed_in_order(registry: Arc<dyn Registry>) {
+pub(super) async fn rows_are_listed_in_order_by_prefix(registry: Arc<dyn Registry>) {
     let anything = |key: &str, value: Vec<u8>| put(key, ProjectRowCondition::Anything, value);
     let keys: Vec<String> = (2..PROJECT_WRITES_MAX).map(|at| format!("b/a#{at:02}")).collect();
     let mut writes: Vec<_> = keys.iter().map(|key| anything(key, vec![1])).collect();
     writes.extend([anything("b/a", vec![2; PROJECT_ROW_BYTES_MAX]), anything("b/a+x", vec![3])]);
-    assert!(write(&registry, &writes).await);
+    for writes in writes.chunks(8) {
+        assert!(write(&registry, writes).await);
+    }
 
     let (cx, keeper) = (context("alice"), UserName::of_projects());
     let mut range =
