@@ -12,8 +12,9 @@ use zot_contract::{
 };
 use zot_findings::{ScanReport, Severity, Vulnerability};
 use zot_oci::Digest;
+use zot_projects::{ProjectDirectory, ProjectSnapshot};
 
-use super::access::{known, password};
+use super::access::{known, password, projects::{put_project, section}};
 use crate::sandbox::{
     GatewaySandbox, RecordingRegistry, SandboxResponse, SandboxSettings, SimulatedAnswer,
 };
@@ -28,6 +29,10 @@ struct RuledGateway {
 
 impl RuledGateway {
     async fn new(rule: Value) -> Self {
+        Self::with_projects(rule, ProjectDirectory::off()).await
+    }
+
+    async fn with_projects(rule: Value, projects: ProjectDirectory) -> Self {
         let rules = json!({
             "repositories": { "**": { "defaultPolicy": ["read"], "vulnerabilities": rule } },
             "adminPolicy": { "users": ["alice"], "actions": ["readVulnerable"] },
@@ -45,7 +50,7 @@ impl RuledGateway {
         let recording = Arc::new(RecordingRegistry::new(memory.clone(), SimulatedAnswer::Given));
         let registry: Arc<dyn Registry> = recording.clone();
         let client = SuiteClient::new(&registry, "app");
-        let access = known().governed(policy);
+        let access = known().governed(policy.with_projects(projects));
         let sandbox = GatewaySandbox::with(SandboxSettings {
             registry,
             access,
@@ -129,5 +134,33 @@ async fn a_refused_pull_does_not_count_as_one() {
         gateway.recording.calls.lock().clear();
         assert_eq!(gateway.pull("bob", "good1").await.status, 200);
         assert_eq!(gateway.recording.calls.lock().len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_project_only_adds_to_the_policy_of_the_file() {
+    let config = section(json!({ "roles": [{ "name": "fixer", "actions": ["readVulnerable"] }] }));
+    // The file refuses critical vulnerabilities. Each row has the statuses for a member who is
+    // exempt, for `alice` whom the file exempts, and for others.
+    let lenient = json!({ "except": [{ "id": "CVE-CRITICAL", "until": "2999-01-01", "reason": "x" }] });
+    for (rule, of_high) in [(json!({ "refuseFrom": "high" }), [200, 200, 403]), (lenient, [200; 3])] {
+        let project = put_project(json!({
+            "name": "app",
+            "visibility": "internal",
+            "members": [{ "user": "fixer", "role": "fixer" }],
+            "pullPolicies": [{ "vulnerabilities": rule }],
+        }));
+        let projects = ProjectDirectory::fixed(ProjectSnapshot::of_file(&config).with(&[project]));
+        let gateway = RuledGateway::with_projects(json!({}), projects).await;
+        gateway.push("critical", Some(&[Severity::Critical])).await;
+        gateway.push("high", Some(&[Severity::High])).await;
+        gateway.push("low", Some(&[Severity::Low])).await;
+        // The second round is served from the cached verdicts.
+        let rows = [("critical", [403, 200, 403]), ("high", of_high), ("low", [200; 3])];
+        for (tag, statuses) in rows.repeat(2) {
+            for (user, status) in ["fixer", "alice", "bob"].into_iter().zip(statuses) {
+                assert_eq!(gateway.pull(user, tag).await.status, status, "{tag} by {user}");
+            }
+        }
     }
 }

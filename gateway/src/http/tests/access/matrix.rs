@@ -20,7 +20,7 @@ type Row = (&'static str, &'static str, &'static [(&'static str, &'static str)])
 
 /// The right that each method of each endpoint needs. Other methods do not exist. `$` stands for a
 /// repository.
-const TABLE: &[Row] = &[
+pub(super) const TABLE: &[Row] = &[
     ("base", "/v2/", &[("GET", "guest"), ("HEAD", "guest")]),
     ("discover", "/v2/_oci/ext/discover", &[("GET", "guest"), ("HEAD", "guest")]),
     ("catalog", "/v2/_catalog", &[("GET", "list"), ("HEAD", "list")]),
@@ -132,7 +132,7 @@ fn every_endpoint_has_a_row_and_every_row_is_an_endpoint() {
     assert_eq!(words, WORDS.iter().copied().collect::<BTreeSet<_>>(), "each word needs a row");
 }
 
-fn path_of(path: &str, repository: &str) -> String {
+pub(super) fn path_of(path: &str, repository: &str) -> String {
     path.replace('$', repository).replace("DIGEST", DIGEST).replace("UPLOAD", UPLOAD)
 }
 
@@ -193,7 +193,7 @@ fn may(rules: &Rules, who: Who, action: &str, repository: &str) -> bool {
                 || may(rules, Who::Nobody, action, repository)
         }
         Who::Nobody | Who::User(_) => by_rules,
-        Who::Wrong => false,
+        Who::Wrong | Who::Robot(..) => false,
     }
 }
 

@@ -5,6 +5,7 @@ mod denials;
 mod matrix;
 mod metrics;
 mod oracles;
+pub(super) mod projects;
 mod protection;
 mod tags;
 
@@ -15,8 +16,10 @@ use zot_auth::{
     AuthService, CredentialKind, CredentialRights, LoginChallenges,
     authn::{AuthenticatedUser, Authenticators, CredentialVerdict, PasswordSource, TokenSource},
     authz::{AccessPolicy, AccessScope, RepositoryAction, ScopeTarget},
+    robots::RobotLogins,
 };
 use zot_config::{Config, Secret};
+use zot_projects::ProjectDirectory;
 
 use crate::sandbox::{GatewaySandbox, SandboxResponse, SandboxSettings};
 
@@ -33,6 +36,8 @@ enum Who {
     Key(&'static str, RepositoryAction, &'static str),
     /// It sends a token without a user, which grants one action on one repository.
     Token(RepositoryAction, &'static str),
+    /// It sends a name and the secret of a robot.
+    Robot(&'static str, &'static str),
 }
 
 impl Who {
@@ -44,6 +49,7 @@ impl Who {
             Self::Nobody => None,
             Self::Wrong => basic("alice", "wrong"),
             Self::User(name) => basic(name, "secret"),
+            Self::Robot(name, secret) => basic(name, secret),
             Self::Key(name, action, repository) => {
                 basic(name, &format!("{}@{repository}", action.as_str()))
             }
@@ -55,7 +61,7 @@ impl Who {
 
     fn name(self) -> Option<&'static str> {
         match self {
-            Self::User(name) | Self::Key(name, ..) => Some(name),
+            Self::User(name) | Self::Key(name, ..) | Self::Robot(name, _) => Some(name),
             Self::Nobody | Self::Wrong | Self::Token(..) => None,
         }
     }
@@ -118,14 +124,24 @@ impl TokenSource for Known {
 
 /// Access with these rules.
 pub(super) fn access(access_control: &Value) -> AuthService {
+    access_with(access_control, ProjectDirectory::off())
+}
+
+/// Access with these rules and projects.
+pub(super) fn access_with(access_control: &Value, projects: ProjectDirectory) -> AuthService {
     // Rules about users need an authentication method.
     let tls = json!({ "cert": "/c", "key": "/k", "cacert": "/a" });
     let http = json!({ "accessControl": access_control, "tls": tls, "realm": "the registry" });
     let text =
         json!({ "storage": { "rootDirectory": "/r", "gc": false }, "http": http }).to_string();
     let http = Config::parse("c.json".as_ref(), &text).unwrap().config.http;
-    known()
-        .governed(AccessPolicy::compile(&http.access_control.unwrap()).unwrap())
+    let policy = AccessPolicy::compile(&http.access_control.unwrap()).unwrap();
+    let logins = match projects.is_enabled() {
+        true => known().with_robots(RobotLogins::of_secrets(projects.clone())),
+        false => known(),
+    };
+    logins
+        .governed(policy.with_projects(projects))
         .challenging(LoginChallenges { basic: Some(http.realm), ..LoginChallenges::default() })
 }
 

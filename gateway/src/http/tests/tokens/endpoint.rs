@@ -13,15 +13,15 @@ use super::{Issuer, ask, now, registry, send};
 use crate::sandbox::{GatewaySandbox, SandboxResponse};
 
 /// An OpenID provider and a token service at one address. It records its requests.
-struct Party {
-    url: String,
-    issuer: Issuer,
+pub(super) struct Party {
+    pub(super) url: String,
+    pub(super) issuer: Issuer,
     asked: Arc<Mutex<Vec<String>>>,
 }
 
 impl Party {
     /// Starts it. `answer` is the response of the token service, with status and headers.
-    fn start(answer: &'static str) -> Self {
+    pub(super) fn start(answer: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let party = Self { url: url.clone(), issuer: Issuer::new(), asked: Arc::default() };
@@ -64,16 +64,16 @@ impl Party {
         self.issuer.sign(&json!({"iss": self.url, "sub": "job", "aud": audience, "exp": now() + 100, "iat": now()}))
     }
 
-    fn asked(&self) -> Vec<String> {
+    pub(super) fn asked(&self) -> Vec<String> {
         self.asked.lock().unwrap().clone()
     }
 }
 
-fn upstream(party: &Party) -> Value {
+pub(super) fn upstream(party: &Party) -> Value {
     json!({"upstreamTokenEndpoint": {"realm": format!("{}/issue?tenant=a", party.url), "service": "there", "allowInsecureHttp": true}})
 }
 
-const ISSUED: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nset-cookie: a=b\r\ncontent-length: 15\r\n\
+pub(super) const ISSUED: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nset-cookie: a=b\r\ncontent-length: 15\r\n\
     access-control-allow-origin: https://ui.example\r\nconnection: close\r\n\r\n{\"token\":\"abc\"}";
 const ELSEWHERE: &str = "HTTP/1.1 307 Go\r\nlocation: http://127.0.0.1:1/\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 const PATH: &str = "/zot/auth/token?service=zot&scope=repository:a:pull";

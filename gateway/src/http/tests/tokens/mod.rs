@@ -3,6 +3,7 @@
 mod endpoint;
 mod passwords;
 mod registry;
+mod robots;
 
 use std::{
     sync::Arc,
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use zot_auth::{AuthDependencies, AuthService, sessions::MemoryStore};
 use zot_config::Config;
 use zot_contract::{CallContext, MemoryRegistry};
-use zot_projects::ProjectDirectory;
+use zot_projects::{ProjectChange, ProjectDirectory, ProjectSnapshot};
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::sandbox::{GatewaySandbox, SandboxResponse, SandboxSettings};
@@ -67,7 +68,13 @@ async fn registry(bearer: &Value) -> GatewaySandbox {
 
 /// A registry with this `http` section.
 async fn configured(http: &Value) -> GatewaySandbox {
-    let config = json!({"storage": {"rootDirectory": "/tmp/zot", "gc": false}, "http": http});
+    with_projects(http, &json!({}), &[]).await
+}
+
+/// A registry with these sections `http` and `projects`, and with what `changes` create.
+async fn with_projects(http: &Value, projects: &Value, changes: &[ProjectChange]) -> GatewaySandbox {
+    let storage = json!({"rootDirectory": "/tmp/zot", "gc": false});
+    let config = json!({"storage": storage, "http": http, "projects": projects});
     let config = Config::parse("config.json".as_ref(), &config.to_string()).unwrap().config;
     let registry = Arc::new(MemoryRegistry::default());
     let (tasks, logins) = (BackgroundTasks::new(), Arc::new(MemoryStore::of_logins()));
@@ -77,7 +84,10 @@ async fn configured(http: &Value) -> GatewaySandbox {
         internal: Arc::new(CallContext::internal),
         logins,
         shared_keys: None,
-        projects: ProjectDirectory::off(),
+        projects: match config.projects.enable {
+            true => ProjectDirectory::fixed(ProjectSnapshot::of_file(&config.projects).with(changes)),
+            false => ProjectDirectory::off(),
+        },
     };
     let access = AuthService::open(&config, &surroundings).await.unwrap();
     GatewaySandbox::with(SandboxSettings { registry, access, ..SandboxSettings::default() }).await

@@ -3,6 +3,7 @@
 mod conditions;
 mod naive_model;
 mod placeholders;
+mod projects;
 mod scoped_credentials;
 
 use std::{net::SocketAddr, time::Instant};
