@@ -87,6 +87,31 @@ impl Session {
         Ok(response.body)
     }
 
+    /// Creates something with the management API. Returns the response.
+    pub(crate) fn post_json(
+        &mut self,
+        target: &str,
+        credentials: &str,
+        body: &serde_json::Value,
+    ) -> anyhow::Result<serde_json::Value> {
+        let (headers, body) =
+            (format!("{credentials}Content-Type: application/json\r\n"), body.to_string());
+        let response = self.connection.exchange(
+            ("POST", target),
+            &headers,
+            Body::Bytes(body.as_bytes()),
+            true,
+        )?;
+        if response.status != 201 {
+            bail!(
+                "POST {target}: status {} {}",
+                response.status,
+                String::from_utf8_lossy(&response.body)
+            );
+        }
+        Ok(serde_json::from_slice(&response.body)?)
+    }
+
     /// Returns whether a repository has a blob.
     pub(crate) fn has_blob(&mut self, repository: &str, digest: &str) -> anyhow::Result<bool> {
         let target = format!("/v2/{repository}/blobs/{digest}");

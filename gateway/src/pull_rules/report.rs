@@ -72,7 +72,7 @@ pub struct RefusedImage {
 }
 
 impl PullRuleReport {
-    /// The rules of `config`.
+    /// The rules of `config`, and those of the registry's projects.
     ///
     /// # Errors
     /// The rules, or the files that they need, cannot be used.
@@ -90,7 +90,10 @@ impl PullRuleReport {
         let accounts = UserRecordStore::new(Arc::clone(&registry))
             .asking_as(Arc::new(move || internal(asking.as_deref())));
         let signatures = is_on.then(|| ImageSignatureVerifier { trust, accounts });
-        Ok(Self { registry, claims, policy, signatures })
+        let (projects, asking) = (ProjectDirectory::new(&config.projects), claims.clone());
+        projects.connect(registry.clone(), Arc::new(move || internal(asking.as_deref())));
+        let policy = policy.with_projects(projects.clone());
+        Ok(Self { registry, claims, policy, projects, signatures })
     }
 
     /// Says which rules hold for an image, or for each image of an index, and why.

@@ -139,11 +139,20 @@ pub(super) fn pulls_in_turns(
     servers: &[(&str, Server)],
     repository: &str,
 ) -> anyhow::Result<()> {
-    let case = pull(repository, "v1");
-    let mut all: Vec<Measured> = servers.iter().map(|_| Measured::default()).collect();
+    let cases = servers.iter().map(|(what, server)| (*what, server, pull(repository, "v1")));
+    cases_in_turns(bench, side, &cases.collect::<Vec<_>>())
+}
+
+/// Runs each case against its server in turn, and compares their rates with that of the first one.
+pub(super) fn cases_in_turns(
+    bench: &mut Bench,
+    side: &Side,
+    cases: &[(&str, &Server, Case)],
+) -> anyhow::Result<()> {
+    let mut all: Vec<Measured> = cases.iter().map(|_| Measured::default()).collect();
     for turn in 0..=bench.plan.rounds * TURNS {
-        for ((_, server), measured) in servers.iter().zip(&mut all) {
-            let window = load::window(&case, server, bench.plan.window, 0)?;
+        for ((_, server, case), measured) in cases.iter().zip(&mut all) {
+            let window = load::window(case, server, bench.plan.window, 0)?;
             // The first turn warms up.
             if turn > 0 {
                 measured.merge(window);
@@ -151,7 +160,7 @@ pub(super) fn pulls_in_turns(
         }
     }
     let plain = all[0].rate();
-    servers.iter().zip(&all).enumerate().try_for_each(|(number, ((what, _), measured))| {
+    cases.iter().zip(&all).enumerate().try_for_each(|(number, ((what, ..), measured))| {
         let share = if number == 0 { f64::NAN } else { measured.rate() / plain };
         show(bench, side, what, measured, share)
     })

@@ -22,13 +22,14 @@ use crate::{
 const REPOSITORY: &str = "bench/guests";
 const CLIENTS: usize = 4;
 /// The password of `alice`, and her line in the password file, with bcrypt's usual cost.
-const PASSWORD: &str = "pw-alice";
-const USERS: &str = "alice:$2y$05$eS1aorlxRnr0Eudh5V5bBORSe8v3HJEDxIIRmi7lLzOUiXYm4rO7i\n";
+pub(super) const PASSWORD: &str = "pw-alice";
+pub(super) const USERS: &str =
+    "alice:$2y$05$eS1aorlxRnr0Eudh5V5bBORSe8v3HJEDxIIRmi7lLzOUiXYm4rO7i\n";
 /// The header that identifies the registry's own pages.
 const PAGES: &str = "X-ZOT-API-CLIENT: zot-ui\r\n";
 /// Sessions are read in steps of this size, so that consecutive reads hit sessions that were not
 /// created one after another. No number of sessions is a multiple of it.
-const STRIDE: usize = 7919;
+pub(super) const STRIDE: usize = 7919;
 
 /// The services of a server that accepts all kinds of logins. They end with it.
 pub(crate) struct LoginServices {

@@ -29,15 +29,16 @@ pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
     let users = bench.scratch.join("users-of-projects");
     fs::write(&users, USERS).with_context(|| format!("write {}", users.display()))?;
     let all = ["read", "create", "update"];
-    // Images are pushed without a login, before the projects exist. Only the second server has an
-    // administrator, whose policy has no `read`: alice pulls there as a member.
+    // Images are pushed without a login, before the projects exist.
     let policy = json!({ "anonymousPolicy": all, "defaultPolicy": all });
     let http = json!({
         "auth": { "htpasswd": { "path": users } },
         "accessControl": { "repositories": { "**": policy } },
     });
     let plain = side.clone().with(json!({ "http": http }));
-    let administrator = json!({ "users": ["alice"], "actions": ["create", "update"] });
+    // A membership decides before the file does, so being an administrator saves alice nothing.
+    let administrator =
+        json!({ "users": ["alice"], "actions": ["read", "create", "update", "delete"] });
     let with_projects = plain.clone().with(json!({
         "http": { "accessControl": { "adminPolicy": administrator } },
         "projects": { "enable": true },

@@ -12,6 +12,7 @@ mod namespaces;
 mod passwords;
 mod private_marks;
 mod private_upstreams;
+mod projects;
 mod public_keys;
 mod rate;
 mod reload;

@@ -14,7 +14,7 @@ pub(super) async fn push(client: &Client, user: &str, name: &str, tag: &str, ima
     client.put_manifest(name, tag, &image.manifest).basic(user, "secret").await.expect(201);
 }
 
-async fn searched(client: &Client, user: &str) -> Vec<String> {
+pub(super) async fn searched(client: &Client, user: &str) -> Vec<String> {
     let found = client.post(SEARCH).basic(user, "secret").body(REPOSITORIES).await.json();
     let found = found["data"]["RepoListWithNewestImage"]["Results"].as_array().into_iter();
     let name = |repository: &Value| repository["Name"].as_str().unwrap().to_owned();

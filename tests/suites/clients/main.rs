@@ -27,6 +27,7 @@ mod passwords;
 mod program;
 mod redirect;
 mod regctl;
+mod robots;
 mod scanners;
 mod several_ways;
 mod signatures;

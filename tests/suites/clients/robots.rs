@@ -43,13 +43,20 @@ async fn with_clients(shape: Shape) {
     post(&client, "projects", &json!({"name": "team", "members": members})).await;
     post(&client, "projects", &json!({"name": "open", "visibility": "public"})).await;
     let scopes = json!([{"actions": ["read", "create"], "repositories": ["web/**"]}]);
-    let made = post(&client, "projects/team/robots", &json!({"name": "ci", "scopes": scopes})).await;
+    let made =
+        post(&client, "projects/team/robots", &json!({"name": "ci", "scopes": scopes})).await;
     let secret = made["secret"].as_str().expect("a secret");
+    for gateway in registry.gateways() {
+        let is_known = async || gateway.get("/v2/").basic(ROBOT, secret).await.status == 200;
+        wait::until("the robot is known", is_known).await;
+    }
 
     let layout = Layout::with_image(skopeo.home().join("source"), "v1");
     let copy = |login: &str, name: &str| {
         let from = layout.path().display();
-        format!("--insecure-policy copy -q --preserve-digests --dest-tls-verify=false --dest-creds {login} oci:{from}:v1 docker://{address}/{name}:v1")
+        format!(
+            "--insecure-policy copy -q --preserve-digests --dest-tls-verify=false --dest-creds {login} oci:{from}:v1 docker://{address}/{name}:v1"
+        )
     };
     let login = format!("{ROBOT}:{secret}");
     skopeo.run(&copy("root:secret", "open/base")).await;

@@ -14,7 +14,10 @@ use zot_findings::{ScanReport, Severity, Vulnerability};
 use zot_oci::Digest;
 use zot_projects::{ProjectDirectory, ProjectSnapshot};
 
-use super::access::{known, password, projects::{put_project, section}};
+use super::access::{
+    known, password,
+    projects::{put_project, section},
+};
 use crate::sandbox::{
     GatewaySandbox, RecordingRegistry, SandboxResponse, SandboxSettings, SimulatedAnswer,
 };
@@ -142,8 +145,10 @@ async fn a_project_only_adds_to_the_policy_of_the_file() {
     let config = section(json!({ "roles": [{ "name": "fixer", "actions": ["readVulnerable"] }] }));
     // The file refuses critical vulnerabilities. Each row has the statuses for a member who is
     // exempt, for `alice` whom the file exempts, and for others.
-    let lenient = json!({ "except": [{ "id": "CVE-CRITICAL", "until": "2999-01-01", "reason": "x" }] });
-    for (rule, of_high) in [(json!({ "refuseFrom": "high" }), [200, 200, 403]), (lenient, [200; 3])] {
+    let lenient =
+        json!({ "except": [{ "id": "CVE-CRITICAL", "until": "2999-01-01", "reason": "x" }] });
+    for (rule, of_high) in [(json!({ "refuseFrom": "high" }), [200, 200, 403]), (lenient, [200; 3])]
+    {
         let project = put_project(json!({
             "name": "app",
             "visibility": "internal",

@@ -1,10 +1,14 @@
 //! The route matrix for projects: every method of every endpoint of a repository, for every role
 //! and for robots, in a private, an internal and a public project.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use zot_auth::{AuthService, authz::RepositoryAction, robots};
+use zot_contract::MemoryRegistry;
 use zot_projects::{
-    ProjectChange, ProjectDirectory, ProjectSnapshot, ProjectsConfig, RobotAccount, UtcTime,
+    AuditEntry, ChangeAuthor, ProjectChange, ProjectDirectory, ProjectSnapshot, ProjectTransaction,
+    ProjectsConfig, RobotAccount, UtcTime,
 };
 
 use super::{
@@ -64,10 +68,8 @@ fn file_rules() -> Value {
 
 /// The access control of three projects, and the secret of a robot in the private one.
 fn projects() -> (AuthService, &'static str) {
-    let mut members: Vec<Value> = USERS[..6]
-        .iter()
-        .map(|(role, ..)| json!({ "user": role, "role": role }))
-        .collect();
+    let mut members: Vec<Value> =
+        USERS[..6].iter().map(|(role, ..)| json!({ "user": role, "role": role })).collect();
     members.push(json!({ "group": "dev", "role": "developer" }));
     members.push(json!({ "user": "web-only", "role": "owner", "repositories": ["web/**"] }));
     let mut changes: Vec<_> = ["private", "internal", "public"]
@@ -103,7 +105,9 @@ fn may(who: Who, action: &str, repository: &str) -> bool {
     };
     let is_granted = action == "read" && is_visible || granted.split(' ').any(|it| it == action);
     match who {
-        Who::Key(_, scope, scoped) => is_granted && scope.as_str() == action && scoped == repository,
+        Who::Key(_, scope, scoped) => {
+            is_granted && scope.as_str() == action && scoped == repository
+        }
         _ => is_granted,
     }
 }
@@ -188,5 +192,44 @@ async fn no_person_passes_for_a_robot_and_no_robot_for_a_person() {
     ] {
         assert_eq!(sandbox.call_as(who, "GET", "/v2/").await.status, 401, "{who:?}");
     }
-    assert_eq!(sandbox.call_as(Who::Robot("robot+private+ci", secret), "GET", "/v2/").await.status, 200);
+    assert_eq!(
+        sandbox.call_as(Who::Robot("robot+private+ci", secret), "GET", "/v2/").await.status,
+        200
+    );
+}
+
+#[tokio::test]
+async fn what_another_gateway_has_granted_holds_at_once() {
+    let (config, rows) = (section(json!({})), Arc::new(MemoryRegistry::default()));
+    // Nothing polls here.
+    let [other, own] = [(); 2].map(|()| ProjectDirectory::connected(&config, rows.clone()));
+    let access = access_with(&file_rules(), own.clone());
+    let sandbox = GatewaySandbox::with(SandboxSettings { access, ..Default::default() }).await;
+    let write = async |change: ProjectChange| {
+        let audit = AuditEntry::new("team", "project.update", "team", "");
+        let transaction = ProjectTransaction::of(change, audit);
+        other.update(&ChangeAuthor::default(), &|_| transaction.clone()).await.unwrap();
+    };
+    let status = async |who| sandbox.call_as(who, "GET", "/v2/team/app/tags/list").await.status;
+    write(put_project(json!({ "name": "team" }))).await;
+    assert_eq!(status(Who::User("bob")).await, 403, "the projects are loaded before a decision");
+    let members = json!([{ "user": "bob", "role": "guest" }]);
+    write(put_project(json!({ "name": "team", "members": members }))).await;
+    assert_eq!(status(Who::User("bob")).await, 404);
+    let robot = json!({ "name": "ci", "scopes": [{ "actions": ["read"] }] });
+    let (robot, secret) = put_robot("team", robot);
+    write(robot).await;
+    assert_eq!(status(Who::Robot("robot+team+ci", secret.leak())).await, 404);
+    assert!(own.last_uses("team").await.unwrap().contains_key("ci"));
+}
+
+#[tokio::test]
+async fn nothing_is_served_while_the_projects_are_unknown() {
+    let access = access_with(&file_rules(), ProjectDirectory::new(&section(json!({}))));
+    let sandbox = GatewaySandbox::with(SandboxSettings { access, ..Default::default() }).await;
+    for who in [Who::Nobody, Who::User("bob"), Who::Robot("robot+team+ci", "zrs_0")] {
+        for path in ["/v2/team/app/tags/list", "/v2/_catalog"] {
+            assert_eq!(sandbox.call_as(who, "GET", path).await.status, 503, "{path} by {who:?}");
+        }
+    }
 }

@@ -72,7 +72,11 @@ async fn configured(http: &Value) -> GatewaySandbox {
 }
 
 /// A registry with these sections `http` and `projects`, and with what `changes` create.
-async fn with_projects(http: &Value, projects: &Value, changes: &[ProjectChange]) -> GatewaySandbox {
+async fn with_projects(
+    http: &Value,
+    projects: &Value,
+    changes: &[ProjectChange],
+) -> GatewaySandbox {
     let storage = json!({"rootDirectory": "/tmp/zot", "gc": false});
     let config = json!({"storage": storage, "http": http, "projects": projects});
     let config = Config::parse("config.json".as_ref(), &config.to_string()).unwrap().config;
@@ -85,7 +89,9 @@ async fn with_projects(http: &Value, projects: &Value, changes: &[ProjectChange]
         logins,
         shared_keys: None,
         projects: match config.projects.enable {
-            true => ProjectDirectory::fixed(ProjectSnapshot::of_file(&config.projects).with(changes)),
+            true => {
+                ProjectDirectory::fixed(ProjectSnapshot::of_file(&config.projects).with(changes))
+            }
             false => ProjectDirectory::off(),
         },
     };

@@ -23,7 +23,8 @@ async fn registry(party: &Party, mut changes: Vec<ProjectChange>) -> GatewaySand
     let mut bearer = upstream(party);
     bearer["realm"] = json!("https://registry/zot/auth/token");
     let mapping = json!({"username": "claims.sub"});
-    bearer["oidc"] = json!([{"issuer": party.url, "audiences": ["users"], "claimMapping": mapping}]);
+    bearer["oidc"] =
+        json!([{"issuer": party.url, "audiences": ["users"], "claimMapping": mapping}]);
     let validations = json!([{"expression": "claims.owner == 'acme'", "message": "only acme"}]);
     let issuer = json!({"issuer": party.url, "audiences": ["zot"], "claimMapping": {"validations": validations}});
     let rules = json!({"repositories": {"**": {"defaultPolicy": ["read"]}}});

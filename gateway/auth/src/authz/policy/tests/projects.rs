@@ -38,7 +38,11 @@ fn only_a_pattern_within_a_project_grants_to_everybody_there() {
         ("b2/app", false),
     ] {
         for who in [Identity::anonymous(), user("bob", &[])] {
-            assert_eq!(may(&policy, &who, RepositoryAction::Read, repository), is_read, "{repository}");
+            assert_eq!(
+                may(&policy, &who, RepositoryAction::Read, repository),
+                is_read,
+                "{repository}"
+            );
             assert_eq!(policy.shows(&who, repository), is_read, "{repository}");
         }
     }
@@ -81,7 +85,8 @@ fn a_robot_gets_more_than_its_scopes_only_from_the_file_or_another_project() {
 fn nobody_can_grant_more_than_they_hold() {
     const PATTERNS: [&str; 10] =
         ["**", "*", "web", "web/**", "web/*", "web/a/**", "web*/**", "{web,db}/**", "db/**", "*/a"];
-    const NAMES: [&str; 9] = ["", "web", "db", "web/a", "web/a/b", "web/b", "web2/a", "db/a", "x/a"];
+    const NAMES: [&str; 9] =
+        ["", "web", "db", "web/a", "web/a/b", "web/b", "web2/a", "db/a", "x/a"];
     let mut random = SmallRng::seed_from_u64(55);
     let member = |random: &mut SmallRng, name: &str| {
         let role = ["guest", "developer", "maintainer"].choose(random).unwrap();
@@ -94,7 +99,8 @@ fn nobody_can_grant_more_than_they_hold() {
         let members = ["alice", "alice", "bob"].map(|name| member(&mut random, name));
         let snapshot = snapshot(&[json!({"name": "p", "members": members})], &[]);
         let project = snapshot.project("p").unwrap();
-        let [of_alice, of_bob] = [&alice, &bob].map(|who| ProjectRights::of(&snapshot, project, who));
+        let [of_alice, of_bob] =
+            [&alice, &bob].map(|who| ProjectRights::of(&snapshot, project, who));
         let grant = &project.project.members[2];
         let actions: ProjectActions = snapshot.role(&grant.role).unwrap().actions;
         if !of_alice.missing(actions, &grant.repositories).is_empty() {
