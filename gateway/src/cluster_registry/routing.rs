@@ -36,6 +36,11 @@ macro_rules! route_call {
     ($cluster:ident.$method:ident($cx:ident, $page:ident), Read, Registry) => {
         $cluster.list($cx, $page, |node, cx| async move { node.$method(&cx, $page).await }).await
     };
+    ($cluster:ident.$method:ident($cx:ident, $id:ident, $page:ident), Read, Registry) => {
+        $cluster
+            .list($cx, $page, |node, cx| async move { node.$method(&cx, $id, $page).await })
+            .await
+    };
     // Any other call goes to the owner of `$key`. Each attempt gets a copy of the arguments.
     (
         $cluster:ident.$method:ident($cx:ident, $($argument:ident),*),

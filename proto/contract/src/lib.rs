@@ -47,6 +47,7 @@ mod uploads;
 mod upstream_access;
 mod user_name;
 mod users;
+mod webhooks;
 
 pub use blob_url::{BlobUrl, InvalidBlobUrl};
 pub use blobs::{BlobBody, BlobInfo, BlobRequest, BlobStream, FetchedBlob, SegmentRole};
@@ -96,3 +97,4 @@ pub use user_name::{InvalidUserName, USER_NAME_BYTES_MAX, UserName};
 pub use users::{
     ApiKey, FoundUser, GatewayValue, SessionMark, TrustedKey, UserRecord, UserRevision,
 };
+pub use webhooks::{DeliveryOutcome, WEBHOOK_DELIVERIES_MAX, WebhookDelivery};

@@ -15,6 +15,7 @@ mod projects;
 mod reason;
 mod uploads;
 mod users;
+mod webhooks;
 
 use std::{error::Error as StdError, str::FromStr};
 

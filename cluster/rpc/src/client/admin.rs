@@ -4,6 +4,7 @@ use bytes::Bytes;
 use zot_contract::{
     Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, QuotaStatus, Result,
     RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
+    ListPage, PageRequest, WebhookDelivery,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_proto::v1::{self, admin_service_client::AdminServiceClient};
@@ -49,6 +50,34 @@ impl Administration for RemoteRegistry {
             (false, true) => UpstreamAccess::NotFound,
             (false, false) => UpstreamAccess::Denied,
         })
+    }
+
+    async fn test_webhook(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        webhook: u64,
+    ) -> Result<Option<WebhookDelivery>> {
+        let (context, repository) = (Some(cx.into()), repository.to_string());
+        let message = v1::TestWebhookRequest { context, repository, webhook };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        let response = self.answer(client.test_webhook(self.request(message))).await?;
+        Ok(response.delivery.map(WebhookDelivery::try_from).transpose()?)
+    }
+
+    async fn list_webhook_deliveries(
+        &self,
+        cx: &CallContext,
+        webhook: u64,
+        page: &PageRequest,
+    ) -> Result<ListPage<WebhookDelivery>> {
+        let entries_max = u32::try_from(page.entries_max).unwrap_or(u32::MAX);
+        let message =
+            v1::ListWebhookDeliveriesRequest { context: Some(cx.into()), webhook, entries_max };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        let response = self.answer(client.list_webhook_deliveries(self.request(message))).await?;
+        let entries = response.deliveries.into_iter().map(WebhookDelivery::try_from);
+        Ok(ListPage { entries: entries.collect::<std::result::Result<_, _>>()?, more: false })
     }
 
     async fn accept_image(

@@ -40,6 +40,31 @@ impl AdminService for GrpcRegistry {
         }))
     }
 
+    async fn test_webhook(
+        &self,
+        request: Request<v1::TestWebhookRequest>,
+    ) -> Answer<v1::TestWebhookResponse> {
+        let asked = request.into_inner();
+        let (cx, repository) =
+            (required("context", asked.context)?, parse("repository", &asked.repository)?);
+        let tested = self.registry.test_webhook(&cx, &repository, asked.webhook).await;
+        let delivery = tested.map_err(|error| refusal(&error))?.map(Into::into);
+        Ok(Response::new(v1::TestWebhookResponse { delivery }))
+    }
+
+    async fn list_webhook_deliveries(
+        &self,
+        request: Request<v1::ListWebhookDeliveriesRequest>,
+    ) -> Answer<v1::ListWebhookDeliveriesResponse> {
+        let asked = request.into_inner();
+        let cx = required("context", asked.context)?;
+        let page = zot_contract::PageRequest::first(asked.entries_max as usize);
+        let listed = self.registry.list_webhook_deliveries(&cx, asked.webhook, &page).await;
+        let entries = listed.map_err(|error| refusal(&error))?.entries;
+        let deliveries = entries.into_iter().map(Into::into).collect();
+        Ok(Response::new(v1::ListWebhookDeliveriesResponse { deliveries }))
+    }
+
     async fn accept_image(
         &self,
         request: Request<v1::AcceptImageRequest>,

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use zot_contract::{
     Administration, CallContext, DESCRIBED_TAGS_MAX, LeaseGrant, LeaseRenewal, LeaseRevocation,
     QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
+    ListPage, PageRequest, WebhookDelivery,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 
@@ -27,6 +28,26 @@ impl Administration for Engine {
         _: &UpstreamProbe,
     ) -> Result<UpstreamAccess> {
         Ok(UpstreamAccess::Denied)
+    }
+
+    async fn test_webhook(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: u64,
+    ) -> Result<Option<WebhookDelivery>> {
+        Ok(None)
+    }
+
+    async fn list_webhook_deliveries(
+        &self,
+        _: &CallContext,
+        webhook: u64,
+        page: &PageRequest,
+    ) -> Result<ListPage<WebhookDelivery>> {
+        let mut entries = self.content.recent_deliveries(webhook).await?;
+        entries.truncate(page.entries_max);
+        Ok(ListPage { entries, more: false })
     }
 
     async fn accept_image(

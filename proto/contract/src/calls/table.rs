@@ -19,6 +19,7 @@ use crate::{
     ManifestPush, PageRequest, PastTag, PushedManifest, QuotaStatus, Result, RetentionPreview,
     StoredManifest, TagPush, TagStatus, TaggedImage, UploadChunk, UploadId, UploadStatus,
     UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision,
+    WebhookDelivery,
 };
 #[cfg(doc)]
 use crate::{
@@ -471,6 +472,27 @@ declare_calls! {
             cx: &CallContext,
             repository: &RepositoryName,
         ) -> Result<Vec<QuotaStatus>>;
+
+        /// Sends a test event to a webhook, once, and adds the result to its recent deliveries.
+        /// `webhook` identifies a project's webhook or a sink of the configuration, and the event
+        /// names `repository`. Returns nothing if there is no such webhook.
+        #[call(TestWebhook, scope = Repository(repository), effect = Change, needs = Users)]
+        async fn test_webhook(
+            &self,
+            cx: &CallContext,
+            repository: &RepositoryName,
+            webhook: u64,
+        ) -> Result<Option<WebhookDelivery>>;
+
+        /// Lists the recent deliveries of all nodes to a webhook, newest first. There is only one
+        /// result page.
+        #[call(ListWebhookDeliveries, scope = Registry, effect = Read, needs = Users)]
+        async fn list_webhook_deliveries(
+            &self,
+            cx: &CallContext,
+            webhook: u64,
+            page: &PageRequest,
+        ) -> Result<ListPage<WebhookDelivery>>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
         /// the repository.

@@ -7,6 +7,7 @@ use super::MemoryRegistry;
 use crate::{
     Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, QuotaStatus,
     RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
+    ListPage, PageRequest, WebhookDelivery,
 };
 
 #[async_trait::async_trait]
@@ -27,6 +28,24 @@ impl Administration for MemoryRegistry {
         _: &UpstreamProbe,
     ) -> Result<UpstreamAccess> {
         Ok(UpstreamAccess::Denied)
+    }
+
+    async fn test_webhook(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: u64,
+    ) -> Result<Option<WebhookDelivery>> {
+        Ok(None)
+    }
+
+    async fn list_webhook_deliveries(
+        &self,
+        _: &CallContext,
+        _: u64,
+        _: &PageRequest,
+    ) -> Result<ListPage<WebhookDelivery>> {
+        Ok(ListPage { entries: Vec::new(), more: false })
     }
 
     async fn accept_image(

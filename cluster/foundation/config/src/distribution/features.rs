@@ -127,11 +127,6 @@ fn sink(settings: &mut SettingsTranslator<'_>, endpoint: &str, references: bool)
     let mut media_types = settings.texts(&key("ignoredmediatypes"));
     media_types.extend(settings.texts(&key("ignore.mediatypes")));
     let actions = settings.texts(&key("ignore.actions"));
-    if !actions.iter().any(|action| action == "pull") {
-        let message = "gets the pushes and deletions of manifests and tags, but no events about pulls or blobs. Add `pull` to its \
-                       `ignore.actions` to confirm that";
-        settings.warn(endpoint, message);
-    }
     let mut sink = json!({
         "type": "http",
         "format": "distribution",

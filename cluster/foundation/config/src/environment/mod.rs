@@ -118,10 +118,10 @@ fn files(config: &Config, part: ServerProgram) -> Vec<NamedFile> {
     }
     if part.stores() {
         files.extend(config.storage.stores().flat_map(|(path, store)| store_files(store, &path)));
-        files.extend(event_files(&config.extensions));
         files.extend(sync_files(&config.extensions));
         files.extend(replication_files(&config.extensions));
     }
+    files.extend(event_files(&config.extensions, part));
     files.extend(config.cluster.iter().flat_map(cluster_files));
     files
 }
@@ -157,16 +157,13 @@ fn http_files(http: &HttpConfig) -> Vec<NamedFile> {
     files
 }
 
-fn event_files(extensions: &ExtensionsConfig) -> Vec<NamedFile> {
+fn event_files(extensions: &ExtensionsConfig, part: ServerProgram) -> Vec<NamedFile> {
     let path = KeyPath::of("extensions.events.sinks");
     let mut files = Vec::new();
-    for (index, sink) in extensions
-        .events
-        .iter()
-        .filter(|events| events.enable)
-        .flat_map(|events| &events.sinks)
-        .enumerate()
-    {
+    for (index, sink) in extensions.event_sinks().iter().enumerate() {
+        if !part.stores() && !sink.is_notified_by_gateways() {
+            continue;
+        }
         let path = path.index(index);
         let credentials =
             sink.credentials.as_ref().and_then(|credentials| credentials.file.clone());

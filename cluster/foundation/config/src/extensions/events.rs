@@ -7,12 +7,13 @@ use std::time::Duration;
 use serde_json::Value;
 use url::Url;
 
+use super::event_format::{SinkEventType, SinkFormat};
 use crate::key_path::KeyPath;
+use crate::pattern;
 use crate::report::ConfigReport;
 use crate::setting::schema::one_of;
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
-use crate::setting::word::words;
 use crate::setting::{ConfigValue, Setting};
 
 section! {
@@ -50,23 +51,19 @@ section! {
         "tlsconfig" => tls: Option<EventTls> = None;
         /// Payload format of the events.
         "format" => format: SinkFormat = SinkFormat::CloudEvents;
-        /// Actions that are not sent, such as `delete`; only for the format `distribution`.
+        /// Event types that are sent, such as `image.updated`; all if empty.
+        "events" => events: Vec<SinkEventType> = Vec::new();
+        /// Patterns of the repositories whose events are sent; all if empty.
+        "repositories" => repositories: Vec<String> = Vec::new();
+        /// Key for the HMAC-SHA256 signature in the `X-Signature` header; HTTP only.
+        "secret" => secret: Option<Secret> = None;
+        /// Actions that are not sent, such as `pull`; only for the format `distribution`.
         "ignoreActions" => ignore_actions: Vec<String> = Vec::new();
-        /// Media types whose pushes are not sent; only for the format `distribution`.
+        /// Media types whose events are not sent; only for the format `distribution`.
         "ignoreMediaTypes" => ignore_media_types: Vec<String> = Vec::new();
         /// Whether a push lists the content that its manifest refers to; only for the format
         /// `distribution`.
         "includeReferences" => include_references: bool = false;
-    }
-}
-
-words! {
-    /// The payload format of a sink's events.
-    pub enum SinkFormat {
-        /// CloudEvents, as zot sends them.
-        "cloudevents" => CloudEvents,
-        /// The notifications of Distribution.
-        "distribution" => Distribution,
     }
 }
 
@@ -190,6 +187,18 @@ impl EventSink {
         }
     }
 
+    /// Whether the sink gets the events of a type.
+    #[must_use]
+    pub fn wants(&self, kind: SinkEventType) -> bool {
+        self.format.has(kind) && (self.events.is_empty() || self.events.contains(&kind))
+    }
+
+    /// Whether gateways send it notifications about pulls and blobs. A list of `events` excludes them.
+    #[must_use]
+    pub fn is_notified_by_gateways(&self) -> bool {
+        self.format == SinkFormat::Distribution && self.events.is_empty()
+    }
+
     /// `host:port` of each URL.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let port = |url: &Url| url.port_or_known_default().unwrap_or(NATS_PORT);
@@ -221,10 +230,20 @@ impl EventSink {
                 "must be set: it is the subject on which events are published",
             );
         }
-        let is_distribution = self.format == SinkFormat::Distribution;
-        if is_distribution && self.kind == Some(SinkKind::Nats) {
-            report.problem(&path.key("format"), "`distribution` is only for the type `http`");
+        if self.kind == Some(SinkKind::Nats) {
+            if matches!(self.format, SinkFormat::Distribution | SinkFormat::Harbor) {
+                let message = format!("`{}` is only for the type `http`", self.format.as_str());
+                report.problem(&path.key("format"), message);
+            }
+            if self.secret.is_some() {
+                report.problem(&path.key("secret"), "is only for the type `http`");
+            }
         }
+        if let Err(message) = self.format.check_types(&self.events) {
+            report.problem(&path.key("events"), message);
+        }
+        pattern::check_list(&self.repositories, &path.key("repositories"), report);
+        let is_distribution = self.format == SinkFormat::Distribution;
         for (key, is_set) in [
             ("ignoreActions", !self.ignore_actions.is_empty()),
             ("ignoreMediaTypes", !self.ignore_media_types.is_empty()),

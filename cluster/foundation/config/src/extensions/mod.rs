@@ -1,18 +1,21 @@
 //! `extensions`: features beyond the distribution specification.
 
+mod event_format;
 pub(crate) mod events;
 pub(crate) mod metrics;
 pub(crate) mod replication;
 pub(crate) mod search;
 pub(crate) mod sync;
 pub(crate) mod traces;
+mod webhook_hosts;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-pub use events::{EventCredentials, EventSink, EventTls, EventsConfig, SinkFormat, SinkKind};
+pub use event_format::{SinkEventType, SinkFormat};
+pub use events::{EventCredentials, EventSink, EventTls, EventsConfig, SinkKind};
 pub use metrics::{MetricsConfig, PrometheusConfig};
 pub use replication::{
     PullAtOnce, ReplicationAction, ReplicationConfig, ReplicationDirection, ReplicationSite,
@@ -27,6 +30,7 @@ pub use sync::{
     SyncConfig, SyncContent, SyncRegistry, SyncTags, UpstreamNamespaces,
 };
 pub use traces::{TraceCollector, TracesConfig, TracesProtocol};
+pub use webhook_hosts::{HostMatch, WebhookHost, WebhookHosts};
 
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -156,6 +160,12 @@ impl ExtensionsConfig {
     #[must_use]
     pub fn enabled_replication(&self) -> Option<&ReplicationConfig> {
         self.replication.as_ref().filter(|replication| replication.enable)
+    }
+
+    /// The sinks of events; none if events are off.
+    #[must_use]
+    pub fn event_sinks(&self) -> &[EventSink] {
+        self.events.as_ref().filter(|events| events.enable).map_or(&[], |events| &events.sinks)
     }
 
     /// Whether nodes verify signatures, to decide about new upstream images.
