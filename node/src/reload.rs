@@ -164,10 +164,8 @@ impl ReloadedPart {
             Self::Quotas => quotas::apply(node, config, projects).await?,
             Self::ImmutableTags => node.tag_rules().configure(config)?,
             Self::Webhooks => {
-                node.replace_receivers(events::open(config)?);
-                for store in node.stores() {
-                    store.engine.content.replace_event_sinks(events::sinks(config));
-                }
+                node.events().configure(config)?;
+                node.stores().iter().for_each(|store| node.events().route(&store.engine.content));
             }
             Self::Retention => {
                 for (store, section) in node.sections(config) {

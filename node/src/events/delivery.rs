@@ -20,14 +20,15 @@ use std::{
 
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
-use zot_events::SendError;
+use tokio::{sync::watch, time::{Instant, sleep, timeout}};
+use zot_config::projects::below_project;
+use zot_events::{SendError, count_events};
 use zot_oci::RepositoryName;
 use zot_runtime::{schedule::BoxError, telemetry::chain};
 use zot_storage::{ContentStore, Event, EventPlace};
 use zot_timing::ExponentialBackoff;
 
-use super::{EventReceiver, message, metrics};
+use super::receiver::EventReceiver;
 
 /// The pauses after failed rounds.
 const BACKOFF: ExponentialBackoff =
@@ -40,9 +41,10 @@ const PAUSE_TO_GATHER: Duration = Duration::from_millis(200);
 const FORGET_WITHIN: Duration = Duration::from_secs(1);
 
 /// How often to poll for events that other processes have written.
-const POLL_EVERY: Duration = Duration::from_secs(10);
+pub(super) const POLL_EVERY: Duration = Duration::from_secs(10);
 
-/// Repositories whose events are sent at a time. If as many fail in a row, the round ends.
+/// Repositories whose events are sent at a time to a sink of the file. If as many fail in a row, the
+/// round ends. The webhook of a project gets one at a time.
 const REPOSITORIES_AT_A_TIME: usize = 8;
 
 /// Sends the events of a store to a sink.
@@ -84,7 +86,15 @@ impl EventDelivery {
 
     /// Sends events until the future is dropped.
     pub(super) async fn run(self) {
-        let Some(mut written) = self.content.new_event_signal() else { return };
+        if let Some(written) = self.content.new_event_signal() {
+            self.run_on(written).await;
+        }
+    }
+
+    /// The same, where `written` signals new events.
+    pub(super) async fn run_on(self, mut written: watch::Receiver<()>) {
+        // One poll serves the webhooks of all projects.
+        let poll = if self.receiver.project.is_some() { Duration::MAX } else { POLL_EVERY };
         let mut backoff = BACKOFF;
         loop {
             self.receiver.ready().await;
@@ -103,7 +113,7 @@ impl EventDelivery {
                     }
                     // Another process may have written events for a repository of this one. A
                     // closed signal means that this process ends.
-                    timeout(POLL_EVERY, written.changed()).await.ok();
+                    timeout(poll, written.changed()).await.ok();
                 }
                 Err(_) if self.receiver.is_gone() => {}
                 Err(error) => {
@@ -197,7 +207,7 @@ impl EventDelivery {
             .map(<[Event]>::to_vec)
             .collect();
         let sending = stream::iter(repositories).map(|events| self.send_in_order(events, round));
-        let outcomes: Vec<_> = sending.buffer_unordered(REPOSITORIES_AT_A_TIME).collect().await;
+        let outcomes: Vec<_> = sending.buffer_unordered(self.at_a_time()).collect().await;
         outcomes.into_iter().flatten().collect()
     }
 
@@ -241,7 +251,11 @@ impl EventDelivery {
 
     /// Whether the sink gets no more events in this round.
     fn is_over(&self, round: &EventDeliveryRound) -> bool {
-        round.is_over() || !self.receiver.is_ready()
+        round.failed_in_a_row.load(Relaxed) >= self.at_a_time() || !self.receiver.is_ready()
+    }
+
+    fn at_a_time(&self) -> usize {
+        if self.receiver.project.is_some() { 1 } else { REPOSITORIES_AT_A_TIME }
     }
 
     /// Removes events that the sink has taken.
@@ -254,17 +268,18 @@ impl EventDelivery {
     }
 
     async fn send(&self, event: &Event) -> Result<(), BoxError> {
-        let manifest = match message::manifest(event) {
+        let EventReceiver { kind, place, format, project, .. } = self.receiver.as_ref();
+        // Even if the identifiers of two webhooks collide, a project sees only its own events.
+        let repository = event.repository.as_str();
+        if project.as_ref().is_some_and(|it| below_project(&it.name, repository).is_none()) {
+            return Ok(());
+        }
+        let manifest = match format.manifest(event) {
             Some(digest) => self.content.event_manifest(&event.repository, digest).await?,
             None => None,
         };
-        let message = match &self.receiver.notifications {
-            Some(format) => format.message(event, manifest.as_deref()),
-            None => Some(message::message(event, manifest.as_deref(), &self.receiver.naming)?),
-        };
-        let Some(message) = message else { return Ok(()) };
-        let EventReceiver { kind, place, .. } = self.receiver.as_ref();
-        let result = match self.receiver.send(&message).await {
+        let Some(message) = format.message(event, manifest)? else { return Ok(()) };
+        let result = match self.receiver.send(event, &message).await {
             Ok(()) => {
                 tracing::debug!(
                     sink = place,
@@ -275,17 +290,16 @@ impl EventDelivery {
                 "delivered"
             }
             Err(SendError::Refused(reason)) => {
-                let repository = &event.repository;
                 tracing::warn!(sink = place, eventType = message.kind, id = message.id, %repository, reason, "dropped an event that the sink refuses");
                 "refused"
             }
             Err(error) => {
                 tracing::debug!(sink = place, eventType = message.kind, id = message.id, error = %chain(&error), "event publish failed");
-                metrics::ended(kind, "failed", 1);
+                count_events(kind, "failed", 1);
                 return Err(error.into());
             }
         };
-        metrics::ended(kind, result, 1);
+        count_events(kind, result, 1);
         Ok(())
     }
 }
@@ -304,10 +318,5 @@ impl EventDeliveryRound {
         } else {
             self.failed_in_a_row.fetch_add(1, Relaxed);
         }
-    }
-
-    /// Whether the sink seems not to work.
-    fn is_over(&self) -> bool {
-        self.failed_in_a_row.load(Relaxed) >= REPOSITORIES_AT_A_TIME
     }
 }

@@ -1,11 +1,10 @@
 //! Events in zot's format.
 
 use serde::Serialize;
-use zot_config::extensions::EventsConfig;
+use zot_config::extensions::{EventsConfig, SinkEventType};
 use zot_contract::ClientRequest;
 use zot_events::CloudEvent;
 use zot_findings::Severity;
-use zot_oci::Digest;
 use zot_storage::{Event, EventImage, EventKind, ScanSummary};
 use zot_sync::date;
 
@@ -39,6 +38,10 @@ struct EventPayload<'a> {
     summary: Option<EventVulnerabilityCounts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     until: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    robot: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     actor: Option<EventActor<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,16 +107,30 @@ impl<'a> From<&'a ClientRequest> for EventRequest<'a> {
     }
 }
 
-/// The digest of the manifest that is part of an event, if one is.
-pub(super) fn manifest(event: &Event) -> Option<&Digest> {
+/// The type of an event, without the prefix.
+pub(super) fn type_name(event: &Event) -> &'static str {
+    let kind = match &event.kind {
+        EventKind::RepositoryCreated => SinkEventType::RepositoryCreated,
+        EventKind::ImageUpdated(_) => SinkEventType::ImageUpdated,
+        EventKind::ImageDeleted(_) => SinkEventType::ImageDeleted,
+        EventKind::ImageScanned(..) => SinkEventType::ImageScanned,
+        EventKind::ImageWaits(..) => SinkEventType::ImageWaiting,
+        EventKind::ImageRefused(..) => SinkEventType::ImageLintFailed,
+        EventKind::RobotExpiring(..) => SinkEventType::RobotExpiring,
+        EventKind::Test => return "webhook.test",
+    };
+    kind.as_str()
+}
+
+/// The image of an event, if it is about one.
+pub(super) fn image(event: &Event) -> Option<&EventImage> {
     match &event.kind {
-        EventKind::ImageUpdated(image) => Some(&image.digest),
-        // A refused manifest was not stored.
-        EventKind::RepositoryCreated
-        | EventKind::ImageDeleted(_)
-        | EventKind::ImageRefused(..)
-        | EventKind::ImageWaits(..)
-        | EventKind::ImageScanned(..) => None,
+        EventKind::ImageUpdated(image)
+        | EventKind::ImageDeleted(image)
+        | EventKind::ImageScanned(image, _)
+        | EventKind::ImageWaits(image, _)
+        | EventKind::ImageRefused(image, _) => Some(image),
+        EventKind::RepositoryCreated | EventKind::RobotExpiring(..) | EventKind::Test => None,
     }
 }
 
@@ -123,13 +140,12 @@ pub(super) fn message(
     manifest: Option<&[u8]>,
     naming: &EventNaming,
 ) -> serde_json::Result<CloudEvent> {
-    let (kind, image) = match &event.kind {
-        EventKind::RepositoryCreated => ("repository.created", None),
-        EventKind::ImageUpdated(image) => ("image.updated", Some(image)),
-        EventKind::ImageDeleted(image) => ("image.deleted", Some(image)),
-        EventKind::ImageScanned(image, _) => ("image.scanned", Some(image)),
-        EventKind::ImageWaits(image, _) => ("image.waiting", Some(image)),
-        EventKind::ImageRefused(image, _) => ("image.lint_failed", Some(image)),
+    let (kind, image) = (type_name(event), image(event));
+    let (robot, expires_at) = match &event.kind {
+        EventKind::RobotExpiring(robot, unix_ms) => {
+            (Some(robot.as_str()), Some(date(*unix_ms).to_string()))
+        }
+        _ => (None, None),
     };
     let refused = match &event.kind {
         EventKind::ImageRefused(_, manifest) if !manifest.is_empty() => Some(&manifest[..]),
@@ -154,6 +170,8 @@ pub(super) fn message(
         image,
         summary,
         until,
+        robot,
+        expires_at,
         manifest: manifest.or(refused).map(|bytes| String::from_utf8_lossy(bytes).into_owned()),
         actor: Some(event.actor.as_str())
             .filter(|name| !name.is_empty())

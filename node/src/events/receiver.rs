@@ -11,23 +11,33 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::{sync::Semaphore, time::{Instant, sleep, timeout}};
+use zot_contract::{DeliveryOutcome, WebhookDelivery};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
+use zot_storage::{Event, EventKind};
 
-use super::{message::EventNaming, notification::NotificationFormat};
+use super::{
+    format::EventFormat,
+    history::{DeliveryHistory, now_unix_ms},
+    message,
+};
 
-/// A sink, which all stores share.
+/// The longest wait for the response to a test, whatever the sink's timeout is.
+const TEST_WITHIN: Duration = Duration::from_secs(10);
+
+/// A sink, which all stores share, or the webhook of a project.
 #[derive(Debug)]
-pub(crate) struct EventReceiver {
+pub(super) struct EventReceiver {
     /// Identifies it in the stores.
     pub(super) id: u64,
     /// Its type, as in the configuration.
     pub(super) kind: &'static str,
     /// Its address for logs, without secrets.
     pub(super) place: String,
-    pub(super) naming: EventNaming,
-    /// Its settings for Distribution's format, if it gets that instead of CloudEvents.
-    pub(super) notifications: Option<NotificationFormat>,
+    pub(super) format: EventFormat,
+    /// Its project, unless it is a sink of the file.
+    pub(super) project: Option<ReceivingProject>,
+    pub(super) history: Arc<DeliveryHistory>,
     sink: Arc<dyn CloudEventSink>,
     /// Whether the log says that it fails.
     pub(super) is_failing: AtomicBool,
@@ -37,12 +47,20 @@ pub(crate) struct EventReceiver {
     is_gone: AtomicBool,
 }
 
+/// The project of a webhook.
+#[derive(Debug)]
+pub(super) struct ReceivingProject {
+    pub(super) name: String,
+    /// The connections that all failing webhooks share.
+    pub(super) retries: Arc<Semaphore>,
+}
+
 impl EventReceiver {
     pub(super) fn new(
         id: u64,
         kind: &'static str,
         place: String,
-        naming: EventNaming,
+        format: EventFormat,
         sink: Arc<dyn CloudEventSink>,
     ) -> Self {
         let (is_failing, is_gone) = (AtomicBool::default(), AtomicBool::default());
@@ -50,8 +68,9 @@ impl EventReceiver {
             id,
             kind,
             place,
-            naming,
-            notifications: None,
+            format,
+            project: None,
+            history: Arc::default(),
             sink,
             is_failing,
             paused_until: Mutex::default(),
@@ -60,13 +79,27 @@ impl EventReceiver {
     }
 
     /// Sends an event. If the response is about all events, it counts for all stores.
-    pub(super) async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
-        let sent = self.sink.send(event).await;
+    pub(super) async fn send(&self, event: &Event, message: &CloudEvent) -> Result<(), SendError> {
+        let _turn = match self.project.as_ref().filter(|_| self.is_failing.load(Relaxed)) {
+            Some(project) => project.retries.acquire().await.ok(),
+            None => None,
+        };
+        let started = Instant::now();
+        let sent = self.sink.send(message).await;
+        let outcome = match &sent {
+            Ok(_) => DeliveryOutcome::Delivered,
+            Err(SendError::Refused(_)) => DeliveryOutcome::Dropped,
+            Err(_) => DeliveryOutcome::Failed,
+        };
+        let response = sent.as_ref().map_or_else(SendError::summary, String::clone);
+        self.history.add(self.id, delivery(event, started, outcome, response));
         match &sent {
             Err(SendError::Busy { pause, .. }) => {
                 let mut until = self.paused_until.lock();
                 *until = (*until).max(Instant::now().checked_add(*pause));
             }
+            // Its owner sees that in the recent deliveries.
+            Err(SendError::Gone(_)) if self.project.is_some() => self.is_gone.store(true, Relaxed),
             Err(SendError::Gone(reason)) if !self.is_gone.swap(true, Relaxed) => {
                 tracing::error!(
                     sink = self.place,
@@ -76,7 +109,18 @@ impl EventReceiver {
             }
             _ => {}
         }
-        sent
+        sent.map(drop)
+    }
+
+    /// Sends a test event. The response changes nothing for other events.
+    pub(super) async fn test(&self, event: &Event, message: &CloudEvent) -> WebhookDelivery {
+        let started = Instant::now();
+        let (outcome, response) = match timeout(TEST_WITHIN, self.sink.send(message)).await {
+            Ok(Ok(status)) => (DeliveryOutcome::Delivered, status),
+            Ok(Err(error)) => (DeliveryOutcome::Failed, error.summary()),
+            Err(_) => (DeliveryOutcome::Failed, "timed out".to_owned()),
+        };
+        delivery(event, started, outcome, response)
     }
 
     /// Whether it wants no more events.
@@ -105,5 +149,29 @@ impl EventReceiver {
         if self.is_gone() {
             pending().await
         }
+    }
+}
+
+/// Describes an attempt that has just ended.
+fn delivery(
+    event: &Event,
+    started: Instant,
+    outcome: DeliveryOutcome,
+    response: String,
+) -> WebhookDelivery {
+    let reference = match &event.kind {
+        EventKind::RobotExpiring(robot, _) => robot.clone(),
+        _ => message::image(event).map(|image| image.reference.clone()).unwrap_or_default(),
+    };
+    WebhookDelivery {
+        unix_ms: now_unix_ms(),
+        event_id: event.id.clone(),
+        event_type: message::type_name(event).to_owned(),
+        repository: event.repository.to_string(),
+        reference,
+        outcome,
+        attempts: 1,
+        duration_ms: u32::try_from(started.elapsed().as_millis()).unwrap_or(u32::MAX),
+        response,
     }
 }

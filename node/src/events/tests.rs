@@ -13,7 +13,7 @@ use zot_contract::{
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_storage::Engine;
 
-use super::{EventReceiver, delivery::EventDelivery};
+use super::{delivery::EventDelivery, receiver::EventReceiver};
 
 /// The reaction of a sink to an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,13 +34,13 @@ struct Prepared {
 
 #[async_trait]
 impl CloudEventSink for Prepared {
-    async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
+    async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let answer = self.answers.lock().pop().unwrap_or(Answer::Take);
         if matches!(answer, Answer::Take | Answer::Lose) {
             self.taken.lock().push(event.clone());
         }
         match answer {
-            Answer::Take => Ok(()),
+            Answer::Take => Ok(String::new()),
             Answer::Lose | Answer::Fail => Err(SendError::Failed("out of order".into())),
             Answer::Refuse => Err(SendError::Refused("not that".to_owned())),
         }
@@ -53,7 +53,7 @@ struct Hanging(Notify);
 
 #[async_trait]
 impl CloudEventSink for Hanging {
-    async fn send(&self, _: &CloudEvent) -> Result<(), SendError> {
+    async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
         self.0.notify_one();
         pending().await
     }
@@ -65,12 +65,12 @@ struct Choosy(Mutex<Vec<CloudEvent>>, Mutex<bool>);
 
 #[async_trait]
 impl CloudEventSink for Choosy {
-    async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
+    async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         if event.data["name"] != "z" && !*self.1.lock() {
             return Err(SendError::Failed("no such thing here".into()));
         }
         self.0.lock().push(event.clone());
-        Ok(())
+        Ok(String::new())
     }
 }
 
@@ -83,7 +83,7 @@ struct Unwilling {
 
 #[async_trait]
 impl CloudEventSink for Unwilling {
-    async fn send(&self, _: &CloudEvent) -> Result<(), SendError> {
+    async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
         *self.asked.lock() += 1;
         let reason = "it said so".to_owned();
         Err(if self.is_gone {

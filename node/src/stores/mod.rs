@@ -30,7 +30,7 @@ use zot_runtime::telemetry::chain;
 use zot_storage::{Engine, GarbageCollector, Progress, RebuildResult, drivers::OpenBucketError};
 
 use crate::{
-    OpenStoreError, RepositoryOwnership, events,
+    OpenStoreError, RepositoryOwnership,
     quotas::{quotas, size_of_copies},
 };
 pub(crate) use bytes::open_bytes;
@@ -119,7 +119,6 @@ fn configured(
     let engine = engine
         .with_quotas(quotas(store)?)
         .with_size_of_copies(size_of_copies(config, store)?)
-        .with_events(events::sinks(config))
         .with_site(site.transpose()?)
         .with_mandatory_annotations(
             lint.map(|lint| lint.mandatory_annotations.clone()).unwrap_or_default(),

@@ -36,6 +36,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-cluster",
             "zot-config",
             "zot-contract",
+            "zot-events",
             "zot-findings",
             "zot-macros",
             "zot-metrics",
@@ -216,7 +217,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("zot-aws", &["zot-http-client"]),
     ("zot-redis-stores", &["zot-config", "zot-contract", "zot-macros", "zot-redis", "zot-storage"]),
-    ("zot-events", &["zot-config", "zot-http-client", "zot-runtime"]),
+    ("zot-events", &["zot-config", "zot-contract", "zot-http-client", "zot-metrics", "zot-runtime", "zot-timing"]),
     ("zot-scan", &["zot-config", "zot-contract", "zot-findings", "zot-oci"]),
     (
         "zot-storage",

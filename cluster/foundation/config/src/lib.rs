@@ -266,6 +266,8 @@ impl Config {
 /// Writes all settings with their defaults, and without secrets, for logs.
 impl Serialize for Config {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.show().serialize(serializer)
+        let mut shown = self.show();
+        projects::mask_webhook_urls(&mut shown);
+        shown.serialize(serializer)
     }
 }

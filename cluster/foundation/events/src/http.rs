@@ -1,6 +1,6 @@
-//! Webhooks: sends each event as a POST: its attributes are headers, its data is the body
-//! (CloudEvents, "HTTP Protocol Binding", binary mode). In Distribution's format, it has no
-//! attributes.
+//! Webhooks: sends each event as a POST. By default, its attributes are headers and its data is the
+//! body (CloudEvents, "HTTP Protocol Binding", binary mode). In structured mode the body has both.
+//! The formats of Harbor and Distribution have no attributes.
 
 use std::{
     str::FromStr,
@@ -8,11 +8,13 @@ use std::{
 };
 
 use async_trait::async_trait;
+use aws_lc_rs::hmac;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::{
-    Client, Proxy, RequestBuilder, StatusCode,
+    Client, ClientBuilder, Proxy, RequestBuilder, StatusCode,
     header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER},
 };
+use rustls::ClientConfig;
 use url::Url;
 use zot_config::extensions::{EventCredentials, EventSink, SinkFormat};
 use zot_http_client::{ProxyUse, client_builder};
@@ -20,6 +22,7 @@ use zot_http_client::{ProxyUse, client_builder};
 use crate::{
     BoxError, CloudEvent, CloudEventSink, OpenSinkError, SendError,
     event::{DATA_TYPE, SPEC_VERSION},
+    failure::{PublicFailure, RESPONDED},
     tls,
 };
 
@@ -29,6 +32,12 @@ const ANSWER_BYTES_MAX: usize = 16 * 1024;
 /// The media type of Distribution's notifications, as release 2 sends it. Release 3 has the same
 /// body under `v2`, which older receivers refuse.
 const NOTIFICATION_TYPE: &str = "application/vnd.docker.distribution.events.v1+json";
+
+/// The media type of CloudEvents in structured mode.
+const STRUCTURED_TYPE: &str = "application/cloudevents+json";
+
+/// The header with the HMAC of the body, as Flux's `generic-hmac` receiver expects it.
+const SIGNATURE: &str = "x-signature";
 
 /// The statuses that refuse the event itself.
 const REFUSALS: [StatusCode; 4] = [
@@ -56,19 +65,27 @@ pub(crate) struct HttpSink {
     /// The headers of every request.
     headers: HeaderMap,
     format: SinkFormat,
+    /// Signs the body.
+    key: Option<hmac::Key>,
+}
+
+/// Starts the client of a sink.
+pub(crate) fn http_client(mut tls: ClientConfig, proxy: ProxyUse, timeout: Duration) -> ClientBuilder {
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // Headers as zot writes them: simple receivers look for `Ce-Type` only. HTTP/2 has lower case in
+    // any case.
+    client_builder(tls, proxy).timeout(timeout).http1_title_case_headers()
+}
+
+fn address(settings: &EventSink) -> Result<Url, OpenSinkError> {
+    let address = settings.urls().into_iter().find(|url| matches!(url.scheme(), "http" | "https"));
+    address.ok_or(OpenSinkError::Address { expected: "http:// or https://" })
 }
 
 impl HttpSink {
     pub(crate) fn new(settings: &EventSink, timeout: Duration) -> Result<Self, OpenSinkError> {
-        let address =
-            settings.urls().into_iter().find(|url| matches!(url.scheme(), "http" | "https"));
-        let address = address.ok_or(OpenSinkError::Address { expected: "http:// or https://" })?;
-        let mut tls = tls::client(settings.tls.as_ref())?;
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        let builder = client_builder(tls, ProxyUse::towards(&address)).timeout(timeout);
-        // As zot writes them: simple receivers look for `Ce-Type` only. HTTP/2 has lower case in
-        // any case.
-        let builder = builder.http1_title_case_headers();
+        let proxy = ProxyUse::towards(&address(settings)?);
+        let builder = http_client(tls::client(settings.tls.as_ref())?, proxy, timeout);
         let builder = match settings.proxy.as_ref().filter(|proxy| !proxy.is_empty()) {
             // The library's error may quote the URL with its login.
             Some(proxy) => {
@@ -78,6 +95,12 @@ impl HttpSink {
             }
             None => builder,
         };
+        Self::with_client(settings, builder)
+    }
+
+    /// Creates a sink whose connections `builder` makes.
+    pub(crate) fn with_client(settings: &EventSink, builder: ClientBuilder) -> Result<Self, OpenSinkError> {
+        let address = address(settings)?;
         let client = builder.build().map_err(unusable("address"))?;
         let mut headers = HeaderMap::new();
         if let Some(channel) = settings.channel.as_deref().filter(|channel| !channel.is_empty()) {
@@ -90,7 +113,29 @@ impl HttpSink {
             headers.insert(name, value);
         }
         let credentials = settings.credentials.clone();
-        Ok(Self { client, address, credentials, headers, format: settings.format })
+        let key = settings.secret.as_ref();
+        let key = key.map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret.reveal().as_bytes()));
+        Ok(Self { client, address, credentials, headers, format: settings.format, key })
+    }
+
+    /// Returns the headers and the body for an event.
+    fn encode(&self, event: &CloudEvent) -> Result<(HeaderMap, Vec<u8>), BoxError> {
+        let typed = |media_type: &'static str| {
+            HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(media_type))])
+        };
+        let data = || serde_json::to_vec(&event.data);
+        let (mut headers, body) = match self.format {
+            SinkFormat::CloudEvents => (attributes(event)?, data()?),
+            SinkFormat::StructuredCloudEvents => (typed(STRUCTURED_TYPE), event.structured()?),
+            SinkFormat::Harbor => (typed(DATA_TYPE), data()?),
+            SinkFormat::Distribution => (typed(NOTIFICATION_TYPE), data()?),
+        };
+        headers.extend(self.headers.clone());
+        if let Some(key) = &self.key {
+            let signature = format!("sha256={}", hex::encode(hmac::sign(key, &body)));
+            headers.insert(SIGNATURE, HeaderValue::from_str(&signature)?);
+        }
+        Ok((headers, body))
     }
 
     fn authorized(&self, request: RequestBuilder) -> RequestBuilder {
@@ -109,15 +154,8 @@ impl HttpSink {
 
 #[async_trait]
 impl CloudEventSink for HttpSink {
-    async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
-        let body = serde_json::to_vec(&event.data).map_err(SendError::failed)?;
-        let mut headers = match self.format {
-            SinkFormat::CloudEvents => attributes(event).map_err(SendError::failed)?,
-            SinkFormat::Distribution => {
-                HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(NOTIFICATION_TYPE))])
-            }
-        };
-        headers.extend(self.headers.clone());
+    async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
+        let (headers, body) = self.encode(event).map_err(SendError::Failed)?;
         let request =
             self.authorized(self.client.post(self.address.clone())).headers(headers).body(body);
         // The address may hold secrets.
@@ -130,22 +168,18 @@ impl CloudEventSink for HttpSink {
                 break;
             }
         }
+        let reason = format!("{RESPONDED}{status}");
         match status {
-            status if status.is_success() => Ok(()),
-            StatusCode::GONE => Err(SendError::Gone(format!("it responded with {status}"))),
-            status if REFUSALS.contains(&status) => {
-                Err(SendError::Refused(format!("it responded with {status}")))
-            }
-            status if status.is_redirection() => Err(SendError::failed(format!(
-                "it responded with {status}; redirects are not followed, set `address` to the final URL"
-            ))),
+            status if status.is_success() => Ok(status.to_string()),
+            StatusCode::GONE => Err(SendError::Gone(reason)),
+            status if REFUSALS.contains(&status) => Err(SendError::Refused(reason)),
+            status if status.is_redirection() => Err(SendError::failed(PublicFailure(format!(
+                "{reason}; redirects are not followed, use the final URL"
+            )))),
             status if status == StatusCode::TOO_MANY_REQUESTS || pause.is_some() => {
-                Err(SendError::Busy {
-                    reason: format!("it responded with {status}"),
-                    pause: pause.unwrap_or(PAUSE),
-                })
+                Err(SendError::Busy { reason, pause: pause.unwrap_or(PAUSE) })
             }
-            status => Err(SendError::failed(format!("it responded with {status}"))),
+            _ => Err(SendError::failed(PublicFailure(reason))),
         }
     }
 }

@@ -1,26 +1,37 @@
-//! Sends [CloudEvents](https://cloudevents.io) to the sinks of `extensions.events`: webhooks and
-//! NATS.
+//! Sends [CloudEvents](https://cloudevents.io) and other formats to the sinks of
+//! `extensions.events`, which are webhooks and NATS, and to the webhooks of projects.
 //!
 //! A sink sends one event at a time and reports whether it was delivered. The caller retries failed
 //! deliveries.
 
 mod address;
 mod event;
+mod failure;
 mod http;
+mod metrics;
 mod nats;
+mod notification;
+mod notifier;
+mod registry_address;
 mod renewed;
+mod restricted;
 mod tls;
 
 use std::{error::Error, fmt::Debug, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use zot_config::extensions::{EventSink, SinkKind};
+use zot_config::{RepositoryPatternList, extensions::{EventSink, SinkKind}};
 use zot_runtime::tls::TlsError;
 
 pub use address::{identifier, place};
 pub use event::CloudEvent;
 #[cfg(any(test, fuzzing))]
 pub use nats::fuzzing;
+pub use metrics::{count_events, set_waiting_events};
+pub use notification::{BLOB_MEDIA_TYPE, DistributionEvent};
+pub use notifier::GatewayNotifier;
+pub use registry_address::RegistryAddress;
+pub use restricted::{open_restricted, webhook_settings};
 
 /// The cause of an error.
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -31,9 +42,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// A receiver of events.
 #[async_trait]
 pub trait CloudEventSink: Debug + Send + Sync {
-    /// Sends an event, and returns when the sink has it. If it fails, the sink may have it
-    /// nevertheless.
-    async fn send(&self, event: &CloudEvent) -> Result<(), SendError>;
+    /// Sends an event, and returns a status such as `200 OK` when the sink has it. If it fails, the
+    /// sink may have it nevertheless.
+    async fn send(&self, event: &CloudEvent) -> Result<String, SendError>;
 }
 
 /// An event may not have arrived.
@@ -91,6 +102,13 @@ impl SendError {
 /// used.
 pub fn open(settings: &EventSink) -> Result<Arc<dyn CloudEventSink>, OpenSinkError> {
     Ok(Arc::new(renewed::RenewedSink::open(settings)?))
+}
+
+/// Compiles the patterns of the repositories whose events a sink gets. Returns nothing for all.
+pub fn repositories(settings: &EventSink) -> Result<Option<RepositoryPatternList>, OpenSinkError> {
+    let patterns = RepositoryPatternList::new(&settings.repositories)
+        .map_err(|error| OpenSinkError::Setting { key: "repositories", source: error.into() })?;
+    Ok((!settings.repositories.is_empty()).then_some(patterns))
 }
 
 /// Prepares a sink with its files as they are now.

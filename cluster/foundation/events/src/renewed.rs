@@ -39,7 +39,7 @@ impl RenewedSink {
 
 #[async_trait]
 impl CloudEventSink for RenewedSink {
-    async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
+    async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let sink = self.current().await.map_err(SendError::failed)?;
         sink.send(event).await
     }

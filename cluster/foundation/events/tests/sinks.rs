@@ -69,7 +69,7 @@ fn login(username: &str, password: &str) -> Option<EventCredentials> {
 
 /// Sends an event. Returns the whole error if it fails.
 async fn send(sink: &Arc<dyn CloudEventSink>, data: Value) -> Result<(), String> {
-    sink.send(&event(data)).await.map_err(|error| match error {
+    sink.send(&event(data)).await.map(drop).map_err(|error| match error {
         SendError::Refused(reason) => format!("refused: {reason}"),
         SendError::Busy { reason, pause } => format!("busy for {} s: {reason}", pause.as_secs()),
         SendError::Gone(reason) => format!("gone: {reason}"),

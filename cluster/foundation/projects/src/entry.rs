@@ -7,7 +7,7 @@ use zot_config::{
     ByteSize,
     http::pull_rules::PullRules,
     projects::{
-        Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectsConfig, below_project,
+        Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig, below_project,
     },
 };
 
@@ -17,6 +17,7 @@ use crate::{
     patterns::RelativePatterns,
     robot::{RobotAccount, robot_login},
     time::UtcTime,
+    webhook_id::webhook_id,
 };
 
 /// The place that defines a project or a role.
@@ -66,6 +67,19 @@ pub struct ProjectEntry {
     /// The patterns of each of `project.members`.
     member_patterns: Vec<RelativePatterns>,
     pull_policies: Vec<(RelativePatterns, Arc<PullRules>)>,
+    /// The patterns of each of `project.webhooks`.
+    webhook_patterns: Vec<RelativePatterns>,
+}
+
+/// A webhook of a project in a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub struct WebhookEntry<'a> {
+    /// Its identifier in registry calls and in stores.
+    pub id: u64,
+    /// The webhook as it was written.
+    pub webhook: &'a ProjectWebhook,
+    /// The repositories whose events it gets.
+    pub repositories: &'a RelativePatterns,
 }
 
 /// A role in a snapshot.
@@ -136,9 +150,27 @@ impl ProjectEntry {
                     (RelativePatterns::new(&policy.repositories), Arc::new(policy.rules()))
                 })
                 .collect(),
+            webhook_patterns: project
+                .webhooks
+                .iter()
+                .map(|webhook| RelativePatterns::new(&webhook.repositories))
+                .collect(),
             project,
             info,
         }
+    }
+
+    /// The webhooks, also the disabled ones.
+    pub fn webhooks(&self) -> impl Iterator<Item = WebhookEntry<'_>> {
+        self.project.webhooks.iter().zip(&self.webhook_patterns).map(|(webhook, repositories)| {
+            let id = webhook_id(self.info.created_revision, self.name(), &webhook.name);
+            WebhookEntry { id, webhook, repositories }
+        })
+    }
+
+    /// The identifier of the webhook of this name, for registry calls.
+    pub fn webhook_id(&self, name: &str) -> Option<u64> {
+        self.webhooks().find(|entry| entry.webhook.name == name).map(|entry| entry.id)
     }
 
     /// The name of the project.

@@ -22,6 +22,7 @@ mod rows;
 mod snapshot;
 mod time;
 mod uses;
+mod webhook_id;
 mod write;
 
 pub use action_set::ProjectActions;
@@ -30,7 +31,7 @@ pub use change::{
     AuditEntry, AuditPage, AuditQuery, ChangeAuthor, ProjectChange, ProjectTransaction,
 };
 pub use directory::ProjectDirectory;
-pub use entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry};
+pub use entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry, WebhookEntry};
 pub use error::ProjectWriteError;
 pub use immutable_tags::ImmutableTagMatcher;
 pub use patterns::RelativePatterns;

@@ -158,7 +158,7 @@ impl Engine {
     #[must_use]
     pub fn with_events(mut self, sinks: Vec<u64>) -> Self {
         self.content.events = Arc::default();
-        self.content.replace_event_sinks(sinks);
+        self.content.replace_event_router(Some(Arc::new(sinks)));
         self
     }
 

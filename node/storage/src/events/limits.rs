@@ -46,15 +46,18 @@ impl Default for EventLimits {
 
 impl ContentStore {
     /// Drops the oldest events of each sink as far as there are too many, and those that are too
-    /// old. It counts the events of repositories that this process is responsible for. Returns the
-    /// result by the sink's identifier, also for sinks that are no longer configured.
+    /// old for its `limits`. It counts the events of repositories that this process is responsible
+    /// for. Returns the result by the sink's identifier, also for sinks that no longer exist.
     #[boxed]
-    pub async fn limit_events(&self, limits: EventLimits) -> Result<BTreeMap<u64, LimitedEvents>> {
+    pub async fn limit_events(
+        &self,
+        limits: &(dyn Fn(u64) -> EventLimits + Sync),
+    ) -> Result<BTreeMap<u64, LimitedEvents>> {
         let (mut limited, mut from) = (BTreeMap::new(), Some(0));
         while let Some(sink) = from {
             let mut numbers = Vec::new();
             from = self.each_event(sink, |_, number| numbers.push(number)).await?;
-            let oldest = self.oldest_kept(&mut numbers, limits);
+            let oldest = self.oldest_kept(&mut numbers, limits(sink));
             let dropped = numbers.iter().filter(|number| **number < oldest).count();
             if dropped > 0 {
                 self.drop_events(sink, oldest).await?;

@@ -13,18 +13,23 @@
 //! one was acknowledged has the greater number, even if the clocks of two processes differ. Events
 //! that no longer wait do not matter.
 
+mod deliveries;
 mod limits;
 mod waiting;
 mod write;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    fmt::Debug,
+    sync::{Arc, atomic::{AtomicU64, Ordering}},
+};
 
 use bytes::Bytes;
 use tokio::sync::watch;
 use uuid::Uuid;
-use zot_contract::ClientRequest;
+use zot_contract::{BoxError, ClientRequest};
 use zot_oci::{Digest, RepositoryName};
 
+pub use crate::metadata::rows::event::EventType;
 pub use limits::{EVENT_AGE_MAX, EVENTS_MAX, EventLimits, LimitedEvents};
 pub use waiting::EventPlace;
 pub(crate) use write::NewEvents;
@@ -68,6 +73,35 @@ pub enum EventKind {
     /// A new upstream image begins to wait: until a time in milliseconds since the Unix epoch, or
     /// until it is accepted or trusted. Its media type is unknown.
     ImageWaits(EventImage, Option<u64>),
+    /// The robot account with this login name expires soon, at a time in milliseconds since the Unix
+    /// epoch. The event's repository is the name of its project.
+    RobotExpiring(String, u64),
+    /// A user tests the sink. No store has such an event.
+    Test,
+}
+
+/// Decides which sinks get the events of a repository.
+#[async_trait::async_trait]
+pub trait EventRouter: Debug + Send + Sync {
+    /// Returns the queues for a change that is about to be made. An error stops the change.
+    async fn queues(&self, repository: &RepositoryName) -> Result<Vec<EventQueue>, BoxError>;
+}
+
+/// The queue of a sink.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EventQueue {
+    /// The identifier of the sink.
+    pub id: u64,
+    /// The types of events that it gets; all if absent.
+    pub types: Option<Vec<EventType>>,
+}
+
+/// The sinks with these identifiers get all events.
+#[async_trait::async_trait]
+impl EventRouter for Vec<u64> {
+    async fn queues(&self, _: &RepositoryName) -> Result<Vec<EventQueue>, BoxError> {
+        Ok(self.iter().map(|id| EventQueue { id: *id, types: None }).collect())
+    }
 }
 
 /// The numbers of an image's vulnerabilities.
@@ -93,16 +127,15 @@ pub struct EventImage {
 /// The sinks for which changes write events.
 #[derive(Debug)]
 pub(crate) struct EventSinks {
-    ids: Vec<u64>,
+    router: Arc<dyn EventRouter>,
     /// The greatest number that this process has given to an event, or has seen.
     newest: AtomicU64,
     written: watch::Sender<()>,
 }
 
 impl EventSinks {
-    /// Each event is written for the sinks with these identifiers.
-    pub(crate) fn new(ids: Vec<u64>) -> Self {
-        Self { ids, newest: AtomicU64::default(), written: watch::Sender::default() }
+    pub(crate) fn new(router: Arc<dyn EventRouter>) -> Self {
+        Self { router, newest: AtomicU64::default(), written: watch::Sender::default() }
     }
 
     /// Signals that there may be new events.

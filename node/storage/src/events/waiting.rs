@@ -1,5 +1,7 @@
 //! The event queue of a sink.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use tokio::sync::watch;
 use zot_contract::ClientRequest;
@@ -18,6 +20,9 @@ use crate::{
 /// Events read at a time.
 const PAGE: usize = 100;
 
+/// Keys read at a time to find the queues that have events.
+const QUEUE_PAGE: usize = 20;
+
 /// The place of an event among those that wait for a sink.
 pub type EventPlace = (RepositoryName, u64);
 
@@ -26,6 +31,23 @@ impl ContentStore {
     /// none.
     pub fn new_event_signal(&self) -> Option<watch::Receiver<()>> {
         self.events.load_full().map(|sinks| sinks.signal())
+    }
+
+    /// Returns the identifiers of the queues that have events. It reads few keys of each.
+    #[boxed]
+    pub async fn waiting_queues(&self) -> Result<BTreeSet<u64>> {
+        let (mut queues, mut from) = (BTreeSet::new(), Some(0));
+        while let Some(first) = from {
+            let keys = self.metadata.keys(&RowRange::Events(first, None), QUEUE_PAGE).await?;
+            let is_full = keys.len() == QUEUE_PAGE;
+            for key in keys {
+                if let RowKey::Event(queue, ..) = key {
+                    queues.insert(queue);
+                }
+            }
+            from = queues.last().filter(|_| is_full).and_then(|last| last.checked_add(1));
+        }
+        Ok(queues)
     }
 
     /// Returns some events that wait for a sink, by repository and number, and where to continue;
@@ -115,6 +137,7 @@ fn read(
         let digest = digest
             .as_ref()
             .ok_or_else(|| Error::damaged(format!("row of {key:?}"), "it has no digest"))?;
+        let reference = reference.clone();
         Ok::<_, Error>(EventImage { reference, digest: digest.try_into()?, media_type })
     };
     let kind = match kind {
@@ -131,6 +154,9 @@ fn read(
         }
         EventType::ImageWaits => EventKind::ImageWaits(image()?, until_unix_ms),
         EventType::ImageRefused => EventKind::ImageRefused(image()?, manifest),
+        EventType::RobotExpiring => {
+            EventKind::RobotExpiring(reference.clone(), until_unix_ms.unwrap_or_default())
+        }
     };
     let client = client.map(|ClientField { address, method, user_agent, host }| ClientRequest {
         address,

@@ -1,16 +1,17 @@
 //! Writes events in the transactions of their changes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use prost::Message;
 use uuid::Uuid;
 use zot_contract::{CallContext, ClientRequest, ManifestPush};
 use zot_oci::{Digest, RepositoryName};
 
-use super::{EventSinks, ScanSummary};
+use super::{EventQueue, EventRouter, EventSinks, ScanSummary};
 use crate::{
-    ContentStore, Result,
+    ContentStore, Error, Result,
     metadata::{
         INLINE_BYTES_MAX, RowChange, RowCondition, RowKey, RowRange, RowWrite,
         rows::event::{ClientField, EventRow, EventType, ScanField},
@@ -21,6 +22,9 @@ use crate::{
 /// another process is ahead.
 const NEWER_AT_A_TIME: usize = 10;
 
+/// When a client may try again if the sinks of its repository are unknown.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
 /// The events of one change. Without sinks there are none.
 #[derive(Debug)]
 pub(crate) struct NewEvents<'a>(Option<EventWriter<'a>>);
@@ -28,15 +32,16 @@ pub(crate) struct NewEvents<'a>(Option<EventWriter<'a>>);
 #[derive(Debug)]
 struct EventWriter<'a> {
     sinks: Arc<EventSinks>,
+    queues: Vec<EventQueue>,
     repository: &'a RepositoryName,
     /// The part of the row that all events of the change have in common.
     common: EventRow,
 }
 
 impl ContentStore {
-    /// Writes the events of later changes for the sinks with these identifiers, in all handles.
-    pub fn replace_event_sinks(&self, sinks: Vec<u64>) {
-        self.events.store((!sinks.is_empty()).then(|| Arc::new(EventSinks::new(sinks))));
+    /// Writes the events of later changes for the sinks that `router` chooses, in all handles.
+    pub fn replace_event_router(&self, router: Option<Arc<dyn EventRouter>>) {
+        self.events.store(router.map(|router| Arc::new(EventSinks::new(router))));
     }
 
     /// Begins the events of a change that a call makes in a repository. Costs nothing without
@@ -47,23 +52,18 @@ impl ContentStore {
         repository: &'a RepositoryName,
     ) -> Result<NewEvents<'a>> {
         let Some(sinks) = self.events.load_full() else { return Ok(NewEvents(None)) };
-        let unix_ms = self.wall.unix_ms();
-        for sink in &sinks.ids {
-            let newer =
-                || RowRange::Events(*sink, Some((repository.clone(), sinks.newest(unix_ms))));
-            while let Some(number) =
-                self.metadata.keys(&newer(), NEWER_AT_A_TIME).await?.iter().rev().find_map(|key| {
-                    match key {
-                        RowKey::Event(of, name, number) if of == sink && name == repository => {
-                            Some(*number)
-                        }
-                        _ => None,
-                    }
-                })
-            {
-                sinks.pass(number);
-            }
+        let queues = sinks.router.queues(repository).await;
+        let queues =
+            queues.map_err(|error| Error::unavailable("list of webhooks", RETRY_AFTER, error))?;
+        if queues.is_empty() {
+            return Ok(NewEvents(None));
         }
+        let unix_ms = self.wall.unix_ms();
+        let passes: Vec<_> = queues
+            .iter()
+            .map(|queue| self.pass_newer_events(&sinks, queue.id, repository, unix_ms))
+            .collect();
+        try_join_all(passes).await?;
         let common = EventRow { unix_ms, ..EventRow::default() };
         // What the registry does for itself has no user, and no client.
         let common = if cx.is_internal {
@@ -71,7 +71,29 @@ impl ContentStore {
         } else {
             EventRow { actor: cx.subject.name().to_owned(), client: client(cx), ..common }
         };
-        Ok(NewEvents(Some(EventWriter { sinks, repository, common })))
+        Ok(NewEvents(Some(EventWriter { sinks, queues, repository, common })))
+    }
+
+    /// Makes later numbers greater than those of the repository's events that wait for a sink.
+    async fn pass_newer_events(
+        &self,
+        sinks: &EventSinks,
+        sink: u64,
+        repository: &RepositoryName,
+        unix_ms: u64,
+    ) -> Result<()> {
+        loop {
+            let newer = RowRange::Events(sink, Some((repository.clone(), sinks.newest(unix_ms))));
+            let keys = self.metadata.keys(&newer, NEWER_AT_A_TIME).await?;
+            let greatest = keys.iter().rev().find_map(|key| match key {
+                RowKey::Event(of, name, number) if *of == sink && name == repository => {
+                    Some(*number)
+                }
+                _ => None,
+            });
+            let Some(number) = greatest else { return Ok(()) };
+            sinks.pass(number);
+        }
     }
 
     /// Returns the rows that report a removed tag or manifest.
@@ -82,7 +104,8 @@ impl ContentStore {
         reference: &str,
         digest: &Digest,
     ) -> Result<Vec<RowChange>> {
-        if self.events.load().is_none() {
+        let events = self.new_events(cx, repository).await?;
+        if events.is_empty() {
             return Ok(Vec::new());
         }
         let media_type = self
@@ -90,12 +113,26 @@ impl ContentStore {
             .await?
             .map(|(row, _)| row.media_type)
             .unwrap_or_default();
-        let events = self.new_events(cx, repository).await?;
         Ok(events.image(EventType::ImageDeleted, reference, digest, &media_type))
     }
 }
 
 impl NewEvents<'_> {
+    /// Whether no sink gets events of the repository.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns the rows that report that a robot account expires soon.
+    pub(crate) fn robot_expiring(&self, id: Uuid, robot: &str, unix_ms: u64) -> Vec<RowChange> {
+        self.note_as(id, |common| EventRow {
+            kind: EventType::RobotExpiring.into(),
+            reference: robot.to_owned(),
+            until_unix_ms: Some(unix_ms),
+            ..common
+        })
+    }
+
     /// Returns the rows that report the repository's creation.
     pub(crate) fn repository_created(&self) -> Vec<RowChange> {
         self.note(|common| EventRow { kind: EventType::RepositoryCreated.into(), ..common })
@@ -175,20 +212,26 @@ impl NewEvents<'_> {
         })
     }
 
-    /// Returns a row for each sink.
+    /// Returns a row for each sink that wants the event.
     fn note(&self, row: impl FnOnce(EventRow) -> EventRow) -> Vec<RowChange> {
-        let Some(EventWriter { sinks, repository, common }) = &self.0 else { return Vec::new() };
-        let id = Uuid::new_v4();
+        if self.is_empty() { Vec::new() } else { self.note_as(Uuid::new_v4(), row) }
+    }
+
+    fn note_as(&self, id: Uuid, row: impl FnOnce(EventRow) -> EventRow) -> Vec<RowChange> {
+        let Some(EventWriter { sinks, queues, repository, common }) = &self.0 else {
+            return Vec::new();
+        };
         let number = sinks.number(common.unix_ms, id);
-        let value =
-            Bytes::from(row(EventRow { id: id.to_string(), ..common.clone() }).encode_to_vec());
-        let change = |sink: &u64| {
-            let key = RowKey::Event(*sink, (*repository).clone(), number);
+        let row = row(EventRow { id: id.to_string(), ..common.clone() });
+        let (kind, value) = (row.kind(), Bytes::from(row.encode_to_vec()));
+        let wants = |queue: &&EventQueue| queue.types.as_ref().is_none_or(|it| it.contains(&kind));
+        let change = |queue: &EventQueue| {
+            let key = RowKey::Event(queue.id, (*repository).clone(), number);
             // Another process may have taken the number in the same millisecond. Then the change
             // starts over.
             RowChange { key, expect: RowCondition::Absent, write: RowWrite::Put(value.clone()) }
         };
-        sinks.ids.iter().map(change).collect()
+        queues.iter().filter(wants).map(change).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reports which repositories and users change: every row change passes through here.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
@@ -42,6 +43,9 @@ struct ChangeWatcherList {
     /// Whether there may be any, so that changes cost next to nothing otherwise.
     any: AtomicBool,
     all: Mutex<Vec<Weak<ChangeWatcher>>>,
+    /// The queues that got events since the last call of `written_queues`.
+    queues: Mutex<BTreeSet<u64>>,
+    queued: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +77,13 @@ impl ChangeWatchers {
             }
         })
         .boxed()
+    }
+
+    /// Waits until this process has written events, and returns the identifiers of their queues.
+    /// Each is returned to one caller only.
+    pub async fn written_queues(&self) -> BTreeSet<u64> {
+        self.0.queued.notified().await;
+        std::mem::take(&mut *self.0.queues.lock())
     }
 
     /// Adds changes to the next reports.
@@ -122,6 +133,14 @@ fn changed(rows: &[RowChange], reports_pulls: bool) -> RegistryChanges {
     changes
 }
 
+/// Returns the queue to which a change adds an event.
+fn written_queue(change: &RowChange) -> Option<u64> {
+    match (&change.key, &change.write) {
+        (RowKey::Event(queue, ..), RowWrite::Put(_)) => Some(*queue),
+        _ => None,
+    }
+}
+
 #[deny(clippy::missing_trait_methods)]
 #[async_trait::async_trait]
 impl MetadataStore for WatchedMetadata {
@@ -162,16 +181,21 @@ impl MetadataStore for WatchedMetadata {
     }
 
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
-        if !self.watchers.0.any.load(Ordering::Relaxed) {
-            return self.metadata.commit(transaction).await;
-        }
+        let watchers = &self.watchers.0;
         // Those who follow the changes read the repository again, and a remote store bills that.
-        let reports_pulls = self.changes_max() == usize::MAX;
-        let changes = changed(&transaction.changes, reports_pulls);
+        let changes = watchers
+            .any
+            .load(Ordering::Relaxed)
+            .then(|| changed(&transaction.changes, self.changes_max() == usize::MAX));
+        let queues: Vec<u64> = transaction.changes.iter().filter_map(written_queue).collect();
         let outcome = self.metadata.commit(transaction).await;
         // After an error it may have been applied all the same.
         if !matches!(outcome, Ok(CommitOutcome::Conflict)) {
-            self.watchers.note(changes);
+            self.watchers.note(changes.unwrap_or_default());
+            if !queues.is_empty() {
+                watchers.queues.lock().extend(queues);
+                watchers.queued.notify_one();
+            }
         }
         outcome
     }

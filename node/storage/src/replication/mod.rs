@@ -20,7 +20,7 @@ mod source;
 mod waiting;
 mod write;
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use zot_oci::RepositoryName;
 
@@ -49,7 +49,7 @@ pub struct OwnSite {
 impl OwnSite {
     /// Creates the site `name`.
     pub fn new(name: String, clock: SiteClock, queues: ReplicationQueues) -> Self {
-        Self { name, clock, queues, events: EventSinks::new(Vec::new()) }
+        Self { name, clock, queues, events: EventSinks::new(Arc::<Vec<u64>>::default()) }
     }
 
     /// Signals that changes may be queued.

@@ -54,6 +54,8 @@ fn describe(event: &Event) -> String {
         EventKind::ImageRefused(image, _) => format!("{} refused", image.reference),
         EventKind::ImageScanned(image, _) => format!("{} scanned", image.reference),
         EventKind::ImageWaits(image, _) => format!("{} waits", image.reference),
+        EventKind::RobotExpiring(robot, _) => format!("{robot} expires"),
+        EventKind::Test => "test".to_owned(),
     }
 }
 
@@ -180,27 +182,27 @@ async fn the_oldest_events_go_if_too_many_wait_or_they_wait_too_long() {
     let limited =
         |waiting, dropped| SINKS.map(|sink| (sink, LimitedEvents { waiting, dropped })).into();
     let limits = EventLimits { events: 6, age: Duration::from_secs(400) };
-    assert_eq!(engine.content.limit_events(limits).await.unwrap(), limited(6, 0));
+    assert_eq!(engine.content.limit_events(&|_| limits).await.unwrap(), limited(6, 0));
     assert_eq!(queued_for(&engine, SINKS[0]).await, all);
     assert_eq!(
-        engine.content.limit_events(EventLimits { events: 3, ..limits }).await.unwrap(),
+        engine.content.limit_events(&|_| EventLimits { events: 3, ..limits }).await.unwrap(),
         limited(3, 3)
     );
     assert_eq!(queued_for(&engine, SINKS[1]).await, [all[2], all[4], all[5]]);
     assert_eq!(
         engine
             .content
-            .limit_events(EventLimits { age: Duration::from_secs(150), ..limits })
+            .limit_events(&|_| EventLimits { age: Duration::from_secs(150), ..limits })
             .await
             .unwrap(),
         limited(1, 2)
     );
     assert_eq!(queued_for(&engine, SINKS[0]).await, [all[5]]);
     assert_eq!(
-        engine.content.limit_events(EventLimits { events: 0, ..limits }).await.unwrap(),
+        engine.content.limit_events(&|_| EventLimits { events: 0, ..limits }).await.unwrap(),
         limited(0, 1)
     );
-    assert!(engine.content.limit_events(limits).await.unwrap().is_empty());
+    assert!(engine.content.limit_events(&|_| limits).await.unwrap().is_empty());
 }
 
 /// Applies all events in their order, and compares the result with the repository.
@@ -219,7 +221,9 @@ async fn compare(engine: &Engine) {
             EventKind::ImageDeleted(image) => drop(known.remove(&image.reference)),
             EventKind::ImageRefused(..)
             | EventKind::ImageScanned(..)
-            | EventKind::ImageWaits(..) => {}
+            | EventKind::ImageWaits(..)
+            | EventKind::RobotExpiring(..)
+            | EventKind::Test => {}
         }
     }
     let app = client(engine, "app");

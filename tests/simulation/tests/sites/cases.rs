@@ -158,7 +158,7 @@ async fn a_site_catches_up_after_its_queue_has_overflowed() {
     }
     a.client("first").delete("v1").await.unwrap();
     let limits = EventLimits { events: 0, ..EventLimits::default() };
-    for (queue, limited) in a.engine.content.limit_events(limits).await.unwrap() {
+    for (queue, limited) in a.engine.content.limit_events(&|_| limits).await.unwrap() {
         assert!(a.replicator.note_dropped(queue, limited.dropped));
     }
     assert_eq!(a.waiting().await, 0);

@@ -52,7 +52,7 @@ section! {
         /// Payload format of the events.
         "format" => format: SinkFormat = SinkFormat::CloudEvents;
         /// Event types that are sent, such as `image.updated`; all if empty.
-        "events" => events: Vec<SinkEventType> = Vec::new();
+        "types" => types: Vec<SinkEventType> = Vec::new();
         /// Patterns of the repositories whose events are sent; all if empty.
         "repositories" => repositories: Vec<String> = Vec::new();
         /// Key for the HMAC-SHA256 signature in the `X-Signature` header; HTTP only.
@@ -190,13 +190,13 @@ impl EventSink {
     /// Whether the sink gets the events of a type.
     #[must_use]
     pub fn wants(&self, kind: SinkEventType) -> bool {
-        self.format.has(kind) && (self.events.is_empty() || self.events.contains(&kind))
+        self.format.has(kind) && (self.types.is_empty() || self.types.contains(&kind))
     }
 
-    /// Whether gateways send it notifications about pulls and blobs. A list of `events` excludes them.
+    /// Whether gateways send it notifications about pulls and blobs. A list of `types` excludes them.
     #[must_use]
     pub fn is_notified_by_gateways(&self) -> bool {
-        self.format == SinkFormat::Distribution && self.events.is_empty()
+        self.format == SinkFormat::Distribution && self.types.is_empty()
     }
 
     /// `host:port` of each URL.
@@ -239,8 +239,8 @@ impl EventSink {
                 report.problem(&path.key("secret"), "is only for the type `http`");
             }
         }
-        if let Err(message) = self.format.check_types(&self.events) {
-            report.problem(&path.key("events"), message);
+        if let Err(message) = self.format.check_types(&self.types) {
+            report.problem(&path.key("types"), message);
         }
         pattern::check_list(&self.repositories, &path.key("repositories"), report);
         let is_distribution = self.format == SinkFormat::Distribution;

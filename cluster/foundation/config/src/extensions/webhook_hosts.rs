@@ -1,4 +1,4 @@
-//! The hosts that projects' webhooks may reach (`projects.webhookHosts`).
+//! The hosts that projects' webhooks may reach (`projects.limits.webhookHosts`).
 //!
 //! Project owners choose the URL, and may control the DNS records of its name. So a name is checked
 //! twice: against the list, and then each address that it resolves to.

@@ -23,7 +23,9 @@ pub use project::{
 };
 pub use role::{ProjectAction, ProjectRole};
 pub use webhook::ProjectWebhook;
+pub(crate) use webhook::mask_webhook_urls;
 
+use crate::extensions::WebhookHosts;
 use crate::http::auth::BearerOidc;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -106,7 +108,7 @@ section! {
         /// Actions that no member or robot gets from a project, whatever the role.
         "deniedActions" => denied_actions: Vec<ProjectAction> = Vec::new();
         /// The hosts that webhooks of projects may reach; none if empty.
-        "webhookHosts" => webhook_hosts: Vec<String> = Vec::new();
+        "webhookHosts" => webhook_hosts: WebhookHosts = WebhookHosts::default();
         /// The longest time until a robot expires; robots need not expire if absent.
         "maxRobotLifetime" => max_robot_lifetime: Option<Duration> = None;
         /// The age below which the retention policies of projects remove no image.
@@ -192,6 +194,11 @@ impl ProjectsConfig {
             if let Some(other) = self.fixed[..index].iter().find(overlaps) {
                 let message = format!("overlaps the project `{}`: choose another", other.name);
                 report.problem(&path.key("name"), message);
+            }
+            for (index, webhook) in project.webhooks.iter().enumerate() {
+                if let Err(message) = webhook.check_host(&self.limits.webhook_hosts) {
+                    report.problem(&path.key("webhooks").index(index), message);
+                }
             }
             for (index, member) in project.members.iter().enumerate() {
                 if !roles.contains(&member.role) {

@@ -69,10 +69,10 @@ impl NatsSink {
 
 #[async_trait]
 impl CloudEventSink for NatsSink {
-    async fn send(&self, event: &CloudEvent) -> Result<(), SendError> {
+    async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let message = event.structured().map_err(SendError::failed)?;
         match timeout(self.timeout, self.publish(&message)).await {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(())) => Ok("published".to_owned()),
             Ok(Err(NatsPublishError::TooLarge(reason))) => {
                 Err(SendError::Refused(format!("it has {} bytes, and {reason}", message.len())))
             }

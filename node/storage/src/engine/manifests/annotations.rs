@@ -68,9 +68,6 @@ impl Engine {
         repository: &RepositoryName,
         push: &ManifestPush,
     ) -> crate::Result<()> {
-        if self.content.events.load().is_none() {
-            return Ok(());
-        }
         let reference = push
             .tags
             .first()
@@ -78,6 +75,9 @@ impl Engine {
         loop {
             let events = self.content.new_events(cx, repository).await?;
             let changes = events.image_refused(&reference, push);
+            if changes.is_empty() {
+                return Ok(());
+            }
             if self.content.metadata.commit(Transaction::of(changes)).await?
                 == CommitOutcome::Committed
             {

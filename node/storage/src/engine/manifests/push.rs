@@ -253,7 +253,7 @@ impl Engine {
         push: &ManifestPush,
         found: &FoundRows,
     ) -> crate::Result<()> {
-        if self.content.events.load().is_none() {
+        if events.is_empty() {
             return Ok(());
         }
         rows.pin(found);

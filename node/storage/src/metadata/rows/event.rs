@@ -14,7 +14,7 @@ pub(crate) struct EventRow {
     pub(crate) unix_ms: u64,
     #[prost(enumeration = "EventType", tag = "3")]
     pub(crate) kind: i32,
-    /// The tag or digest by which the change named the image.
+    /// The tag or digest by which the change named the image, or the name of a robot account.
     #[prost(string, tag = "4")]
     pub(crate) reference: String,
     #[prost(message, optional, tag = "5")]
@@ -32,22 +32,30 @@ pub(crate) struct EventRow {
     /// The numbers of vulnerabilities, if the image was scanned.
     #[prost(message, optional, tag = "10")]
     pub(crate) scan: Option<ScanField>,
-    /// The end of the wait, if the image waits and time alone ends that.
+    /// The end of the wait, if the image waits and time alone ends that; or a robot's expiry.
     #[prost(uint64, optional, tag = "11")]
     pub(crate) until_unix_ms: Option<u64>,
 }
 
 /// The kind of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub(crate) enum EventType {
+pub enum EventType {
     /// A later release wrote the row.
     Unknown = 0,
+    /// A repository got its first image.
     RepositoryCreated = 1,
+    /// A tag or a manifest was pushed.
     ImageUpdated = 2,
+    /// A tag or a manifest was removed.
     ImageDeleted = 3,
+    /// An image lacked annotations.
     ImageRefused = 4,
+    /// An image was scanned.
     ImageScanned = 5,
+    /// An upstream image entered its cooldown.
     ImageWaits = 6,
+    /// A robot account expires soon.
+    RobotExpiring = 7,
 }
 
 /// The numbers of vulnerabilities within a row.

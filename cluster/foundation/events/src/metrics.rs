@@ -14,11 +14,11 @@ static WAITING: Gauges<1> = Gauges::new(
 );
 
 /// Counts events with a result.
-pub(super) fn ended(kind: &str, result: &str, count: usize) {
+pub fn count_events(kind: &str, result: &str, count: usize) {
     EVENTS.add([kind, result], count as u64);
 }
 
 /// Sets how many events wait.
-pub(super) fn wait(kind: &str, count: usize) {
+pub fn set_waiting_events(kind: &str, count: usize) {
     WAITING.set([kind], count as f64);
 }

@@ -1,0 +1,202 @@
+//! The sinks and webhooks of a node, and the call that tests one.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+use zot_config::{
+    Config,
+    extensions::{SinkKind, WebhookHosts},
+};
+use zot_contract::{
+    CallContext, Registry, RegistryCall, RegistryError, RegistryGate,
+    WebhookDelivery,
+};
+use zot_macros::boxed;
+use zot_oci::RepositoryName;
+use zot_projects::{ProjectDirectory, ProjectEntry, ProjectVisibility, WebhookEntry};
+use zot_storage::{ContentStore, Event, EventKind, EventRouter};
+
+use super::{
+    format::EventFormat,
+    history::{self, DeliveryHistory},
+    receiver::{EventReceiver, ReceivingProject},
+    routing::{FilteringRouter, SinkFilter},
+};
+use crate::OpenStoreError;
+
+/// The type of a project's webhook in metrics.
+pub(super) const PROJECT_KIND: &str = "project";
+
+/// The most connections to webhooks whose last delivery failed. Other webhooks never wait.
+const RETRIES_AT_A_TIME: usize = 256;
+
+/// The sinks and webhooks of a node.
+#[derive(Debug)]
+pub(crate) struct EventHub {
+    pub(super) projects: ProjectDirectory,
+    pub(super) history: Arc<DeliveryHistory>,
+    retries: Arc<Semaphore>,
+    configured: Mutex<ConfiguredSinks>,
+}
+
+/// The part that a reload replaces.
+#[derive(Debug, Default)]
+struct ConfiguredSinks {
+    receivers: Vec<Arc<EventReceiver>>,
+    router: Option<Arc<dyn EventRouter>>,
+    format: EventFormat,
+}
+
+/// A registry that serves the test of a webhook.
+#[derive(Debug)]
+struct WebhookTests {
+    registry: Arc<dyn Registry>,
+    hub: Arc<EventHub>,
+    /// The store with the recent deliveries.
+    content: ContentStore,
+}
+
+impl EventHub {
+    /// Prepares the sinks of a configuration.
+    pub(crate) fn open(
+        config: &Config,
+        projects: &ProjectDirectory,
+    ) -> Result<Arc<Self>, OpenStoreError> {
+        let hub = Self {
+            projects: projects.clone(),
+            history: Arc::default(),
+            retries: Arc::new(Semaphore::new(RETRIES_AT_A_TIME)),
+            configured: Mutex::default(),
+        };
+        hub.configure(config)?;
+        Ok(Arc::new(hub))
+    }
+
+    /// Replaces the sinks. Stores write for the old ones until [`Self::route`].
+    pub(crate) fn configure(&self, config: &Config) -> Result<(), OpenStoreError> {
+        let (format, mut receivers, mut sinks) = (EventFormat::of(config), BTreeMap::new(), vec![]);
+        for (index, settings) in config.extensions.event_sinks().iter().enumerate() {
+            let unusable = |error: zot_events::OpenSinkError| {
+                OpenStoreError::new(format!("extensions.events.sinks[{index}]"), error)
+            };
+            sinks.push(SinkFilter::of(settings).map_err(unusable)?);
+            let sink = zot_events::open(settings).map_err(unusable)?;
+            let (id, place) = (zot_events::identifier(settings), zot_events::place(settings));
+            let kind = settings.kind.map(SinkKind::name).unwrap_or_default();
+            let mut receiver =
+                EventReceiver::new(id, kind, place, format.for_sink(settings.clone()), sink);
+            receiver.history = Arc::clone(&self.history);
+            receivers.entry(id).or_insert_with(|| Arc::new(receiver));
+        }
+        let router = (!sinks.is_empty() || self.projects.is_enabled()).then(|| {
+            Arc::new(FilteringRouter { sinks, projects: self.projects.clone() })
+                as Arc<dyn EventRouter>
+        });
+        let receivers = receivers.into_values().collect();
+        *self.configured.lock() = ConfiguredSinks { receivers, router, format };
+        Ok(())
+    }
+
+    /// Makes a store write the events of its later changes.
+    pub(crate) fn route(&self, content: &ContentStore) {
+        content.replace_event_router(self.configured.lock().router.clone());
+    }
+
+    /// Wraps `registry`, so that it tests webhooks. `content` is the default store.
+    pub(crate) fn around(
+        self: &Arc<Self>,
+        registry: Arc<dyn Registry>,
+        content: &ContentStore,
+    ) -> Arc<dyn Registry> {
+        Arc::new(WebhookTests { registry, hub: Arc::clone(self), content: content.clone() })
+    }
+
+    /// The sinks of the file.
+    pub(super) fn sinks(&self) -> Vec<Arc<EventReceiver>> {
+        self.configured.lock().receivers.clone()
+    }
+
+    /// Prepares a webhook of a project.
+    pub(super) fn open_webhook(
+        &self,
+        project: &ProjectEntry,
+        entry: WebhookEntry<'_>,
+        hosts: &WebhookHosts,
+    ) -> Arc<EventReceiver> {
+        let settings = zot_events::webhook_settings(entry.webhook);
+        let sink = zot_events::open_restricted(&settings, hosts);
+        let mut format = self.configured.lock().format.for_sink(settings);
+        format.is_public = project.visibility == ProjectVisibility::Public;
+        let mut receiver =
+            EventReceiver::new(entry.id, PROJECT_KIND, place(project, entry), format, sink);
+        receiver.history = Arc::clone(&self.history);
+        let (name, retries) = (project.name().to_owned(), Arc::clone(&self.retries));
+        receiver.project = Some(ReceivingProject { name, retries });
+        Arc::new(receiver)
+    }
+
+    /// Finds a sink, or a webhook of the project that has this name.
+    async fn find(&self, project: &str, id: u64) -> Result<Option<Arc<EventReceiver>>, RegistryError> {
+        let sink = self.sinks().into_iter().find(|sink| sink.id == id);
+        if sink.is_some() || !self.projects.is_enabled() {
+            return Ok(sink);
+        }
+        // The user may have saved the webhook a moment ago, at another process.
+        let snapshot = self.projects.refresh().await?;
+        let Some(project) = snapshot.project(project) else { return Ok(None) };
+        let hosts = &snapshot.config().limits.webhook_hosts;
+        let entry = project.webhooks().find(|entry| entry.id == id);
+        Ok(entry.map(|entry| self.open_webhook(project, entry, hosts)))
+    }
+}
+
+/// Names a webhook in logs, without secrets.
+pub(super) fn place(project: &ProjectEntry, entry: WebhookEntry<'_>) -> String {
+    let (name, origin) = (&entry.webhook.name, entry.webhook.origin());
+    format!("{origin} (webhook {name} of the project {})", project.name())
+}
+
+impl WebhookTests {
+    #[boxed]
+    async fn test(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        webhook: u64,
+    ) -> Result<Option<WebhookDelivery>, RegistryError> {
+        let Some(receiver) = self.hub.find(repository.as_str(), webhook).await? else {
+            return Ok(None);
+        };
+        let event = Event {
+            id: Uuid::new_v4().to_string(),
+            unix_ms: history::now_unix_ms(),
+            repository: repository.clone(),
+            number: 0,
+            kind: EventKind::Test,
+            actor: cx.subject.name().to_owned(),
+            client: None,
+        };
+        let message = receiver.format.message(&event, None).map_err(RegistryError::internal)?;
+        let message = message.ok_or_else(|| RegistryError::internal("no test event"))?;
+        let delivery = receiver.test(&event, &message).await;
+        history::save(&self.content, webhook, std::slice::from_ref(&delivery)).await;
+        Ok(Some(delivery))
+    }
+}
+
+impl RegistryGate for WebhookTests {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry, RegistryError> {
+        Ok(&*self.registry)
+    }
+
+    async fn test_webhook(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        webhook: u64,
+    ) -> Result<Option<WebhookDelivery>, RegistryError> {
+        self.test(cx, repository, webhook).await
+    }
+}

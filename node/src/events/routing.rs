@@ -1,0 +1,81 @@
+//! Decides which sinks and webhooks get the events of a repository.
+
+use zot_config::{
+    RepositoryPatternList,
+    extensions::{EventSink, SinkEventType},
+};
+use zot_contract::BoxError;
+use zot_events::OpenSinkError;
+use zot_oci::RepositoryName;
+use zot_projects::ProjectDirectory;
+use zot_storage::{EventQueue, EventRouter, EventType};
+
+/// The filters of the file's sinks, and the webhooks of projects.
+#[derive(Debug)]
+pub(super) struct FilteringRouter {
+    pub(super) sinks: Vec<SinkFilter>,
+    pub(super) projects: ProjectDirectory,
+}
+
+/// The events that a sink of the file gets.
+#[derive(Debug)]
+pub(super) struct SinkFilter {
+    id: u64,
+    types: Vec<EventType>,
+    /// All repositories if absent.
+    repositories: Option<RepositoryPatternList>,
+}
+
+impl SinkFilter {
+    pub(super) fn of(sink: &EventSink) -> Result<Self, OpenSinkError> {
+        let (id, types) = (zot_events::identifier(sink), stored_types(|kind| sink.wants(kind)));
+        Ok(Self { id, types, repositories: zot_events::repositories(sink)? })
+    }
+}
+
+#[async_trait::async_trait]
+impl EventRouter for FilteringRouter {
+    async fn queues(&self, repository: &RepositoryName) -> Result<Vec<EventQueue>, BoxError> {
+        let (name, mut queues) = (repository.as_str(), Vec::new());
+        for sink in &self.sinks {
+            if sink.repositories.as_ref().is_none_or(|patterns| patterns.matches(name)) {
+                add(&mut queues, sink.id, sink.types.clone());
+            }
+        }
+        if self.projects.current().config().limits.webhook_hosts.is_empty() {
+            return Ok(queues);
+        }
+        let snapshot = self.projects.fresh().await?;
+        let Some((project, relative)) = snapshot.project_of(name) else { return Ok(queues) };
+        for entry in project.webhooks() {
+            let matches = entry.repositories.matches(relative);
+            // The events of robots have the project's name, and concern no repository.
+            let is_about_robot = |kind| kind == SinkEventType::RobotExpiring && relative.is_empty();
+            let wants = |kind| entry.webhook.wants(kind) && (matches || is_about_robot(kind));
+            add(&mut queues, entry.id, stored_types(wants));
+        }
+        Ok(queues)
+    }
+}
+
+/// Adds a queue. A sink that is listed twice has one queue, and gets each event once.
+fn add(queues: &mut Vec<EventQueue>, id: u64, types: Vec<EventType>) {
+    if let Some(queue) = queues.iter_mut().find(|queue| queue.id == id) {
+        queue.types.get_or_insert_default().extend(types);
+    } else if !types.is_empty() {
+        queues.push(EventQueue { id, types: Some(types) });
+    }
+}
+
+fn stored_types(wants: impl Fn(SinkEventType) -> bool) -> Vec<EventType> {
+    let stored = |kind| match kind {
+        SinkEventType::RepositoryCreated => EventType::RepositoryCreated,
+        SinkEventType::ImageUpdated => EventType::ImageUpdated,
+        SinkEventType::ImageDeleted => EventType::ImageDeleted,
+        SinkEventType::ImageScanned => EventType::ImageScanned,
+        SinkEventType::ImageWaiting => EventType::ImageWaits,
+        SinkEventType::ImageLintFailed => EventType::ImageRefused,
+        SinkEventType::RobotExpiring => EventType::RobotExpiring,
+    };
+    SinkEventType::ALL.into_iter().filter(|kind| wants(*kind)).map(stored).collect()
+}
