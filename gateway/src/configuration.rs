@@ -70,11 +70,8 @@ impl GatewayOptions {
             metrics: config.extensions.metrics.clone().filter(|metrics| metrics.enable),
             management: management(http),
             pages: PageSettings::configured(config),
-            has_events: config
-                .extensions
-                .events
-                .as_ref()
-                .is_some_and(|events| events.enable && !events.sinks.is_empty()),
+            has_events: !config.extensions.event_sinks().is_empty()
+                || !config.projects.limits.webhook_hosts.is_empty(),
             namespaces: config
                 .extensions
                 .sync

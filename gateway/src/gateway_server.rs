@@ -203,6 +203,8 @@ impl GatewayServer {
             overlook,
         };
         self.gateway.health().needs(needing_projects(lacks, projects));
+        let notified = self.gateway.notifications.start(process.configurations(), &process.tasks);
+        notified.context("use extensions.events.sinks")?;
         self.gateway.open(opened);
         let follow = doors.follow(
             process.configurations(),

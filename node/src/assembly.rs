@@ -12,7 +12,6 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream, FuturesUnordered},
 };
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use zot_cluster::UsedStores;
 use zot_config::{Config, storage::StoreConfig};
@@ -33,7 +32,7 @@ use crate::{
     OpenStoreError, RepositoryOwnership,
     control::{self, ControlExecutor},
     disks,
-    events::{self, EventReceiver},
+    events::EventHub,
     guarded_registry::GuardedRegistry,
     jobs,
     private_copies::PrivateCopies,
@@ -68,8 +67,8 @@ pub struct StorageNode {
     private_copies: Arc<PrivateCopies>,
     /// The replication with other sites and targets, if that is configured.
     replicator: Option<Arc<Replicator>>,
-    /// The sinks of events.
-    receivers: Mutex<Vec<Arc<EventReceiver>>>,
+    /// The sinks and webhooks of events.
+    events: Arc<EventHub>,
     /// The repositories of this node, if it belongs to a cluster.
     ownership: Option<RepositoryOwnership>,
     /// Finds vulnerabilities, if that is configured.
@@ -106,7 +105,7 @@ impl StorageNode {
         progress: Progress<'_>,
         tasks: &BackgroundTasks,
     ) -> Result<Self, OpenStoreError> {
-        let (services, receivers) = (SharedStoreServices::open(config)?, events::open(config)?);
+        let services = SharedStoreServices::open(config)?;
         let open = |store| stores::open(config, store, &services, ownership, user, progress);
         let default = open(&config.storage.default).await?;
         let (registry, mut stores) = (serving(&default, &config.storage.default), vec![default]);
@@ -125,6 +124,7 @@ impl StorageNode {
             routes.insert(route.clone(), serving(&stores[number], store));
             numbers.insert(route.clone(), number);
         }
+        let events = EventHub::open(config, &projects, &stores)?;
         let limit = RepositoryLimit::new(
             config.storage.all.max_repos,
             stores.iter().map(|store| &store.engine.content),
@@ -158,7 +158,7 @@ impl StorageNode {
         let guards = stores.iter().filter_map(|store| store.writer_guard.clone()).collect();
         let registry = GuardedRegistry::around(registry, guards);
         let has_tree = stores.iter().any(|store| store.adoption.is_some());
-        let registry = ReservedNames::around(registry, has_tree);
+        let registry = events.around(ReservedNames::around(registry, has_tree));
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
         let (ownership, forecasts) = (ownership.cloned(), ForecastCache::new(tasks.clone()));
@@ -171,7 +171,7 @@ impl StorageNode {
             pull_through,
             private_copies,
             replicator,
-            receivers: Mutex::new(receivers),
+            events,
             ownership,
             scans,
             blob_cache,
@@ -266,14 +266,9 @@ impl StorageNode {
         self.replicator.as_ref()
     }
 
-    /// The sinks of events.
-    pub(crate) fn receivers(&self) -> Vec<Arc<EventReceiver>> {
-        self.receivers.lock().clone()
-    }
-
-    /// Replaces the sinks of events.
-    pub(crate) fn replace_receivers(&self, receivers: Vec<Arc<EventReceiver>>) {
-        *self.receivers.lock() = receivers;
+    /// The sinks and webhooks of events.
+    pub(crate) fn events(&self) -> &Arc<EventHub> {
+        &self.events
     }
 
     /// The cache of remote blobs, if there is one.

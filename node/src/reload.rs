@@ -163,10 +163,7 @@ impl ReloadedPart {
             }
             Self::Quotas => quotas::apply(node, config, projects).await?,
             Self::ImmutableTags => node.tag_rules().configure(config)?,
-            Self::Webhooks => {
-                node.events().configure(config)?;
-                node.stores().iter().for_each(|store| node.events().route(&store.engine.content));
-            }
+            Self::Webhooks => node.events().configure(config)?,
             Self::Retention => {
                 for (store, section) in node.sections(config) {
                     store

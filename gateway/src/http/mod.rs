@@ -12,6 +12,7 @@ mod header;
 mod health;
 mod home;
 mod metrics;
+mod notifications;
 mod oci;
 mod outages;
 mod pages;
@@ -96,6 +97,7 @@ pub struct Gateway {
     early: EarlyRequests,
     fail_delay: FailDelay,
     outages: outages::DatabaseOutages,
+    pub(crate) notifications: notifications::RequestNotifications,
     upstream_access: UpstreamAccessCache,
     options: ArcSwap<GatewayOptions>,
     health: Health,
@@ -114,6 +116,7 @@ impl Gateway {
             early: EarlyRequests::within(options.early_requests_wait),
             fail_delay: FailDelay::new(),
             outages: outages::DatabaseOutages::default(),
+            notifications: notifications::RequestNotifications::default(),
             upstream_access: UpstreamAccessCache::new(),
             options: ArcSwap::from_pointee(options),
             health,
@@ -324,6 +327,7 @@ impl Gateway {
         };
         report.passed();
         let answered = dispatch::dispatch(&call, &route, &self.health, body).await;
+        let answered = self.notifications.after(&call, &route, answered).await;
         // Guessing passwords takes as long at the token endpoint as elsewhere.
         if matches!(route, Route::Token) && auth::token::was_wrong(head, &answered) {
             self.fail_delay.hold(access.delay_of(&LoginRejection::Wrong), &self.health).await;

@@ -89,7 +89,11 @@ fn event(
         Route::Manifest { .. } | Route::Blob { .. } if is_read => "pull",
         Route::Blob { .. } if *call.method() == Method::DELETE => "delete",
         Route::Uploads { .. } | Route::Upload { .. } if status == StatusCode::CREATED => {
-            if parameter("digest").is_some() { "push" } else { "mount" }
+            if parameter("digest").is_some() {
+                "push"
+            } else {
+                "mount"
+            }
         }
         _ => return None,
     };

@@ -20,7 +20,10 @@ use std::{
 
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::{Instant, sleep, timeout}};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 use zot_config::projects::below_project;
 use zot_events::{SendError, count_events};
 use zot_oci::RepositoryName;

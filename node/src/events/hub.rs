@@ -10,8 +10,7 @@ use zot_config::{
     extensions::{SinkKind, WebhookHosts},
 };
 use zot_contract::{
-    CallContext, Registry, RegistryCall, RegistryError, RegistryGate,
-    WebhookDelivery,
+    CallContext, Registry, RegistryCall, RegistryError, RegistryGate, WebhookDelivery,
 };
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
@@ -24,7 +23,7 @@ use super::{
     receiver::{EventReceiver, ReceivingProject},
     routing::{FilteringRouter, SinkFilter},
 };
-use crate::OpenStoreError;
+use crate::{OpenStoreError, stores::OpenedStore};
 
 /// The type of a project's webhook in metrics.
 pub(super) const PROJECT_KIND: &str = "project";
@@ -37,6 +36,8 @@ const RETRIES_AT_A_TIME: usize = 256;
 pub(crate) struct EventHub {
     pub(super) projects: ProjectDirectory,
     pub(super) history: Arc<DeliveryHistory>,
+    /// The default store first. It has the recent deliveries.
+    pub(super) stores: Vec<ContentStore>,
     retries: Arc<Semaphore>,
     configured: Mutex<ConfiguredSinks>,
 }
@@ -45,7 +46,6 @@ pub(crate) struct EventHub {
 #[derive(Debug, Default)]
 struct ConfiguredSinks {
     receivers: Vec<Arc<EventReceiver>>,
-    router: Option<Arc<dyn EventRouter>>,
     format: EventFormat,
 }
 
@@ -54,19 +54,27 @@ struct ConfiguredSinks {
 struct WebhookTests {
     registry: Arc<dyn Registry>,
     hub: Arc<EventHub>,
-    /// The store with the recent deliveries.
-    content: ContentStore,
 }
 
 impl EventHub {
-    /// Prepares the sinks of a configuration.
+    /// Prepares the sinks of a configuration, and makes the stores write events for them.
     pub(crate) fn open(
         config: &Config,
         projects: &ProjectDirectory,
+        stores: &[OpenedStore],
+    ) -> Result<Arc<Self>, OpenStoreError> {
+        Self::of(config, projects, stores.iter().map(|it| it.engine.content.clone()).collect())
+    }
+
+    pub(super) fn of(
+        config: &Config,
+        projects: &ProjectDirectory,
+        stores: Vec<ContentStore>,
     ) -> Result<Arc<Self>, OpenStoreError> {
         let hub = Self {
             projects: projects.clone(),
             history: Arc::default(),
+            stores,
             retries: Arc::new(Semaphore::new(RETRIES_AT_A_TIME)),
             configured: Mutex::default(),
         };
@@ -74,7 +82,7 @@ impl EventHub {
         Ok(Arc::new(hub))
     }
 
-    /// Replaces the sinks. Stores write for the old ones until [`Self::route`].
+    /// Replaces the sinks.
     pub(crate) fn configure(&self, config: &Config) -> Result<(), OpenStoreError> {
         let (format, mut receivers, mut sinks) = (EventFormat::of(config), BTreeMap::new(), vec![]);
         for (index, settings) in config.extensions.event_sinks().iter().enumerate() {
@@ -95,22 +103,14 @@ impl EventHub {
                 as Arc<dyn EventRouter>
         });
         let receivers = receivers.into_values().collect();
-        *self.configured.lock() = ConfiguredSinks { receivers, router, format };
+        *self.configured.lock() = ConfiguredSinks { receivers, format };
+        self.stores.iter().for_each(|store| store.replace_event_router(router.clone()));
         Ok(())
     }
 
-    /// Makes a store write the events of its later changes.
-    pub(crate) fn route(&self, content: &ContentStore) {
-        content.replace_event_router(self.configured.lock().router.clone());
-    }
-
-    /// Wraps `registry`, so that it tests webhooks. `content` is the default store.
-    pub(crate) fn around(
-        self: &Arc<Self>,
-        registry: Arc<dyn Registry>,
-        content: &ContentStore,
-    ) -> Arc<dyn Registry> {
-        Arc::new(WebhookTests { registry, hub: Arc::clone(self), content: content.clone() })
+    /// Wraps `registry`, so that it tests webhooks.
+    pub(crate) fn around(self: &Arc<Self>, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
+        Arc::new(WebhookTests { registry, hub: Arc::clone(self) })
     }
 
     /// The sinks of the file.
@@ -138,7 +138,11 @@ impl EventHub {
     }
 
     /// Finds a sink, or a webhook of the project that has this name.
-    async fn find(&self, project: &str, id: u64) -> Result<Option<Arc<EventReceiver>>, RegistryError> {
+    async fn find(
+        &self,
+        project: &str,
+        id: u64,
+    ) -> Result<Option<Arc<EventReceiver>>, RegistryError> {
         let sink = self.sinks().into_iter().find(|sink| sink.id == id);
         if sink.is_some() || !self.projects.is_enabled() {
             return Ok(sink);
@@ -181,7 +185,9 @@ impl WebhookTests {
         let message = receiver.format.message(&event, None).map_err(RegistryError::internal)?;
         let message = message.ok_or_else(|| RegistryError::internal("no test event"))?;
         let delivery = receiver.test(&event, &message).await;
-        history::save(&self.content, webhook, std::slice::from_ref(&delivery)).await;
+        if let Some(default) = self.hub.stores.first() {
+            history::save(default, webhook, std::slice::from_ref(&delivery)).await;
+        }
         Ok(Some(delivery))
     }
 }

@@ -71,8 +71,8 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
         spawn("announce-expiries", async move { robots::keep_announcing(&node).await }.boxed());
     }
     let has_events = has_projects || !sinks.is_empty();
-    if let Some(default) = node.stores().first().filter(|_| has_events) {
-        let (history, content) = (Arc::clone(&hub.history), default.engine.content.clone());
+    if let Some(default) = hub.stores.first().filter(|_| has_events) {
+        let (history, content) = (Arc::clone(&hub.history), default.clone());
         spawn("save-deliveries", async move { history.keep_saving(&content).await }.boxed());
     }
     limits::start(node, scheduler, has_events);

@@ -11,7 +11,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, time::{Instant, sleep, timeout}};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep, timeout},
+};
 use zot_contract::{DeliveryOutcome, WebhookDelivery};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_storage::{Event, EventKind};

@@ -54,7 +54,8 @@ async fn announce(
             announced.insert(expiry);
         } else if node.owns(&project) {
             let content = &node.store_of(&project).engine.content;
-            match content.announce_expiry(&project, robot, created, end.unix_seconds() * 1000).await {
+            match content.announce_expiry(&project, robot, created, end.unix_seconds() * 1000).await
+            {
                 Ok(is_announced) => announced.extend(is_announced.then_some(expiry)),
                 Err(error) => {
                     tracing::warn!(%robot, error = %chain(&error), "could not write the event that a robot account expires; retrying");

@@ -126,8 +126,11 @@ impl WebhookDispatcher {
         let delivery =
             EventDelivery::new(self.content.clone(), self.hub.open_webhook(project, entry, hosts));
         let ((written, signal), stop) = (watch::channel(()), self.tasks.stop().child_token());
-        let sender =
-            WebhookSender { project: Arc::clone(project), written, _stop: stop.clone().drop_guard() };
+        let sender = WebhookSender {
+            project: Arc::clone(project),
+            written,
+            _stop: stop.clone().drop_guard(),
+        };
         self.tasks.spawn("send-webhook-events", async move {
             stop.run_until_cancelled(delivery.run_on(signal)).await;
         });

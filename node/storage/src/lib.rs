@@ -66,8 +66,8 @@ pub use engine::{
 };
 pub use error::{Error, Result};
 pub use events::{
-    EVENT_AGE_MAX, EVENTS_MAX, Event, EventImage, EventKind, EventLimits, EventPlace, EventQueue, EventRouter, EventType,
-    LimitedEvents, ScanSummary,
+    EVENT_AGE_MAX, EVENTS_MAX, Event, EventImage, EventKind, EventLimits, EventPlace, EventQueue,
+    EventRouter, EventType, LimitedEvents, ScanSummary,
 };
 pub use identity::{StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_images};
 pub use layout::{BlobAddress, BlobKey};

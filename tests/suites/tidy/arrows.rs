@@ -217,7 +217,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("zot-aws", &["zot-http-client"]),
     ("zot-redis-stores", &["zot-config", "zot-contract", "zot-macros", "zot-redis", "zot-storage"]),
-    ("zot-events", &["zot-config", "zot-contract", "zot-http-client", "zot-metrics", "zot-runtime", "zot-timing"]),
+    (
+        "zot-events",
+        &[
+            "zot-config",
+            "zot-contract",
+            "zot-http-client",
+            "zot-metrics",
+            "zot-runtime",
+            "zot-timing",
+        ],
+    ),
     ("zot-scan", &["zot-config", "zot-contract", "zot-findings", "zot-oci"]),
     (
         "zot-storage",

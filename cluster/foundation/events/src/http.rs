@@ -70,7 +70,11 @@ pub(crate) struct HttpSink {
 }
 
 /// Starts the client of a sink.
-pub(crate) fn http_client(mut tls: ClientConfig, proxy: ProxyUse, timeout: Duration) -> ClientBuilder {
+pub(crate) fn http_client(
+    mut tls: ClientConfig,
+    proxy: ProxyUse,
+    timeout: Duration,
+) -> ClientBuilder {
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     // Headers as zot writes them: simple receivers look for `Ce-Type` only. HTTP/2 has lower case in
     // any case.
@@ -99,7 +103,10 @@ impl HttpSink {
     }
 
     /// Creates a sink whose connections `builder` makes.
-    pub(crate) fn with_client(settings: &EventSink, builder: ClientBuilder) -> Result<Self, OpenSinkError> {
+    pub(crate) fn with_client(
+        settings: &EventSink,
+        builder: ClientBuilder,
+    ) -> Result<Self, OpenSinkError> {
         let address = address(settings)?;
         let client = builder.build().map_err(unusable("address"))?;
         let mut headers = HeaderMap::new();

@@ -20,14 +20,17 @@ mod tls;
 use std::{error::Error, fmt::Debug, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use zot_config::{RepositoryPatternList, extensions::{EventSink, SinkKind}};
+use zot_config::{
+    RepositoryPatternList,
+    extensions::{EventSink, SinkKind},
+};
 use zot_runtime::tls::TlsError;
 
 pub use address::{identifier, place};
 pub use event::CloudEvent;
+pub use metrics::{count_events, set_waiting_events};
 #[cfg(any(test, fuzzing))]
 pub use nats::fuzzing;
-pub use metrics::{count_events, set_waiting_events};
 pub use notification::{BLOB_MEDIA_TYPE, DistributionEvent};
 pub use notifier::GatewayNotifier;
 pub use registry_address::RegistryAddress;

@@ -7,7 +7,8 @@ use zot_config::{
     ByteSize,
     http::pull_rules::PullRules,
     projects::{
-        Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig, below_project,
+        Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig,
+        below_project,
     },
 };
 

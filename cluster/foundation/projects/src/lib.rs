@@ -31,7 +31,9 @@ pub use change::{
     AuditEntry, AuditPage, AuditQuery, ChangeAuthor, ProjectChange, ProjectTransaction,
 };
 pub use directory::ProjectDirectory;
-pub use entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry, WebhookEntry};
+pub use entry::{
+    ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry, WebhookEntry,
+};
 pub use error::ProjectWriteError;
 pub use immutable_tags::ImmutableTagMatcher;
 pub use patterns::RelativePatterns;

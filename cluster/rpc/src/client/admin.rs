@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, QuotaStatus, Result,
-    RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
-    ListPage, PageRequest, WebhookDelivery,
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
+    QuotaStatus, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
+    WebhookDelivery,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_proto::v1::{self, admin_service_client::AdminServiceClient};

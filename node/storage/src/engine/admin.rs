@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use zot_contract::{
     Administration, CallContext, DESCRIBED_TAGS_MAX, LeaseGrant, LeaseRenewal, LeaseRevocation,
-    QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
-    ListPage, PageRequest, WebhookDelivery,
+    ListPage, PageRequest, QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus,
+    UpstreamAccess, UpstreamProbe, WebhookDelivery,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 

@@ -145,7 +145,9 @@ impl ContentStore {
         let name = format!("{PREFIX}robots/{robot}/{created_revision}/{expires_unix_ms}");
         // A node with local storage that takes the project over repeats the event, with this ID.
         let hash = Digest::sha256(name.as_bytes());
-        let id = Builder::from_random_bytes(hash.value().first_chunk::<16>().copied().unwrap_or_default());
+        let id = Builder::from_random_bytes(
+            hash.value().first_chunk::<16>().copied().unwrap_or_default(),
+        );
         let (key, id) = (RowKey::Progress(name), id.into_uuid());
         let mut retries = ConflictRetries::default();
         loop {

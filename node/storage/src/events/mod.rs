@@ -20,7 +20,10 @@ mod write;
 
 use std::{
     fmt::Debug,
-    sync::{Arc, atomic::{AtomicU64, Ordering}},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;

@@ -18,8 +18,7 @@ use crate::{
     LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
     ManifestPush, PageRequest, PastTag, PushedManifest, QuotaStatus, Result, RetentionPreview,
     StoredManifest, TagPush, TagStatus, TaggedImage, UploadChunk, UploadId, UploadStatus,
-    UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision,
-    WebhookDelivery,
+    UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision, WebhookDelivery,
 };
 #[cfg(doc)]
 use crate::{

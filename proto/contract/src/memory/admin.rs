@@ -5,9 +5,9 @@ use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::MemoryRegistry;
 use crate::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, QuotaStatus,
-    RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
-    ListPage, PageRequest, WebhookDelivery,
+    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
+    QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
+    WebhookDelivery,
 };
 
 #[async_trait::async_trait]

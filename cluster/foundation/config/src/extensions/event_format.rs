@@ -65,7 +65,9 @@ impl SinkFormat {
     pub fn check_types(self, kinds: &[SinkEventType]) -> Result<(), String> {
         let Some(missing) = kinds.iter().find(|kind| !self.has(**kind)) else { return Ok(()) };
         let (format, missing) = (self.as_str(), missing.as_str());
-        Err(format!("the format `{format}` has no event `{missing}`: remove it, or use `cloudevents`"))
+        Err(format!(
+            "the format `{format}` has no event `{missing}`: remove it, or use `cloudevents`"
+        ))
     }
 }
 

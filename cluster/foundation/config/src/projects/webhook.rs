@@ -52,7 +52,9 @@ impl ProjectWebhook {
     /// Whether the webhook gets the events of a type.
     #[must_use]
     pub fn wants(&self, kind: SinkEventType) -> bool {
-        self.enable && self.format.has(kind) && (self.types.is_empty() || self.types.contains(&kind))
+        self.enable
+            && self.format.has(kind)
+            && (self.types.is_empty() || self.types.contains(&kind))
     }
 
     /// Checks that the URL has an allowed host. The addresses of a name are checked at each delivery.
@@ -79,9 +81,10 @@ impl ProjectWebhook {
         let is_same_origin = stored.is_some_and(|stored| stored.origin() == self.origin());
         let secret = stored.and_then(|stored| stored.secret.clone());
         let header = stored.filter(|_| is_same_origin).and_then(|it| it.authorization.clone());
-        for (key, given, kept) in
-            [("secret", &mut self.secret, secret), ("authorization", &mut self.authorization, header)]
-        {
+        for (key, given, kept) in [
+            ("secret", &mut self.secret, secret),
+            ("authorization", &mut self.authorization, header),
+        ] {
             if given.as_ref().is_some_and(|given| given.reveal() == MASK) {
                 *given = Some(kept.ok_or_else(|| {
                     format!(
@@ -115,7 +118,8 @@ impl ProjectWebhook {
         for (key, secret) in [("secret", &self.secret), ("authorization", &self.authorization)] {
             let text = secret.as_ref().map(Secret::reveal).unwrap_or_default();
             if text.len() > TEXT_BYTES_MAX || !text.bytes().all(|it| (b' '..=b'~').contains(&it)) {
-                let message = format!("must be at most {TEXT_BYTES_MAX} printable ASCII characters");
+                let message =
+                    format!("must be at most {TEXT_BYTES_MAX} printable ASCII characters");
                 report.problem(&path.key(key), message);
             }
         }
