@@ -34,12 +34,13 @@ use crate::{
     disks,
     events::EventHub,
     guarded_registry::GuardedRegistry,
+    immutable_tags::NodeTagRules,
     jobs,
     private_copies::PrivateCopies,
     private_reads::PrivateReads,
-    projects,
+    projects, quotas,
     reserved_names::ReservedNames,
-    retention::ForecastCache,
+    retention::{ForecastCache, RetentionPreviews},
     routed_registry::{RoutedRegistry, route_of},
     scans::ImageScanner,
     stores::{self, OpenedStore, SharedStoreServices, StoreUser},
@@ -61,6 +62,8 @@ pub struct StorageNode {
     routes: BTreeMap<String, usize>,
     /// The projects, roles and robots.
     projects: ProjectDirectory,
+    /// The immutable tag rules that the stores enforce.
+    tag_rules: Arc<NodeTagRules>,
     /// The upstreams. There may be none, until the configuration changes.
     pull_through: Arc<PullThrough>,
     /// Marks the repositories of private upstreams.
@@ -155,30 +158,42 @@ impl StorageNode {
         let replicator = Replicator::open(config, replicated, tasks)
             .map_err(|error| OpenStoreError::new("extensions.replication", error))?;
         let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
-        let guards = stores.iter().filter_map(|store| store.writer_guard.clone()).collect();
-        let registry = GuardedRegistry::around(registry, guards);
-        let has_tree = stores.iter().any(|store| store.adoption.is_some());
-        let registry = events.around(ReservedNames::around(registry, has_tree));
+        let journal = JobJournal::default();
+        let registry = RetentionPreviews::around(registry, &stores, &numbers, &projects, &journal);
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
-        let (ownership, forecasts) = (ownership.cloned(), ForecastCache::new(tasks.clone()));
-        let (blob_cache, journal) = (services.cache(), JobJournal::default());
-        Ok(Self {
-            registry,
+        let node = Self {
+            registry: events.around(guarded(registry, &stores)),
+            tag_rules: NodeTagRules::enforce(config, &projects, ownership, &stores),
             stores,
             routes: numbers,
             projects,
             pull_through,
             private_copies,
             replicator,
+<<<<<<< HEAD
             events,
             ownership,
+=======
+            receivers: Mutex::new(receivers),
+            ownership: ownership.cloned(),
+>>>>>>> 7c11fd14 (Wire immutable tags, retention previews and project quotas into the node)
             scans,
-            blob_cache,
+            blob_cache: services.cache(),
             journal,
-            forecasts,
+            forecasts: ForecastCache::new(tasks.clone()),
             disks: disks::directories(config).into_iter().collect(),
-        })
+        };
+        node.with_project_quotas(config).await
+    }
+
+    /// Counts the space of projects from the start, also in a command, which runs no jobs.
+    async fn with_project_quotas(self, config: &Config) -> Result<Self, OpenStoreError> {
+        if self.projects.is_enabled() {
+            let applied = quotas::apply(&self, config, &self.projects.current()).await;
+            applied.map_err(|error| OpenStoreError::new("projects", error))?;
+        }
+        Ok(self)
     }
 
     /// Starts the jobs of the stores among `tasks`, and listens for commands. `roles` say which
@@ -350,6 +365,13 @@ impl StorageNode {
         });
         futures::future::try_join_all(closing).await.map(drop)
     }
+}
+
+/// Wraps a registry so that it refuses the calls that would harm its stores.
+fn guarded(registry: Arc<dyn Registry>, stores: &[OpenedStore]) -> Arc<dyn Registry> {
+    let guards = stores.iter().filter_map(|store| store.writer_guard.clone()).collect();
+    let has_tree = stores.iter().any(|store| store.adoption.is_some());
+    ReservedNames::around(GuardedRegistry::around(registry, guards), has_tree)
 }
 
 /// The engine of a store, with the options of one configuration section.

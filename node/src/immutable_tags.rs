@@ -1,7 +1,7 @@
 //! The immutable tag rules of the file (`storage.immutableTags`) and of projects, for all stores.
 //! `zot_storage` enforces them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use tokio::time::sleep;
@@ -11,7 +11,7 @@ use zot_oci::{RepositoryName, Tag};
 use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
 use zot_storage::{Error, FORMAT, ImmutableTagRules};
 
-use crate::RepositoryOwnership;
+use crate::{RepositoryOwnership, stores::OpenedStore};
 
 /// When a client may try again while the rules of projects are unknown.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -29,13 +29,19 @@ pub(crate) struct NodeTagRules {
 }
 
 impl NodeTagRules {
-    pub(crate) fn new(
+    /// Makes `stores` enforce the rules of a configuration and of `projects`.
+    pub(crate) fn enforce(
         config: &Config,
-        projects: ProjectDirectory,
-        members: Option<RepositoryOwnership>,
-    ) -> Self {
+        projects: &ProjectDirectory,
+        members: Option<&RepositoryOwnership>,
+        stores: &[OpenedStore],
+    ) -> Arc<Self> {
         let file = RwLock::new(ImmutableTagMatcher::new(&config.storage.all.immutable_tags));
-        Self { file, projects, members }
+        let rules = Arc::new(Self { file, projects: projects.clone(), members: members.cloned() });
+        for store in stores {
+            store.engine.content.enforce_immutable_tags(Arc::clone(&rules) as _);
+        }
+        rules
     }
 
     /// Replaces the rules of the file. Fails while a member of the cluster would not enforce them.
@@ -87,10 +93,10 @@ fn unknown(error: RegistryError) -> Error {
 #[async_trait::async_trait]
 impl ImmutableTagRules for NodeTagRules {
     async fn refresh(&self, is_destructive: bool) -> Result<(), Error> {
-        let refreshed = match is_destructive {
-            _ if !self.projects.is_enabled() => return Ok(()),
-            true => self.projects.refresh().await,
-            false => self.projects.fresh().await,
+        let refreshed = if is_destructive {
+            self.projects.refresh().await
+        } else {
+            self.projects.fresh().await
         };
         refreshed.map(drop).map_err(unknown)
     }

@@ -94,7 +94,7 @@ async fn commands_do_not_replace(registry: &Registry, other: &Sandbox, new: &Ima
     let output = format!("{}{}", imported.stdout, imported.stderr);
     let is_named = ["app:v1", "app:B1"].map(|tag| output.contains(&format!("{tag} is immutable")));
     assert_eq!((imported.code, is_named), (Some(1), [true; 2]), "{imported:?}");
-    let migrated = registry.run("migrate", &["--from", &other.url(), "app"]);
+    let migrated = registry.run("migrate", &["--from", &other.url(), "--repository", "app"]);
     assert!(migrated.stdout.contains("app:B1 is immutable"), "{migrated:?}");
 }
 

@@ -70,9 +70,7 @@ impl GarbageSettings {
         &self,
         projects: &ProjectDirectory,
     ) -> zot_contract::Result<CombinedRetention> {
-        let snapshot =
-            if projects.is_enabled() { projects.refresh().await? } else { projects.current() };
-        Ok(CombinedRetention::new(self.policies(), snapshot))
+        Ok(CombinedRetention::new(self.policies(), projects.refresh().await?))
     }
 
     /// When the next run begins, in milliseconds since the Unix epoch, if that is known.

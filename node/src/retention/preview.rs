@@ -15,13 +15,13 @@ use zot_runtime::schedule::JobJournal;
 use zot_storage::{GarbageCollector, RetentionRules as _};
 
 use super::GarbageSettings;
-use crate::routed_registry::route_of;
+use crate::{routed_registry::route_of, stores::OpenedStore};
 
 /// The most previews that run at a time. Each reads a whole repository.
 const PREVIEWS_AT_A_TIME: usize = 4;
 
 /// The collector and the settings of a store; nothing if it collects no garbage.
-pub(crate) type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
+type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
 
 /// A registry that serves previews of retention.
 #[derive(Debug)]
@@ -35,13 +35,23 @@ pub(crate) struct RetentionPreviews {
 }
 
 impl RetentionPreviews {
-    /// Wraps `registry`. The `journal` has the runs of garbage collection.
+    /// Wraps `registry`. `routes` has the numbers of their stores, and the `journal` the runs of
+    /// garbage collection.
     pub(crate) fn around(
         registry: Arc<dyn Registry>,
-        stores: BTreeMap<Option<String>, CollectingStore>,
-        projects: ProjectDirectory,
-        journal: JobJournal,
+        stores: &[OpenedStore],
+        routes: &BTreeMap<String, usize>,
+        projects: &ProjectDirectory,
+        journal: &JobJournal,
     ) -> Arc<dyn Registry> {
+        let collecting = |number: usize| {
+            let store = stores.get(number)?;
+            Some((store.collector.clone(), store.garbage.clone()?))
+        };
+        let routes = routes.iter().map(|(route, number)| (Some(route.clone()), *number));
+        let stores =
+            routes.chain([(None, 0)]).map(|(route, number)| (route, collecting(number))).collect();
+        let (projects, journal) = (projects.clone(), journal.clone());
         let turns = Semaphore::new(PREVIEWS_AT_A_TIME);
         Arc::new(Self { registry, stores, projects, journal, turns })
     }
