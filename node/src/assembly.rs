@@ -171,13 +171,8 @@ impl StorageNode {
             pull_through,
             private_copies,
             replicator,
-<<<<<<< HEAD
             events,
-            ownership,
-=======
-            receivers: Mutex::new(receivers),
             ownership: ownership.cloned(),
->>>>>>> 7c11fd14 (Wire immutable tags, retention previews and project quotas into the node)
             scans,
             blob_cache: services.cache(),
             journal,
