@@ -50,3 +50,6 @@ pub use zot_config::projects::{
     ImmutableTagRule, Project, ProjectAction, ProjectLimits, ProjectMember, ProjectPullPolicy,
     ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig,
 };
+
+#[cfg(test)]
+mod tests;
