@@ -73,7 +73,7 @@ pub async fn restore_projects(
     is_dry_run: bool,
 ) -> Result<RestoredProjects> {
     let rows = StoredRows::new(registry, Arc::new(CallContext::internal));
-    let (mut revision, mut records, mut others) = (0, Vec::new(), Vec::new());
+    let (mut revision, mut records, mut others) = (0_u64, Vec::new(), Vec::new());
     for row in backup.iter().filter(|row| !row.key.starts_with(JOURNAL)) {
         if row.key == HEAD {
             revision = revision.max(decode::<JournalPosition>(HEAD, &row.value)?.revision);
