@@ -69,4 +69,5 @@ mod tidy;
 mod tls;
 mod traces;
 mod uploads;
+mod webhooks;
 mod wire;

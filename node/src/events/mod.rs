@@ -79,4 +79,6 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
 }
 
 #[cfg(test)]
+mod project_tests;
+#[cfg(test)]
 mod tests;

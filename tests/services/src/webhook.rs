@@ -30,6 +30,8 @@ pub struct Received {
     pub headers: BTreeMap<String, String>,
     /// The body.
     pub body: Value,
+    /// The body as it was sent.
+    pub bytes: Vec<u8>,
 }
 
 struct Shared {
@@ -100,6 +102,7 @@ impl Shared {
             request,
             headers,
             body: serde_json::from_slice(&body).unwrap_or_default(),
+            bytes: body,
         });
         if status == 0 {
             // Until the client gives up.

@@ -17,6 +17,7 @@ mod schema;
 mod sessions;
 mod stores;
 mod users;
+mod webhooks;
 mod without_effect;
 mod zot_keys;
 

@@ -1,0 +1,179 @@
+//! The webhooks of many projects, with real receivers on this machine.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use serde_json::json;
+use zot_config::{Config, extensions::SinkFormat};
+use zot_contract::{
+    DeliveryOutcome, Registry, WEBHOOK_DELIVERIES_MAX, WebhookDelivery,
+    suite::{SuiteClient, content::ManifestBuilder},
+};
+use zot_oci::Digest;
+use zot_projects::{Project, ProjectDirectory, ProjectSnapshot, ProjectWebhook};
+use zot_runtime::tasks::BackgroundTasks;
+use zot_services::{Webhook, port, wait};
+use zot_storage::{
+    Engine, Event, EventImage, EventKind, ScanSummary, SharedStores, WallClock, blobs::MemoryBlobs,
+    layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
+};
+
+use super::{
+    format::EventFormat, hub::EventHub, limits::KnownQueues, webhooks::WebhookDispatcher,
+};
+
+async fn engine() -> Engine {
+    let stores = SharedStores {
+        metadata: Arc::<MemoryMetadata>::default(),
+        blobs: Arc::<MemoryBlobs>::default(),
+        sessions: Arc::<MemorySessions>::default(),
+        layouts: Arc::<MemoryLayouts>::default(),
+        dedupe: true,
+        mine: None,
+        format_check: None,
+    };
+    stores.open(&|_, _| ()).await.unwrap().0
+}
+
+/// The projects `p0`, `p1` and so on, each with a webhook `ci` at one of the ports.
+fn hub(engine: &Engine, ports: &[u16]) -> Arc<EventHub> {
+    let mut config = Config::default();
+    config.projects.enable = true;
+    config.projects.limits.webhook_hosts = ["127.0.0.1".parse().unwrap()].into_iter().collect();
+    for (number, port) in ports.iter().enumerate() {
+        let url = format!("http://127.0.0.1:{port}/p{number}");
+        let webhooks = vec![ProjectWebhook { name: "ci".to_owned(), url, ..Default::default() }];
+        config.projects.fixed.push(Project { webhooks, ..Project::named(&format!("p{number}")) });
+    }
+    let projects = ProjectDirectory::fixed(ProjectSnapshot::of_file(&config.projects));
+    EventHub::of(&config, &projects, vec![engine.content.clone()]).unwrap()
+}
+
+fn queue(hub: &EventHub, project: &str) -> u64 {
+    hub.projects.current().project(project).unwrap().webhook_id("ci").unwrap()
+}
+
+async fn push(engine: &Engine, repository: &str, tags: &[&str]) {
+    let registry: Arc<dyn Registry> = Arc::new(engine.clone());
+    let push = ManifestBuilder::index(&[]).push(tags);
+    SuiteClient::new(&registry, repository).put(push).await.unwrap();
+}
+
+#[tokio::test]
+async fn hanging_webhooks_delay_no_other_and_idle_ones_have_no_task() {
+    let (hanging, working) = (Webhook::start(port::free()), Webhook::start(port::free()));
+    hanging.answer_with(0);
+    let mut ports = vec![hanging.port(); 1000];
+    ports[999] = working.port();
+    let (engine, tasks) = (engine().await, BackgroundTasks::new());
+    let dispatcher =
+        WebhookDispatcher::new(hub(&engine, &ports), engine.content.clone(), tasks.clone());
+    let dispatching = tokio::spawn(dispatcher.run(engine.watchers()));
+    for number in 0..100 {
+        push(&engine, &format!("p{number}/app"), &["v1"]).await;
+    }
+    // One after the other, their timeouts would take longer than the test waits.
+    let paths = || hanging.received().into_iter().map(|it| it.request).collect::<BTreeSet<_>>();
+    wait::until("100 webhooks hang", async || paths().len() == 100).await;
+    push(&engine, "p9990/app", &["v1"]).await;
+    push(&engine, "p999/app", &["v1"]).await;
+    let has_push = async || working.received().iter().any(|it| it.body["reference"] == "v1");
+    wait::until("the working webhook has its events", has_push).await;
+    assert!(working.received().iter().all(|it| it.body["name"] == "p999/app"));
+    assert_eq!(tasks.running().len(), 101);
+    dispatching.abort();
+    wait::until("the tasks end", async || tasks.running().is_empty()).await;
+}
+
+#[tokio::test]
+async fn the_queue_of_a_webhook_is_bounded() {
+    let engine = engine().await;
+    let hub = hub(&engine, &[1, 1]);
+    let tags: Vec<String> = (0..1040).map(|number| format!("t{number}")).collect();
+    for some in tags.chunks(40) {
+        push(&engine, "p0/app", &some.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    }
+    push(&engine, "p1/app", &["v1"]).await;
+    let (full, other) = (queue(&hub, "p0"), queue(&hub, "p1"));
+    assert_eq!(engine.content.waiting_queues().await.unwrap(), [full, other].into());
+    let known = KnownQueues::of(&hub);
+    let limited = engine.content.limit_events(&|id| known.limits(id)).await.unwrap();
+    let counts = [full, other].map(|id| (limited[&id].waiting, limited[&id].dropped));
+    assert_eq!(counts, [(1000, 41), (2, 0)]);
+}
+
+#[tokio::test]
+async fn an_expiry_is_announced_once_whoever_tries() {
+    let engine = engine().await;
+    let hub = hub(&engine, &[1]);
+    let (project, content) = ("p0".parse().unwrap(), &engine.content);
+    let announce = |unix_ms| content.announce_expiry(&project, "robot+p0+ci", 3, unix_ms);
+    assert_eq!(tokio::try_join!(announce(7000), announce(7000)).unwrap(), (true, true));
+    assert!(announce(7000).await.unwrap());
+    // The robot was extended, and its new expiry is near too.
+    assert!(announce(9000).await.unwrap());
+    let (events, _) = content.waiting_events(queue(&hub, "p0"), None).await.unwrap();
+    let kinds: Vec<_> = events.into_iter().map(|event| event.kind).collect();
+    let expected = [7000, 9000].map(|end| EventKind::RobotExpiring("robot+p0+ci".to_owned(), end));
+    assert_eq!(kinds, expected);
+    let unwanted = "p1".parse().unwrap();
+    assert!(!content.announce_expiry(&unwanted, "robot+p1+ci", 3, 7000).await.unwrap());
+}
+
+#[tokio::test]
+async fn recent_deliveries_count_attempts_and_are_bounded_in_number_and_age() {
+    let attempt = |event: u64, unix_ms, outcome| WebhookDelivery {
+        unix_ms,
+        event_id: event.to_string(),
+        event_type: "image.updated".to_owned(),
+        repository: "app".to_owned(),
+        reference: "v1".to_owned(),
+        outcome,
+        attempts: 1,
+        duration_ms: 2,
+        response: String::new(),
+    };
+    let engine = Engine::in_memory();
+    let failed: Vec<_> = (0..40).map(|it| attempt(it, it, DeliveryOutcome::Failed)).collect();
+    engine.content.record_deliveries(1, &failed).await.unwrap();
+    let retried = attempt(20, 50, DeliveryOutcome::Delivered);
+    engine.content.record_deliveries(1, std::slice::from_ref(&retried)).await.unwrap();
+    engine.content.prune_event_records().await.unwrap();
+    let recent = engine.content.recent_deliveries(1).await.unwrap();
+    assert_eq!(recent.len(), WEBHOOK_DELIVERIES_MAX);
+    assert_eq!(recent[..2], [WebhookDelivery { attempts: 2, ..retried }, failed[39].clone()]);
+    assert!(engine.content.recent_deliveries(2).await.unwrap().is_empty());
+    let later = || std::time::SystemTime::now() + Duration::from_secs(31 * 24 * 60 * 60);
+    let engine = engine.with_wall_clock(WallClock::of(later));
+    engine.content.prune_event_records().await.unwrap();
+    assert!(engine.content.recent_deliveries(1).await.unwrap().is_empty());
+}
+
+#[test]
+fn harbors_format_reports_a_scan_of_an_untagged_image() {
+    let mut config = Config::default();
+    config.http.external_url = "https://registry.example:8443".to_owned();
+    let mut format = EventFormat::of(&config);
+    format.sink.format = SinkFormat::Harbor;
+    let digest = Digest::sha256(b"");
+    let image = EventImage { reference: digest.to_string(), digest, media_type: String::new() };
+    let event = Event {
+        id: "1".to_owned(),
+        unix_ms: 7999,
+        repository: "team/web/app".parse().unwrap(),
+        number: 0,
+        kind: EventKind::ImageScanned(image, ScanSummary { counts: [0, 2, 0, 1, 0], fixable: 1 }),
+        actor: String::new(),
+        client: None,
+    };
+    let summary = json!({"total": 3, "fixable": 1, "summary": {"Low": 2, "High": 1}});
+    let report = json!({"scan_status": "Success", "complete_percent": 100, "severity": "High", "summary": summary});
+    let expected = json!({"type": "SCANNING_COMPLETED", "occur_at": 7, "operator": "auto", "event_data": {
+        "resources": [{
+            "digest": digest.to_string(),
+            "resource_url": format!("registry.example:8443/team/web/app@{digest}"),
+            "scan_overview": {"application/vnd.security.vulnerability.report; version=1.1": report},
+        }],
+        "repository": {"name": "web/app", "namespace": "team", "repo_full_name": "team/web/app", "repo_type": "private"},
+    }});
+    assert_eq!(format.message(&event, None).unwrap().unwrap().data, expected);
+}
