@@ -47,7 +47,8 @@ async fn until_listed(registry: &Registry, webhook: &str, fields: Value) {
     let has_fields = |it: &Value| fields.as_object().unwrap().iter().all(|(k, v)| it[k] == *v);
     for gateway in registry.gateways().iter().map(Client::patient) {
         let is_listed = async || {
-            let listed = api(gateway.get(&format!("{API}/{webhook}/deliveries")), Value::Null).await;
+            let listed =
+                api(gateway.get(&format!("{API}/{webhook}/deliveries")), Value::Null).await;
             listed.json()["deliveries"].as_array().is_some_and(|all| all.iter().any(has_fields))
         };
         wait::until(&format!("{webhook} lists {fields}"), is_listed).await;
@@ -147,7 +148,8 @@ async fn only_allowed_hosts_are_reached(registry: &Registry, hook: &Webhook) {
     let is_listed = async || {
         number += 1;
         push(&client, "team/tools", &format!("late{number}")).await;
-        let listed = api(client.get(&format!("{path}/harbor/deliveries")), Value::Null).await.json();
+        let listed =
+            api(client.get(&format!("{path}/harbor/deliveries")), Value::Null).await.json();
         let mut all = listed["deliveries"].as_array().into_iter().flatten();
         all.any(|it| it["eventType"] == "image.updated" && it["response"] == denied)
     };

@@ -17,9 +17,7 @@ use zot_storage::{
     layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
 };
 
-use super::{
-    format::EventFormat, hub::EventHub, limits::KnownQueues, webhooks::WebhookDispatcher,
-};
+use super::{format::EventFormat, hub::EventHub, limits::KnownQueues, webhooks::WebhookDispatcher};
 
 async fn engine() -> Engine {
     let stores = SharedStores {

@@ -33,9 +33,14 @@ async fn until_deletion(hook: &Webhook) -> Vec<Value> {
 fn comparable(mut events: Vec<Value>, port: u16) -> Vec<String> {
     for event in &mut events {
         humantime::parse_rfc3339_weak(&event["timestamp"].as_str().unwrap()[..19]).unwrap();
-        for varying in
-            ["/id", "/timestamp", "/request/id", "/request/addr", "/source/addr", "/source/instanceID"]
-        {
+        for varying in [
+            "/id",
+            "/timestamp",
+            "/request/id",
+            "/request/addr",
+            "/source/addr",
+            "/source/instanceID",
+        ] {
             assert!(event.pointer_mut(varying).unwrap().take().is_string(), "{varying}");
         }
     }
@@ -51,7 +56,8 @@ async fn pulls_and_blobs_have_the_bodies_of_distribution() {
     let layer = digest_of(&image.layers[0]);
     for product in Product::all("notifications of pulls") {
         let (mut registry, hook) = (Deployment::new(product), Webhook::start(port::free()));
-        let endpoints = format!("- name: all\n  url: http://127.0.0.1:{}\n  timeout: 20s", hook.port());
+        let endpoints =
+            format!("- name: all\n  url: http://127.0.0.1:{}\n  timeout: 20s", hook.port());
         let client = registry
             .serve(&[
                 ("NOTIFICATIONS_ENDPOINTS", &endpoints),
@@ -104,10 +110,14 @@ async fn pushes_and_deletions_have_the_bodies_of_distribution() {
         let headers = hook.received().remove(0).headers;
         assert_eq!(headers["content-type"], "application/vnd.docker.distribution.events.v1+json");
         assert_eq!((headers["authorization"].as_str(), headers.get("ce-id")), ("Bearer 7", None));
-        let url = format!("http://127.0.0.1:{}/v2/team/app/manifests/{}", registry.port, image.digest());
+        let url =
+            format!("http://127.0.0.1:{}/v2/team/app/manifests/{}", registry.port, image.digest());
         let pushed = &events[0]["target"];
         assert_eq!((&pushed["tag"], &pushed["url"]), (&json!("v1"), &json!(url)));
-        assert_eq!(events[2]["target"], json!({"repository": "team/app", "digest": index.digest()}));
+        assert_eq!(
+            events[2]["target"],
+            json!({"repository": "team/app", "digest": index.digest()})
+        );
         bodies.push(comparable(events, registry.port));
     }
     assert_eq!(bodies.first(), bodies.last());

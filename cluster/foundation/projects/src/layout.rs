@@ -62,8 +62,6 @@ pub(crate) struct RecordRow {
     pub(crate) spec: Value,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) secrets: Vec<RobotSecret>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) expiry_announced: Option<UtcTime>,
 }
 
 /// The name of a record.
@@ -125,12 +123,12 @@ impl RecordKey {
             };
             return Ok((deletion, RecordInfo::default()));
         };
-        let RecordRow { info, spec, secrets, expiry_announced } = decode(&key, value)?;
+        let RecordRow { info, spec, secrets } = decode(&key, value)?;
         let change = match self {
             Self::Project(_) => serde_json::from_value(spec).map(ProjectChange::PutProject),
             Self::Role(_) => serde_json::from_value(spec).map(ProjectChange::PutRole),
             Self::Robot(project, _) => serde_json::from_value(spec).map(|robot: RobotAccount| {
-                let robot = RobotAccount { secrets, expiry_announced, ..robot };
+                let robot = RobotAccount { secrets, ..robot };
                 ProjectChange::PutRobot { project, robot }
             }),
         };
@@ -141,7 +139,7 @@ impl RecordKey {
 impl RecordRow {
     /// The row that a change writes; nothing for a deletion.
     pub(crate) fn of(change: &ProjectChange, info: RecordInfo) -> Result<Option<Self>> {
-        let row = |spec| Self { info, spec, secrets: Vec::new(), expiry_announced: None };
+        let row = |spec| Self { info, spec, secrets: Vec::new() };
         Ok(match change {
             ProjectChange::PutProject(project) => Some(row(project.to_json_with_secrets())),
             ProjectChange::PutRole(role) => {
@@ -149,7 +147,6 @@ impl RecordRow {
             }
             ProjectChange::PutRobot { robot, .. } => Some(Self {
                 secrets: robot.secrets.clone(),
-                expiry_announced: robot.expiry_announced,
                 ..row(serde_json::to_value(robot).map_err(RegistryError::internal)?)
             }),
             ProjectChange::DeleteProject(_)

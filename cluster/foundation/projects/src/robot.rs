@@ -23,7 +23,7 @@ pub const ROBOT_ENTRIES_MAX: usize = 16;
 
 /// An account for a machine, which belongs to a project.
 ///
-/// Its serde form is that of the HTTP API, which neither shows nor accepts the last two fields.
+/// Its serde form is that of the HTTP API, which neither shows nor accepts the secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RobotAccount {
@@ -43,9 +43,6 @@ pub struct RobotAccount {
     /// Its secrets, the newest last.
     #[serde(skip)]
     pub secrets: Vec<RobotSecret>,
-    /// The value of `expires_at` for which the event before expiry was sent.
-    #[serde(skip)]
-    pub expiry_announced: Option<UtcTime>,
 }
 
 /// Actions of a robot on some repositories of its project.

@@ -153,7 +153,10 @@ fn the_webhooks_of_the_file_need_allowed_hosts_and_are_masked_in_logs() {
         json!({"storage": {"rootDirectory": "/tmp/zot"}, "projects": projects}).to_string()
     };
     let found = problems(&file(json!([])));
-    assert!(found.len() == 1 && found[0].contains("may not reach https://ci.example:"), "{found:?}");
+    assert!(
+        found.len() == 1 && found[0].contains("may not reach https://ci.example:"),
+        "{found:?}"
+    );
     let logged = serde_json::to_string(&good(&file(json!(["ci.example"]))).config).unwrap();
     assert!(logged.contains("ci.example") && !logged.contains("T0KEN"), "{logged}");
 }
