@@ -98,10 +98,10 @@ impl EventHub {
             receiver.history = Arc::clone(&self.history);
             receivers.entry(id).or_insert_with(|| Arc::new(receiver));
         }
-        let router = (!sinks.is_empty() || self.projects.is_enabled()).then(|| {
-            Arc::new(FilteringRouter { sinks, projects: self.projects.clone() })
-                as Arc<dyn EventRouter>
-        });
+        // A directory holds the default store, which would then never be dropped.
+        let projects = self.projects.is_enabled().then(|| self.projects.clone());
+        let router = (!sinks.is_empty() || projects.is_some())
+            .then(|| Arc::new(FilteringRouter { sinks, projects }) as Arc<dyn EventRouter>);
         let receivers = receivers.into_values().collect();
         *self.configured.lock() = ConfiguredSinks { receivers, format };
         self.stores.iter().for_each(|store| store.replace_event_router(router.clone()));

@@ -14,7 +14,8 @@ use zot_storage::{EventQueue, EventRouter, EventType};
 #[derive(Debug)]
 pub(super) struct FilteringRouter {
     pub(super) sinks: Vec<SinkFilter>,
-    pub(super) projects: ProjectDirectory,
+    /// Absent if the registry has no projects.
+    pub(super) projects: Option<ProjectDirectory>,
 }
 
 /// The events that a sink of the file gets.
@@ -42,10 +43,10 @@ impl EventRouter for FilteringRouter {
                 add(&mut queues, sink.id, sink.types.clone());
             }
         }
-        if self.projects.current().config().limits.webhook_hosts.is_empty() {
-            return Ok(queues);
-        }
-        let snapshot = self.projects.fresh().await?;
+        let has_hosts =
+            |it: &&ProjectDirectory| !it.current().config().limits.webhook_hosts.is_empty();
+        let Some(projects) = self.projects.as_ref().filter(has_hosts) else { return Ok(queues) };
+        let snapshot = projects.fresh().await?;
         let Some((project, relative)) = snapshot.project_of(name) else { return Ok(queues) };
         for entry in project.webhooks() {
             let matches = entry.repositories.matches(relative);
