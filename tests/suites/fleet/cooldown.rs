@@ -8,7 +8,7 @@ use super::{APP, cache, operations_page, pull, stored, upstream};
 async fn withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow(shape: Shape) {
     let entry = |prefix: &str, follows: bool| json!({"prefix": prefix, "destination": "there", "cooldown": "3s", "cooldownServeReplaced": follows});
     let there = Sandbox::start().await;
-    let charts = json!({"prefix": "chart", "destination": "there", "cooldown": "1h", "cooldownNewTags": "wait", "cooldownExcept": ["chart:edge"]});
+    let charts = json!({"prefix": "chart", "destination": "there", "cooldown": "1h", "cooldownNewTags": "wait", "cooldownExcept": ["**:edge"]});
     let content = json!({"content": [charts, entry("following", true), entry("**", false)]});
     let registry = shape.start(cache(&[upstream(&there.url(), content)])).await;
     let (client, publisher, [good, bad]) =
