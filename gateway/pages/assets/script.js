@@ -39,9 +39,7 @@ async function copy(text) {
 }
 
 function showButtons(part) {
-  for (const button of part.querySelectorAll("button[hidden]")) {
-    if (!button.closest(".secret")) button.hidden = false;
-  }
+  for (const button of part.querySelectorAll("button[hidden], .every")) button.hidden = false;
 }
 showButtons(document);
 
@@ -61,13 +59,11 @@ async function deleteTags(repository, tags) {
 }
 
 // Points tags to earlier images again. `values` has each tag with its digest.
-async function restoreTags(repository, values) {
-  const path = `/v2/${repository}/manifests/`;
+// An undo leaves a tag alone that someone has pushed since.
+async function restoreTags(repository, values, isUndo) {
   for (let at = 0; at < values.length; at += 2) {
-    const image = await ask("GET", path + values[at + 1], { Accept: "*/*" });
-    if (!image.ok) return alert(`The image of ${values[at]} was deleted too. An administrator can restore it with: zot tags restore`);
-    const response = await change("PUT", path + values[at], { "Content-Type": image.headers.get("Content-Type") }, await image.arrayBuffer());
-    if (!response.ok) return alert(`${values[at]}: ${await reason(response)}`);
+    const response = await change("PUT", `/v2/${repository}/_zot/restored/${values[at]}?digest=${values[at + 1]}`, isUndo ? { "If-None-Match": "*" } : {});
+    if (!response.ok) alert(`${values[at]}: ${await reason(response)}`);
   }
   setTimeout(() => { location.href = pageOf(repository); }, 1000);
 }
@@ -85,7 +81,7 @@ document.addEventListener("click", async (event) => {
     await deleteTags(button.form.dataset.repository, selectedTags(button.form));
   } else if (data.restore) {
     button.disabled = true;
-    await restoreTags(data.repository, data.restore.split(" "));
+    await restoreTags(data.repository, data.restore.split(" "), "undo" in data);
   } else if (data.delete) {
     if (!confirm(`Delete ${data.name}?`)) return;
     const response = await change("DELETE", data.delete);
@@ -112,7 +108,12 @@ const selectedTags = (form) => [...form.querySelectorAll("[name=tag]:checked")].
 
 // Says what the buttons below a table of tags will do.
 for (const form of all("form.selection")) {
+  const boxes = [...form.querySelectorAll("[name=tag]")];
+  const every = form.querySelector("[data-select-all]");
+  every.addEventListener("change", () => boxes.forEach((box) => { box.checked = every.checked; }));
   const show = () => {
+    every.checked = boxes.every((box) => box.checked);
+    every.indeterminate = !every.checked && boxes.some((box) => box.checked);
     const count = selectedTags(form).length;
     const remove = form.querySelector("[data-delete-selected]");
     remove.textContent = `Delete ${count} ${count === 1 ? "tag" : "tags"}`;
@@ -182,8 +183,10 @@ for (const form of all("form[data-login]")) {
 for (const form of all("form[data-key]")) {
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    const scopes = form.scopes.value.split(/\s+/).filter(Boolean);
-    const expirationDate = form.expires.value ? `${form.expires.value}T23:59:59Z` : "";
+    const patterns = form.repositories.value.split(/\s+/).filter(Boolean);
+    const actions = form.access.value;
+    const scopes = actions ? (patterns.length ? patterns : ["**"]).map((pattern) => `${pattern}:${actions}`) : patterns;
+    const expirationDate = form.days.value ? new Date(Date.now() + form.days.value * 86400000).toISOString() : "";
     const [publicKey, signature] = [form.publicKey, form.signature].map((field) => field.value.trim() || undefined);
     const response = await ask("POST", "/zot/auth/apikey", { "Content-Type": "application/json" }, JSON.stringify({ label: form.label.value, scopes, expirationDate, publicKey, signature }));
     if (!response.ok) return showError(form, await reason(response));
@@ -191,10 +194,13 @@ for (const form of all("form[data-key]")) {
     const { apiKey } = await response.json();
     if (!apiKey) return location.reload();
     const shown = form.querySelector(".secret");
-    shown.querySelector("code").textContent = apiKey;
-    const copy = shown.querySelector("button");
-    copy.dataset.copy = apiKey;
-    copy.hidden = shown.hidden = false;
+    const texts = [apiKey, `echo ${apiKey} | ${form.dataset.loginCommand} --password-stdin`];
+    shown.querySelectorAll(".command").forEach((command, number) => {
+      const button = command.querySelector("button");
+      command.querySelector("code").textContent = button.dataset.copy = texts[number];
+      button.textContent = "Copy";
+    });
+    shown.hidden = false;
   });
 }
 
@@ -213,7 +219,9 @@ for (const input of all("input[data-suggest]")) {
   input.addEventListener("input", async () => {
     const text = input.value.trim();
     const turn = ++last;
-    if (text.length < 2) return;
+    // Waits for a pause in the typing.
+    await new Promise((resolve) => setTimeout(resolve, 150));
+    if (text.length < 2 || turn !== last) return;
     const query = "query q($text: String!) {GlobalSearch(query: $text, requestedPage: {limit: 8}) {Repos {Name} Images {RepoName Tag}}}";
     const response = await ask("POST", "/v2/_zot/ext/search", { "Content-Type": "application/json" }, JSON.stringify({ query, variables: { text } }));
     const { data } = await response.json().catch(() => ({}));

@@ -1,8 +1,12 @@
 //! A user's own page: API keys and sessions.
 
-use maud::html;
+use maud::{Markup, html};
 
-use crate::{format, frame::PageFrame};
+use crate::{
+    commands::{copyable, docker_login},
+    format,
+    frame::PageFrame,
+};
 
 /// The API keys and sessions of a user.
 #[derive(Debug, Default)]
@@ -49,18 +53,20 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
     let content = html! {
         h1 { (user) }
         p.actions { button data-logout hidden { "Log out" } " " button data-logout="everywhere" hidden { "Log out everywhere" } }
+        h2 { "Log in with docker" }
+        (copyable(&docker_login(frame, Some(user)), "the login command"))
         @if !account.sessions.is_empty() {
             h2 { "Sessions" }
             div.wide {
-                table {
+                table.stack {
                     thead { tr { th { "Browser" } th { "Logged in" } th { span.unseen { "Actions" } } } }
                     tbody {
                         @for session in &account.sessions {
                             @let browser = browser(&session.user_agent);
                             tr {
-                                td title=(session.user_agent) { (browser) @if session.is_own { span.badge { "current" } } }
+                                td.name title=(session.user_agent) { (browser) @if session.is_own { " " span.badge { "current" } } }
                                 td { (format::ago(session.begun_unix_ms, frame.now_unix_ms)) }
-                                td {
+                                td.end {
                                     @if !session.is_own {
                                         button.danger data-delete={ "/zot/auth/sessions?id=" (session.id) } data-name={ "the session in " (browser) } aria-label={ "End the session in " (browser) } hidden { "End" }
                                     }
@@ -78,39 +84,80 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
                 p { "Use a key in place of your password, for example with " code { "docker login" } "." }
                 @if !keys.is_empty() {
                     div.wide {
-                        table {
+                        table.stack {
                             thead { tr { th { "Name" } th { "Scopes" } th { "Created" } th { "Last used" } th { "Expires" } th { span.unseen { "Actions" } } } }
                             tbody {
                                 @for key in keys {
                                     tr {
-                                        td { (key.label) }
-                                        td { @if key.scopes.is_empty() { "all your permissions" } @else { (key.scopes.join(", ")) } }
-                                        td { (format::ago(key.created_unix_ms, frame.now_unix_ms)) }
-                                        td { @if key.used_unix_ms > 0 { (format::ago(key.used_unix_ms, frame.now_unix_ms)) } @else { "never" } }
-                                        td { @if key.expires_unix_ms > 0 { (format::date(key.expires_unix_ms)) } @else { "never" } }
-                                        td { button.danger data-delete={ "/zot/auth/apikey?id=" (key.id) } data-name={ "the key " (key.label) } aria-label={ "Revoke the key " (key.label) } hidden { "Revoke" } }
+                                        td.name { (key.label) }
+                                        td.long { @if key.scopes.is_empty() { "all your permissions" } @else { (key.scopes.join(", ")) } }
+                                        td { span.narrow-only { "created " } (format::ago(key.created_unix_ms, frame.now_unix_ms)) }
+                                        td { span.narrow-only { "last used " } @if key.used_unix_ms > 0 { (format::ago(key.used_unix_ms, frame.now_unix_ms)) } @else { "never" } }
+                                        td { span.narrow-only { "expires " } @if key.expires_unix_ms > 0 { (format::date(key.expires_unix_ms)) } @else { "never" } }
+                                        td.end { button.danger data-delete={ "/zot/auth/apikey?id=" (key.id) } data-name={ "the key " (key.label) } aria-label={ "Revoke the key " (key.label) } hidden { "Revoke" } }
                                     }
                                 }
                             }
                         }
                     }
                 }
-                form.narrow data-key {
-                    h3 { "New key" }
-                    label { "Name" input name="label" required maxlength="100"; }
-                    label { "Expires" input name="expires" type="date"; }
-                    label { "Scopes, such as " code { "team/**:read,create" } " (all your permissions if empty)" input name="scopes"; }
-                    label { "Only for Ollama: the public key in " code { "~/.ollama/id_ed25519.pub" } input name="publicKey"; }
-                    label { "Its signature (leave it empty to get the command that makes it)" input name="signature"; }
-                    p.error role="alert" hidden {}
-                    button.main { "Create key" }
-                    p.secret role="status" hidden { "Copy the key now. It will not be shown again: " code {} " " button type="button" data-copy hidden { "Copy" } }
-                }
+                (new_key(frame, user))
                 noscript { p { "Creating and revoking keys needs JavaScript." } }
             }
         }
     };
     frame.page(user, &content)
+}
+
+/// The form for a new API key. Unless the user chooses more, a key only pulls, and expires.
+fn new_key(frame: &PageFrame, user: &str) -> Markup {
+    const ACCESS: [(&str, &str); 4] = [
+        ("read", "Pull"),
+        ("read,create,update", "Pull and push"),
+        ("read,create,update,delete", "Pull, push and delete"),
+        ("", "All your permissions"),
+    ];
+    const LIFETIMES: [(&str, &str); 5] = [
+        ("7", "in 7 days"),
+        ("30", "in 30 days"),
+        ("90", "in 90 days"),
+        ("365", "in a year"),
+        ("", "never"),
+    ];
+    html! {
+        form.panel data-key data-login-command=(docker_login(frame, Some(user))) {
+            h2 { "New key" }
+            div.fields {
+                label.field { span { "Name" } input name="label" required maxlength="100"; }
+                label.field {
+                    span { "Access" }
+                    select name="access" { @for (actions, text) in ACCESS { option value=(actions) { (text) } } }
+                    small { "A key never has more permissions than you." }
+                }
+                label.field {
+                    span { "Repositories" }
+                    input name="repositories" placeholder="all";
+                    small { "Names or patterns, such as " code { "team/**" } ", with spaces between them." }
+                }
+                label.field {
+                    span { "Expires" }
+                    select name="days" { @for (days, text) in LIFETIMES { option value=(days) selected[days == "90"] { (text) } } }
+                }
+            }
+            details.more {
+                summary { "For Ollama" }
+                label.field { span { "Public key" } input name="publicKey"; small { "The content of " code { "~/.ollama/id_ed25519.pub" } } }
+                label.field { span { "Its signature" } input name="signature"; small { "Leave it empty to get the command that makes it." } }
+            }
+            p.error role="alert" hidden {}
+            div.buttons { button.main { "Create key" } }
+            div.secret.notice.added role="status" hidden {
+                p { strong { "Copy the key now." } " It will not be shown again." }
+                div.command { pre { code {} } button type="button" data-copy aria-label="Copy the key" hidden { "Copy" } }
+                div.command { pre { code {} } button type="button" data-copy aria-label="Copy the login command" hidden { "Copy" } }
+            }
+        }
+    }
 }
 
 /// Names a browser and its system as people know them, from its `User-Agent`. The more special

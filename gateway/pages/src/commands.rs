@@ -8,7 +8,10 @@ use crate::frame::PageFrame;
 
 /// The commands that pull an artifact. The first one is for the usual client.
 pub(crate) fn commands(frame: &PageFrame, name: &str, tag: &str, kind: ArtifactKind) -> Markup {
-    let commands = of_kind(kind, &frame.address, name, tag);
+    let mut commands = of_kind(kind, &frame.address, name, tag);
+    if frame.can_log_in {
+        commands.push(("login", docker_login(frame, frame.user.as_deref())));
+    }
     html! {
         section.pull aria-label="Pull" {
             @for (number, (program, command)) in commands.iter().enumerate() {
@@ -20,6 +23,32 @@ pub(crate) fn commands(frame: &PageFrame, name: &str, tag: &str, kind: ArtifactK
                     }
                 }
             }
+        }
+    }
+}
+
+/// The command that logs in and asks for the password.
+pub(crate) fn docker_login(frame: &PageFrame, user: Option<&str>) -> String {
+    let user = user.map(|user| format!(" -u {}", shell_word(user))).unwrap_or_default();
+    format!("docker login {}{user}", shell_word(&frame.address))
+}
+
+/// Quotes a text, so that a shell takes it as one word and runs nothing in it.
+fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-+.:@/".contains(letter);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// A text with a button that copies it. `what` names it for screen readers.
+pub(crate) fn copyable(text: &str, what: &str) -> Markup {
+    html! {
+        div.command {
+            pre { (text) }
+            button type="button" data-copy=(text) aria-label={ "Copy " (what) } hidden { "Copy" }
         }
     }
 }
@@ -101,6 +130,14 @@ mod tests {
         ] {
             assert_eq!(first(kind, tag), command);
         }
+    }
+
+    #[test]
+    fn a_name_cannot_run_a_command() {
+        let frame = PageFrame { address: "r.example:5000".to_owned(), ..PageFrame::default() };
+        let login = |user| docker_login(&frame, Some(user));
+        assert_eq!(login("robot+team+ci"), "docker login r.example:5000 -u robot+team+ci");
+        assert_eq!(login("o'neil $(id)"), r"docker login r.example:5000 -u 'o'\''neil $(id)'");
     }
 
     #[test]

@@ -4,11 +4,13 @@ use maud::{Markup, html};
 use zot_search::{BrowseOrder, BrowseQuery, BrowseResults, ImageView, NameGroups, RepositoryView};
 
 use crate::{
+    commands::docker_login,
     format,
     frame::{PageFrame, pager},
     link,
     markdown::beginning,
     names::space,
+    tag_policies::blocked,
     vulnerabilities::badge,
 };
 
@@ -43,9 +45,9 @@ pub fn explore(
     results: &BrowseResults,
     names: &NameGroups,
 ) -> String {
-    let (total, shown) = match results {
-        BrowseResults::Repositories(found) => (found.total, found.entries.len()),
-        BrowseResults::Images(found) => (found.total, found.entries.len()),
+    let (total, shown, noun) = match results {
+        BrowseResults::Repositories(found) => (found.total, found.entries.len(), "repositories"),
+        BrowseResults::Images(found) => (found.total, found.entries.len(), "images"),
     };
     let title = match (wanted.text.as_str(), wanted.within.as_str()) {
         ("", "") => "All repositories".to_owned(),
@@ -73,7 +75,7 @@ pub fn explore(
             BrowseResults::Repositories(found) => (rows(&found.entries, frame)),
             BrowseResults::Images(found) => (images(&found.entries, frame)),
         }
-        (pager("/explore", wanted, shown, total))
+        (pager("/explore", wanted, shown, total, noun))
     };
     frame.page(&title, &content)
 }
@@ -119,7 +121,7 @@ pub(crate) fn rows(repositories: &[RepositoryView], frame: &PageFrame) -> Markup
                     @if repository.is_starred { " " span.badge title="Starred" { "★" } }
                     @if !repository.description.is_empty() { p { (beginning(&repository.description)) } }
                     p.quiet {
-                        @if repository.tags == 0 { "no tags, deleted ones can be restored" }
+                        @if repository.tags == 0 { "no tags, only untagged or deleted images" }
                         @else { (format::size(repository.size)) " · " (format::count(repository.tags as u64, "tag", "tags")) }
                         @if repository.updated_unix_ms > 0 { " · " (format::ago(repository.updated_unix_ms, frame.now_unix_ms)) }
                         @if repository.pulls > 0 { " · " (format::count(repository.pulls, "pull", "pulls")) }
@@ -140,7 +142,8 @@ fn images(images: &[ImageView], frame: &PageFrame) -> Markup {
                     (name(image, frame))
                     (format::kind(image.kind))
                     (format::signatures(&image.signatures))
-                    (badge(image.vulnerabilities))
+                    (blocked(image))
+                    (badge(frame, image))
                     p.quiet {
                         @if image.tags.len() > 1 { "also " (image.tags.iter().skip(1).take(5).cloned().collect::<Vec<_>>().join(", ")) " · " }
                         (format::size(image.size))
@@ -174,10 +177,17 @@ fn name(image: &ImageView, frame: &PageFrame) -> Markup {
     }
 }
 
-/// The commands for a first push.
-pub(crate) fn push_first(frame: &PageFrame) -> Markup {
+/// The commands for a first push. `prefix` is the beginning of the repository's name.
+pub(crate) fn push_first(frame: &PageFrame, prefix: &str) -> Markup {
+    let image = format!("{}/{prefix}NAME:TAG", frame.address);
     html! {
-        p { "There are no images yet. Push one:" }
-        pre { "docker tag IMAGE " (frame.address) "/NAME:TAG\ndocker push " (frame.address) "/NAME:TAG" }
+        div.empty {
+            (crate::icon::REPOSITORY)
+            p { "There are no images yet. Push one:" }
+            pre {
+                @if frame.can_log_in { (docker_login(frame, frame.user.as_deref())) "\n" }
+                "docker tag IMAGE " (image) "\ndocker push " (image)
+            }
+        }
     }
 }

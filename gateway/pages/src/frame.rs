@@ -2,7 +2,7 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use crate::{format, link};
+use crate::{format, icon, link};
 
 /// The surroundings of a page.
 #[derive(Debug, Clone, Default)]
@@ -15,6 +15,8 @@ pub struct PageFrame {
     pub can_log_in: bool,
     /// Whether the user is an administrator.
     pub is_admin: bool,
+    /// Whether the registry scans images for vulnerabilities.
+    pub are_scanned: bool,
     /// The text of the last search.
     pub search: String,
     /// The path and query of the page, to which a login returns.
@@ -99,24 +101,21 @@ impl PageFrame {
                 body {
                     a.skip href="#content" { "Skip to content" }
                     header {
-                        nav aria-label="Main" {
-                            a.logo href="/home" {
-                                @if self.has_logo { img src=(LOGO_PATH) alt=""; }
-                                @if self.brand.is_empty() { "Registry" } @else { (self.brand) }
-                            }
-                            form role="search" action="/explore" {
-                                input type="search" name="search" value=(self.search) placeholder="Image, tag, label or CVE"
-                                    aria-label="Search" autocomplete="off" list="suggestions" data-suggest;
-                                datalist id="suggestions" {}
-                                // A search that is typed here opens its only hit.
-                                input type="hidden" name="open" value="on";
-                                button { "Search" }
-                            }
-                            a href="/explore" { "Explore" }
-                            @if self.is_admin { a href="/operations" { "Operations" } }
-                            (self.visitor())
+                        a.logo href="/home" {
+                            img src=(if self.has_logo { LOGO_PATH.to_owned() } else { PageAsset::Icon.path() }) alt="";
+                            span { @if self.brand.is_empty() { "Registry" } @else { (self.brand) } }
                         }
+                        form role="search" action="/explore" {
+                            input type="search" name="search" value=(self.search) placeholder="Image, tag, label or CVE"
+                                aria-label="Search" autocomplete="off" list="suggestions" data-suggest;
+                            datalist id="suggestions" {}
+                            // A search that is typed here opens its only hit.
+                            input type="hidden" name="open" value="on";
+                            button { "Search" }
+                        }
+                        div.visitor { (self.visitor()) }
                     }
+                    (self.sections())
                     main id="content" { (content) }
                     footer { (self.address) }
                 }
@@ -125,11 +124,31 @@ impl PageFrame {
         page.into_string()
     }
 
+    fn sections(&self) -> Markup {
+        let sections = [
+            ("/home", "Home", icon::HOME, true),
+            ("/explore", "Explore", icon::REPOSITORY, true),
+            ("/operations", "Operations", icon::OPERATIONS, self.is_admin),
+        ];
+        let here = match self.here.as_str() {
+            "/" => "/home",
+            here if here.starts_with("/image/") => "/explore",
+            here => here,
+        };
+        html! {
+            nav.sections aria-label="Main" {
+                @for (path, text, icon, is_shown) in sections {
+                    @if is_shown { a href=(path) aria-current=[here.starts_with(path).then_some("true")] { (icon) (text) } }
+                }
+            }
+        }
+    }
+
     fn visitor(&self) -> Markup {
         html! {
             @match &self.user {
                 Some(user) => {
-                    a href="/user/apikey" { (user) }
+                    a href="/user/apikey" { (icon::USER) span { (user) } }
                     button.link data-logout hidden { "Log out" }
                 }
                 None if self.can_log_in => a href={ "/login?back=" (link::encoded(&self.here)) } { "Log in" },
@@ -145,6 +164,7 @@ pub(crate) fn pager(
     wanted: &zot_search::BrowseQuery,
     shown: usize,
     total: usize,
+    noun: &str,
 ) -> Markup {
     let end = wanted.offset + shown;
     let count = |number: usize| format::number(number as u64);
@@ -154,7 +174,7 @@ pub(crate) fn pager(
                 a rel="prev" href=(link::part(path, wanted, wanted.offset.saturating_sub(wanted.limit))) { "← Previous" }
             }
             @if shown > 0 {
-                span { (count(wanted.offset + 1)) "–" (count(end)) " of " (count(total)) }
+                span { (count(wanted.offset + 1)) "–" (count(end)) " of " (count(total)) " " (noun) }
             }
             @if end < total {
                 a rel="next" href=(link::part(path, wanted, end)) { "Next →" }

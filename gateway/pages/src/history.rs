@@ -49,16 +49,16 @@ pub(crate) fn earlier(frame: &PageFrame, name: &str, history: &TagHistory) -> Ma
                 table.stack {
                     thead { tr { th { "Tag" } th { "Pointed to" } th { "Pushed" } th { "Until" } th { span.unseen { "Actions" } } } }
                     tbody {
-                        @for past in deleted.iter().chain(replaced) {
+                        @for (number, past) in deleted.iter().chain(replaced).enumerate() {
                             tr {
-                                td.name { (past.tag) @if past.was_deleted { " " span.badge.removed { "deleted" } } }
+                                td.name { (past.tag) @if number < deleted.len() { " " span.badge.removed { "deleted" } } }
                                 td { code title=(past.digest) { (format::short(&past.digest)) } }
                                 td { (format::ago(past.pushed_unix_ms.cast_signed(), frame.now_unix_ms)) (by(&past.pushed_by)) }
                                 td {
                                     @if past.was_deleted { "deleted " } @else { "replaced " }
                                     (format::ago(past.replaced_unix_ms.cast_signed(), frame.now_unix_ms)) (by(&past.replaced_by))
                                 }
-                                td { @if *can_restore { (restore(name, std::slice::from_ref(past), "Restore", false)) } }
+                                td.end { @if *can_restore { (restore(name, std::slice::from_ref(past), "Restore", false)) } }
                             }
                         }
                     }
@@ -71,12 +71,12 @@ pub(crate) fn earlier(frame: &PageFrame, name: &str, history: &TagHistory) -> Ma
     }
 }
 
-/// The button that points tags to earlier images again.
-fn restore(name: &str, tags: &[PastTag], text: &str, is_main: bool) -> Markup {
+/// The button that points tags to earlier images again. An undo does not replace a newer push.
+fn restore(name: &str, tags: &[PastTag], text: &str, is_undo: bool) -> Markup {
     let values = tags.iter().map(|past| format!("{} {}", past.tag, past.digest));
     let names = tags.iter().map(|past| past.tag.to_string()).collect::<Vec<_>>().join(", ");
     html! {
-        button.main[is_main] data-restore=(values.collect::<Vec<_>>().join(" ")) data-repository=(name) data-tag=(names)
+        button.main[is_undo] data-undo[is_undo] data-restore=(values.collect::<Vec<_>>().join(" ")) data-repository=(name) data-tag=(names)
             aria-label={ (text) " " (name) ":" (names) } hidden { (text) }
     }
 }

@@ -18,7 +18,8 @@ pub fn home(frame: &PageFrame, view: &HomeView) -> String {
     let content = html! {
         h1 { "Images" }
         @if names.repositories == 0 {
-            (push_first(frame))
+            @if view.recent.is_empty() { (push_first(frame, "")) }
+            (list("Repositories without tags", &view.recent, frame))
         } @else {
             p.quiet {
                 (format::count(names.repositories as u64, "repository", "repositories")) ", "
@@ -31,7 +32,6 @@ pub fn home(frame: &PageFrame, view: &HomeView) -> String {
             }
             h2 { "By name" }
             (space(names))
-            p.quiet { "Layers that several repositories share are stored once, so actual disk usage is lower." }
         }
     };
     frame.page("Images", &content)

@@ -12,7 +12,8 @@ use crate::{
     image_parts::{attached, derived, files, layers, related, values},
     link,
     markdown::markdown,
-    vulnerabilities::{ImageScanState, vulnerabilities},
+    tag_policies::{TagPolicies, blocked_banner},
+    vulnerabilities::{ImageScanState, VulnerabilityFilter, badge, vulnerabilities},
 };
 
 /// An image with the details of one of its manifests.
@@ -30,24 +31,45 @@ pub struct ImagePage<'a> {
     pub scan: ImageScanState,
     /// The pull policies of its repository, with what they say about this platform.
     pub rules: Vec<(String, String)>,
+    /// The reasons why they refuse this platform.
+    pub refusals: Vec<String>,
+    /// The other policies' effect on its tag.
+    pub policies: TagPolicies,
+    /// The vulnerabilities to list.
+    pub filter: VulnerabilityFilter,
     /// The first of its files in Markdown.
     pub readme: Option<String>,
 }
 
 /// The page of an image.
 pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
-    let ImagePage { around, details, shown, history, scan, rules, readme } = page;
+    let ImagePage {
+        around,
+        details,
+        shown,
+        history,
+        scan,
+        rules,
+        refusals,
+        policies,
+        filter,
+        readme,
+    } = page;
     let ImageView { repository, tag, digest, kind, .. } = &around.image;
     let (name, manifest) = (repository.as_str(), *details);
     let content = html! {
         (link::parts_of(name))
-        (head(frame, &around.image))
+        (head(frame, &around.image, policies))
+        @match manifest.filter(|_| around.manifests.len() > 1) {
+            Some(manifest) => (blocked_banner(&format!("{tag} for {}", platform(&manifest.platform)), refusals)),
+            None => (blocked_banner(tag, refusals)),
+        }
         (summary(around, manifest, scan))
         (commands(frame, name, tag, *kind))
         p.digest {
             code { (digest) } " "
             button data-copy=(digest) aria-label="Copy the digest" hidden { "Copy" }
-            @if around.image.deletable.contains(tag) { (delete(name, tag)) }
+            @if around.image.deletable.contains(tag) && !policies.prevents_delete(tag) { (delete(name, tag)) }
         }
         (compare(around))
         @if around.manifests.len() > 1 { (platforms(name, tag, around, *shown)) }
@@ -57,7 +79,7 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
         }
         @if let Some(text) = readme { h2 { "Description" } div.text { (markdown(text)) } }
         // Scanners know images only.
-        @if *kind == ArtifactKind::Image { (vulnerabilities(frame, &format!("{name}:{tag}"), scan, manifest)) }
+        @if *kind == ArtifactKind::Image { (vulnerabilities(frame, &format!("{name}:{tag}"), scan, manifest, filter)) }
         (values("Pull policies", rules, false))
         (attached(name, tag, &around.referrers))
         (related("Base images", "bases", &around.bases, frame))
@@ -67,17 +89,20 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
     frame.page(&format!("{name}:{tag}"), &content)
 }
 
-fn head(frame: &PageFrame, image: &ImageView) -> Markup {
+fn head(frame: &PageFrame, image: &ImageView, policies: &TagPolicies) -> Markup {
     let name = image.repository.as_str();
     let others: Vec<&String> = image.tags.iter().filter(|tag| **tag != image.tag).collect();
     html! {
         h1 {
             a href=(link::repository(name)) { (name) } ":" (image.tag)
             (format::kind(image.kind))
+            @if image.vulnerabilities.is_none() { (badge(frame, image)) }
             (format::signatures(&image.signatures))
+            (policies.badges(std::slice::from_ref(&image.tag)))
         }
         p.quiet {
             (format::size(image.size))
+            @if image.platforms.len() > 1 { " in " (image.platforms.len()) " platforms" }
             @if image.built_unix_ms > 0 { " · built " (format::ago(image.built_unix_ms, frame.now_unix_ms)) }
             @if image.pushed_unix_ms > 0 { " · pushed " (format::ago(image.pushed_unix_ms, frame.now_unix_ms)) (by(&image.pushed_by)) }
             " · " (format::count(image.pulls, "pull", "pulls"))
@@ -113,7 +138,12 @@ fn summary(
         let text = worst.map_or("no vulnerabilities".to_owned(), |(severity, count)| {
             format!("{count} {}", severity.name().to_lowercase())
         });
-        parts.push(("vulnerabilities", text));
+        // Lists count the vulnerabilities of all platforms.
+        let shown = manifest.filter(|_| around.manifests.len() > 1);
+        let shown = shown.map(|shown| format!(" in {}", platform(&shown.platform)));
+        parts.push(("vulnerabilities", text + &shown.unwrap_or_default()));
+    } else if !matches!(scan, ImageScanState::Off) && around.image.kind == ArtifactKind::Image {
+        parts.push(("vulnerabilities", "not scanned".to_owned()));
     }
     if !around.referrers.is_empty() {
         parts.push(("attached", count(around.referrers.len(), "attached", "attached")));

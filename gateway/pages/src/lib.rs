@@ -13,6 +13,7 @@ mod format;
 mod frame;
 mod history;
 mod home;
+mod icon;
 mod image;
 mod image_parts;
 mod link;
@@ -22,8 +23,10 @@ mod names;
 mod operations;
 mod repository;
 mod storage_overview;
+mod tag_policies;
 mod treemap;
 mod trouble;
+mod usage;
 mod vulnerabilities;
 
 pub use self::{
@@ -42,8 +45,9 @@ pub use self::{
     operations::{OperationsPage, TrustedKeyView, operations},
     repository::{RepositoryPage, repository},
     storage_overview::{StorageOverview, StorageProcess},
+    tag_policies::TagPolicies,
     trouble::trouble,
-    vulnerabilities::ImageScanState,
+    vulnerabilities::{ImageScanState, VulnerabilityFilter},
 };
 
 /// The entries of a long list on one page.

@@ -40,6 +40,7 @@ pub(crate) fn space(groups: &NameGroups) -> Markup {
                 }
             }
         }
+        p.quiet { "These are the sizes of the repositories' tagged images, added up. A layer that several repositories share is stored once, so disks and quotas can show less." }
         @if groups.others > 0 {
             p.quiet { "These use the most space. " (format::count(groups.others as u64, "name is", "names are")) " not in this list: search for them." }
         }

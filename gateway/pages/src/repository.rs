@@ -1,7 +1,10 @@
 //! A repository with its tags.
 
 use maud::{Markup, html};
-use zot_search::{BrowseOrder, BrowseQuery, ImageView, RepositoryTags, RepositoryView, TagGroup};
+use zot_contract::{ListPage, QuotaStatus, TaggedImage};
+use zot_search::{
+    BrowseOrder, BrowseQuery, ImageView, PullVerdict, RepositoryTags, RepositoryView, TagGroup,
+};
 
 use crate::{
     commands::commands,
@@ -11,6 +14,8 @@ use crate::{
     history::{TagHistory, by, earlier, just_deleted},
     link,
     markdown::{beginning, is_link, is_longer, markdown},
+    tag_policies::{TagPolicies, blocked, blocked_banner, retention},
+    usage::usage,
     vulnerabilities::badge,
 };
 
@@ -37,38 +42,83 @@ pub struct RepositoryPage<'a> {
     /// A description in Markdown, if one is attached to the main image. Otherwise its annotation
     /// is shown.
     pub readme: Option<String>,
+    /// The policies' effect on the tags that were found.
+    pub policies: TagPolicies,
+    /// Whether the reader can request a retention preview.
+    pub offers_retention: bool,
+    /// The quotas that limit the repository.
+    pub quotas: Vec<QuotaStatus>,
+    /// Its first manifests, if it has no tags.
+    pub untagged: Option<ListPage<TaggedImage>>,
 }
 
 /// The page of a repository.
 pub fn repository(frame: &PageFrame, page: &RepositoryPage<'_>) -> String {
-    let RepositoryPage { found, wanted, history, readme } = page;
+    let RepositoryPage { found, wanted, history, readme, policies, quotas, .. } = page;
     let view = &found.repository;
     let (name, path) = (view.name.as_str(), link::repository(view.name.as_str()));
+    let main = found
+        .images
+        .entries
+        .iter()
+        .find(|image| view.main.iter().any(|main| image.tags.contains(main)));
     let content = html! {
         (just_deleted(name, history))
         (head(frame, view))
-        @if let Some(main) = &view.main { (commands(frame, name, main, view.kind)) }
+        @if !quotas.is_empty() { div.quotas { @for quota in quotas { (usage(quota)) } } }
+        @if let Some(tag) = &view.main {
+            @if let Some(PullVerdict::Blocked(reason)) = main.map(|main| &main.verdict) { (blocked_banner(tag, std::slice::from_ref(reason))) }
+            (commands(frame, name, tag, view.kind))
+        }
+        @if let Some(text) = readme.as_ref().or(Some(&view.description).filter(|text| is_longer(text))) {
+            h2 id="description" { "Description" }
+            div.text.readme tabindex="0" { (markdown(text)) }
+        }
         h2 id="tags" { "Tags" }
         (groups(&path, wanted, found))
-        form.filters action=(path) {
-            label { "Filter " input type="search" name="search" value=(wanted.text) placeholder="tag, label, commit or CVE"; }
-            label { "Sort by " (sortings(&ORDERS, wanted.sorting)) }
-            @if wanted.group != TagGroup::All { input type="hidden" name="show" value=(link::group(wanted.group)); }
-            button { "Apply" }
+        @if view.tags > 0 {
+            form.filters action={ (path) "#tags" } {
+                label { "Filter " input type="search" name="search" value=(wanted.text) placeholder="tag, label, commit or CVE"; }
+                label { "Sort by " (sortings(&ORDERS, wanted.sorting)) }
+                @if wanted.group != TagGroup::All { input type="hidden" name="show" value=(link::group(wanted.group)); }
+                button { "Apply" }
+            }
         }
         @if found.images.entries.is_empty() {
             p { @if view.tags == 0 { "This repository has no tags." } @else { "No tags match." } }
         } @else {
-            (tags(frame, &path, name, &found.images.entries))
-            (pager(&path, wanted, found.images.entries.len(), found.images.total))
+            (tags(frame, &path, &found.images.entries, page))
+            (pager(&path, wanted, found.images.entries.len(), found.images.total, "images"))
         }
-        @if let Some(text) = readme.as_ref().or(Some(&view.description).filter(|text| is_longer(text))) {
-            h2 id="description" { "Description" }
-            div.text { (markdown(text)) }
-        }
+        @if let Some(images) = page.untagged.as_ref().filter(|images| !images.entries.is_empty()) { (untagged(frame, name, images)) }
+        @if let Some(preview) = &policies.retention { (retention(frame, name, preview)) }
+        @else if page.offers_retention { p { a href={ (path) "?retention=on#retention" } { "Show what retention will remove" } } }
         (earlier(frame, name, history))
     };
     frame.page(name, &content)
+}
+
+/// The manifests of a repository without tags. Clients pull them by digest.
+fn untagged(frame: &PageFrame, name: &str, images: &ListPage<TaggedImage>) -> Markup {
+    html! {
+        h2 id="untagged" { "Untagged images" }
+        div.wide {
+            table.stack {
+                thead { tr { th { "Digest" } th { "Pushed" } th { "Pulls" } th { span.unseen { "Actions" } } } }
+                tbody {
+                    @for image in &images.entries {
+                        tr {
+                            td.name { code title=(image.digest) { (format::short(&image.digest)) } }
+                            td { (format::ago(image.pushed_unix_ms.cast_signed(), frame.now_unix_ms)) (by(&image.pushed_by)) }
+                            td { (format::number(image.pulls)) span.narrow-only { " pulls" } }
+                            td.end { button data-copy={ "docker pull " (frame.address) "/" (name) "@" (image.digest) } hidden { "Copy pull command" } }
+                        }
+                    }
+                }
+            }
+        }
+        @if images.more { p.quiet { "There are more. Search for a full digest to find one." } }
+    }
 }
 
 fn head(frame: &PageFrame, view: &RepositoryView) -> Markup {
@@ -103,7 +153,7 @@ fn head(frame: &PageFrame, view: &RepositoryView) -> Markup {
 /// Links to the releases and to the builds of branches, if there are both.
 fn groups(path: &str, wanted: &BrowseQuery, found: &RepositoryTags) -> Markup {
     let groups = [
-        (TagGroup::All, "All", found.releases + found.builds),
+        (TagGroup::All, "All images", found.releases + found.builds),
         (TagGroup::Releases, "Releases", found.releases),
         (TagGroup::Builds, "Branches and builds", found.builds),
     ];
@@ -122,13 +172,15 @@ fn groups(path: &str, wanted: &BrowseQuery, found: &RepositoryTags) -> Markup {
 }
 
 /// The table of tags. Users select some to compare or delete them.
-fn tags(frame: &PageFrame, path: &str, name: &str, images: &[ImageView]) -> Markup {
+fn tags(frame: &PageFrame, path: &str, images: &[ImageView], page: &RepositoryPage<'_>) -> Markup {
+    let name = page.found.repository.name.as_str();
     html! {
         form.selection action=(path) data-repository=(name) {
+            label.every hidden { input type="checkbox" data-select-all; "Select all on this page" }
             div.wide {
                 table.stack {
                     thead { tr { th { span.unseen { "Select" } } th { "Tag" } th { "Pushed" } th { "Size" } th { "Platforms" } th { "Pulls" } th { "Digest" } } }
-                    tbody { @for image in images { (row(frame, name, image)) } }
+                    tbody { @for image in images { (row(frame, name, image, &page.policies)) } }
                 }
             }
             div.chosen role="group" aria-label="Selected tags" {
@@ -139,19 +191,23 @@ fn tags(frame: &PageFrame, path: &str, name: &str, images: &[ImageView]) -> Mark
     }
 }
 
-fn row(frame: &PageFrame, name: &str, image: &ImageView) -> Markup {
+fn row(frame: &PageFrame, name: &str, image: &ImageView, policies: &TagPolicies) -> Markup {
+    let deletable = image.deletable.iter().filter(|tag| !policies.prevents_delete(tag));
+    let deletable: Vec<&str> = deletable.map(String::as_str).collect();
     html! {
         tr {
-            td.pick { input type="checkbox" name="tag" value=(image.tag) data-tags=(image.deletable.join(" ")) aria-label={ "Select " (image.tags.join(", ")) }; }
+            td.pick { input type="checkbox" name="tag" value=(image.tag) data-tags=(deletable.join(" ")) aria-label={ "Select " (image.tags.join(", ")) }; }
             td.name {
                 @for tag in image.tags.iter().take(TAGS_SHOWN) { a href=(link::image(name, tag)) { (tag) } " " }
                 @if image.tags.len() > TAGS_SHOWN { span.quiet { "and " (image.tags.len() - TAGS_SHOWN) " more " } }
+                (blocked(image))
                 (format::signatures(&image.signatures))
-                (badge(image.vulnerabilities))
+                (badge(frame, image))
+                (policies.badges(&image.tags))
             }
             td { (format::ago(image.pushed_unix_ms, frame.now_unix_ms)) (by(&image.pushed_by)) }
             td { (format::size(image.size)) }
-            td { (image.platforms.join(", ")) }
+            td.platforms { (image.platforms.join(", ")) }
             td { (format::number(image.pulls)) span.narrow-only { @if image.pulls == 1 { " pull" } @else { " pulls" } } }
             td { code title=(image.digest) { (format::short(&image.digest)) } }
         }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use zot_findings::{ScanReport, Severity, Vulnerability};
-use zot_search::{BuildStep, ManifestDetails, SeverityCounts};
+use zot_search::{ArtifactKind, BuildStep, ImageView, ManifestDetails, SeverityCounts};
 
 use crate::{commands::readable, format, frame::PageFrame, link, markdown::is_link};
 
@@ -25,14 +25,71 @@ pub enum ImageScanState {
     Done(ScanReport),
 }
 
-/// The highest severity in a list, with the number of vulnerabilities.
-pub(crate) fn badge(tally: Option<SeverityCounts>) -> Markup {
+/// The vulnerabilities that a user wants to see.
+#[derive(Debug, Default)]
+pub struct VulnerabilityFilter {
+    /// A part of the identifier, the title or a package's name.
+    pub text: String,
+    /// The name of the lowest severity; any if empty.
+    pub severity: String,
+    /// Whether a package must have a fixed version.
+    pub is_fixable: bool,
+    /// The number of the platform that the page shows.
+    pub platform: usize,
+}
+
+impl VulnerabilityFilter {
+    fn apply<'r>(&self, report: &'r ScanReport) -> Vec<&'r Vulnerability> {
+        let text = self.text.trim().to_lowercase();
+        let has_text = |found: &str| found.to_lowercase().contains(&text);
+        let lowest = Severity::ALL.into_iter().find(|severity| name(*severity) == self.severity);
+        let admits = |found: &&Vulnerability| {
+            let mut packages = found.packages.iter();
+            lowest.is_none_or(|lowest| found.severity >= lowest)
+                && (!self.is_fixable || found.packages.iter().any(|it| !it.fixed.is_empty()))
+                && (has_text(&found.id)
+                    || has_text(&found.title)
+                    || packages.any(|it| has_text(&it.name)))
+        };
+        report.vulnerabilities.iter().filter(admits).collect()
+    }
+
+    fn form(&self) -> Markup {
+        html! {
+            form.filters action="#vulnerabilities" aria-label="Filter vulnerabilities" {
+                input type="hidden" name="platform" value=(self.platform);
+                label { "Filter " input type="search" name="cve" value=(self.text) placeholder="CVE or package"; }
+                label {
+                    "Severity "
+                    select name="severity" {
+                        option value="" { "any" }
+                        @for severity in [Severity::Critical, Severity::High, Severity::Medium] {
+                            option value=(name(severity)) selected[name(severity) == self.severity] { (name(severity)) @if severity != Severity::Critical { " or worse" } }
+                        }
+                    }
+                }
+                label { input type="checkbox" name="fixable" checked[self.is_fixable]; " Has a fix" }
+                button { "Apply" }
+            }
+        }
+    }
+}
+
+/// The highest severity in all platforms of an image, with the number of vulnerabilities.
+pub(crate) fn badge(frame: &PageFrame, image: &ImageView) -> Markup {
     html! {
-        @if let Some(tally) = tally {
+        @if let Some(tally) = image.vulnerabilities {
             @match tally.worst() {
-                Some((worst, count)) => { " " span class={ "badge " (css_class(worst)) } title={ (counts(&tally)) " vulnerabilities" } { (count) " " (name(worst)) } }
+                Some((worst, count)) => {
+                    " " span class={ "badge " (css_class(worst)) } title={ (counts(&tally)) " vulnerabilities" } {
+                        (count) " " (name(worst))
+                        @if image.platforms.len() > 1 { " in " (image.platforms.len()) " platforms" }
+                    }
+                }
                 None => { " " span.badge.added title="No known vulnerabilities" { "clean" } }
             }
+        } @else if frame.are_scanned && image.kind == ArtifactKind::Image {
+            " " span.badge.doubtful title="Its vulnerabilities are unknown" { "not scanned" }
         }
     }
 }
@@ -53,6 +110,7 @@ pub(crate) fn vulnerabilities(
     image: &str,
     scan: &ImageScanState,
     details: Option<&ManifestDetails>,
+    filter: &VulnerabilityFilter,
 ) -> Markup {
     let report = match scan {
         ImageScanState::Off => return html! {},
@@ -63,8 +121,9 @@ pub(crate) fn vulnerabilities(
     };
     let tally = SeverityCounts::of(report);
     let scanned = i64::try_from(report.scanned_unix_ms).unwrap_or(i64::MAX);
-    let left = report.vulnerabilities.len().saturating_sub(SHOWN) + report.left_out;
-    let shown = report.vulnerabilities.get(..SHOWN).unwrap_or(&report.vulnerabilities);
+    let found = filter.apply(report);
+    let left = found.len().saturating_sub(SHOWN) + report.left_out;
+    let shown: Vec<Vulnerability> = found.iter().take(SHOWN).copied().cloned().collect();
     let (first, further) = shown.split_at(shown.len().min(FIRST));
     html! {
         h2 id="vulnerabilities" { "Vulnerabilities" }
@@ -72,8 +131,11 @@ pub(crate) fn vulnerabilities(
             @if !report.error.is_empty() { "This image could not be scanned: " (report.error) }
             @else if tally.total() == 0 { "None are known." }
             @else { (counts(&tally)) }
+            @if let Some(details) = details.filter(|details| !details.platform.is_empty()) { span.quiet { " · " (details.platform) } }
             span.quiet { " · scanned by " (report.scanner) " " (format::ago(scanned, frame.now_unix_ms)) }
         }
+        @if !report.vulnerabilities.is_empty() { (filter.form()) }
+        @if found.len() < report.vulnerabilities.len() { p role="status" { (found.len()) " of " (report.vulnerabilities.len()) " match the filter." } }
         @if !first.is_empty() { (table(first, details)) }
         @if !further.is_empty() {
             details.more { summary { "Show " (further.len()) " more" } (table(further, details)) }
@@ -144,4 +206,35 @@ pub(crate) fn counts(tally: &SeverityCounts) -> String {
 
 fn name(severity: Severity) -> String {
     severity.name().to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_filter_selects_by_text_severity_and_fix() {
+        let found = |id: &str, severity| Vulnerability {
+            id: id.to_owned(),
+            severity,
+            ..Vulnerability::default()
+        };
+        let vulnerabilities =
+            vec![found("CVE-1", Severity::Critical), found("CVE-2", Severity::Low)];
+        let report = ScanReport { vulnerabilities, ..ScanReport::default() };
+        let ids = |text: &str, severity: &str, is_fixable| {
+            let (text, severity) = (text.to_owned(), severity.to_owned());
+            let filter = VulnerabilityFilter { text, severity, is_fixable, platform: 0 };
+            filter
+                .apply(&report)
+                .iter()
+                .map(|found| found.id.as_str())
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        assert_eq!(ids("", "", false), "CVE-1 CVE-2");
+        assert_eq!(ids("cve-2", "", false), "CVE-2");
+        assert_eq!(ids("", "high", false), "CVE-1");
+        assert_eq!(ids("", "", true), "");
+    }
 }

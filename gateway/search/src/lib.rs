@@ -49,8 +49,8 @@ pub use self::{
     browse::{
         ArtifactFile, BrowseOrder, BrowseQuery, BrowseResults, BuildStep, ComparedLayer, HomeView,
         ImageAround, ImageComparison, ImageView, Layer, ManifestDetails, NameGroup, NameGroups,
-        PagedList, PropertyDifference, ReaderIndex, RepositoryTags, RepositoryView, SearchOutcome,
-        SearchTarget, TagGroup,
+        PagedList, PropertyDifference, PullVerdict, ReaderIndex, RepositoryTags, RepositoryView,
+        SearchOutcome, SearchTarget, TagGroup,
     },
     files::{FileChange, FileChanges, FileComparisonError},
     find::{ReaderRights, UntaggedImages, pasted},

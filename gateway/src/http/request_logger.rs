@@ -227,8 +227,10 @@ impl Drop for RequestLogger {
         if logs.access.is_enabled() {
             self.write_access(&self.request.to_string());
         }
-        // The messages of other sites change nothing themselves.
-        let method = if self.endpoint == "replication" { &Method::GET } else { &self.head.method };
+        // Searches and the messages of other sites are sent with POST, but change nothing.
+        let is_query =
+            matches!(self.endpoint, "replication" | "search") && self.head.method == Method::POST;
+        let method = if is_query { &Method::GET } else { &self.head.method };
         if logs.audit.is_some() && is_audited(method, self.status, self.denied) {
             self.write_audit(&self.request.to_string());
         }

@@ -233,7 +233,11 @@ impl RuledRepository<'_> {
     }
 
     /// Returns the rule that refuses an image, or all images of an index.
-    async fn refusal(&self, digest: Digest) -> zot_contract::Result<Option<CheckedRule>> {
+    #[boxed]
+    pub(crate) async fn refusal(
+        &self,
+        digest: Digest,
+    ) -> zot_contract::Result<Option<CheckedRule>> {
         let mut refusal = None;
         for image in self.images(digest).await? {
             let checked = self.check(&image).await?;

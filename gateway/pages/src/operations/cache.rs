@@ -11,17 +11,17 @@ pub(super) fn savings(traffic: &[CacheTraffic]) -> Markup {
         @if !traffic.is_empty() {
             h2 id="savings" { "Cache savings" }
             div.wide {
-                table {
+                table.stack {
                     thead { tr { th { "Registry" } th { "To clients" } th { "From upstream" } th { "Saved" } th { "Client requests" } th { "Upstream requests" } } }
                     tbody {
                         @for traffic in traffic {
                             tr {
-                                td { (traffic.name) }
-                                td { (format::size(traffic.served_bytes)) }
-                                td { (format::size(traffic.upstream_bytes)) }
-                                td { (saved(traffic)) }
-                                td { (format::number(traffic.served_requests)) }
-                                td { (format::number(traffic.upstream_requests)) }
+                                td.name { (traffic.name) }
+                                td { (format::size(traffic.served_bytes)) span.narrow-only { " to clients" } }
+                                td { (format::size(traffic.upstream_bytes)) span.narrow-only { " from upstream" } }
+                                td.added { span.narrow-only { "saved " } (saved(traffic)) }
+                                td { (format::number(traffic.served_requests)) span.narrow-only { " client requests" } }
+                                td { (format::number(traffic.upstream_requests)) span.narrow-only { " upstream requests" } }
                             }
                         }
                     }
@@ -47,9 +47,11 @@ fn saved(traffic: &CacheTraffic) -> String {
 pub(super) fn deleted_upstream(tags: &[&String]) -> Markup {
     html! {
         @if !tags.is_empty() {
-            h2 id="deleted-upstream" { "Tags deleted upstream" }
-            p { "Clients still get the cached images of these tags. Their publisher may have withdrawn them." }
-            ul { @for tag in tags { li { code { (tag) } } } }
+            div.notice.doubtful {
+                h2 id="deleted-upstream" { "Tags deleted upstream" }
+                p { "Clients still get the cached images of these tags. Their publisher may have withdrawn them." }
+                ul { @for tag in tags { li { code { (tag) } } } }
+            }
         }
     }
 }

@@ -35,7 +35,11 @@ pub(super) fn last_changes(changes: &[AuditedChange], now_unix_ms: i64) -> Marku
 fn what(change: &AuditedChange) -> Markup {
     let AuditedChange { action, object, status, .. } = change;
     let manifest = object.strip_prefix("/v2/").and_then(|path| path.rsplit_once("/manifests/"));
+    let restored = object.strip_prefix("/v2/").and_then(|path| path.rsplit_once("/_zot/restored/"));
+    let restored = restored.map(|(name, rest)| (name, rest.split('?').next().unwrap_or(rest)));
+    let manifest = restored.or(manifest);
     let verb = match action.as_str() {
+        "PUT" if restored.is_some() => Some("Restored"),
         "PUT" => Some("Pushed"),
         "DELETE" => Some("Deleted"),
         _ => None,

@@ -37,7 +37,7 @@ fn row(held: &HeldBackTag, now_unix_ms: i64, may_accept: bool) -> Markup {
                 @match until_unix_ms { Some(until) => (time_left(*until, now_unix_ms)), None => "when accepted" }
                 @if *is_frozen { " " span.error { "frozen: the tag moves more often than its cooldown" } }
             }
-            td { @if may_accept { button data-accept={ "/v2/" (repository) "/_zot/accepted/" (digest) } data-name=(name) aria-label={ "Accept the new image of " (name) } hidden { "Accept now" } } }
+            td.end { @if may_accept { button data-accept={ "/v2/" (repository) "/_zot/accepted/" (digest) } data-name=(name) aria-label={ "Accept the new image of " (name) } hidden { "Accept now" } } }
         }
     }
 }

@@ -70,6 +70,7 @@ pub(super) fn spaces(spaces: &[(String, LimitedSpace)]) -> Markup {
                     }
                 }
             }
+            @if spaces.iter().any(|(_, space)| space.is_quota) { p.quiet { "A quota counts each layer once, and deleted images until garbage collection removes them." } }
         }
     }
 }

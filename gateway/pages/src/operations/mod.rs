@@ -38,6 +38,7 @@ pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
         h1 { "Operations" }
         div data-live="10" {
             (health::problems(overview, frame.now_unix_ms))
+            (cache::deleted_upstream(&overview.deleted_upstream()))
             (health::spaces(&overview.spaces()))
             @if let Some(status) = &overview.status { (members::cluster(overview, status)) }
             (replication::sites(&overview.replication(), frame.now_unix_ms))
@@ -46,7 +47,6 @@ pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
             (cooldown::held_back(overview, frame.now_unix_ms, *may_change))
             (plans::copies(&overview.upstreams(), frame.now_unix_ms))
             (cache::savings(&overview.traffic()))
-            (cache::deleted_upstream(&overview.deleted_upstream()))
             @if let Some(changes) = changes { (changes::last_changes(changes, frame.now_unix_ms)) }
         }
         @if let Some(keys) = keys { (trust::trusted_keys(frame, keys, *may_change)) }

@@ -95,7 +95,7 @@ fn policies(policies: &[AppliedPolicy]) -> Markup {
                     }
                 }
             }
-            p.quiet { "The first policy that matches a repository applies. Tags of other repositories are kept." }
+            p.quiet { "The first policy that matches a repository applies. Tags of other repositories are kept. These counts include the tags of signatures and attestations, which repository pages leave out." }
         }
     }
 }
@@ -106,16 +106,16 @@ pub(super) fn copies(upstreams: &[UpstreamActivity], now_unix_ms: i64) -> Markup
         @if !upstreams.is_empty() {
             h2 { "Upstream registries" }
             div.wide {
-                table {
+                table.stack {
                     thead { tr { th { "Registry" } th { "Repositories" } th { "Synced" } th { "Next sync" } th { "Requests left" } th { "State" } } }
                     tbody {
                         @for upstream in upstreams {
                             tr {
-                                td { (upstream.name) }
-                                td { (format::number(upstream.repositories)) }
-                                td { (format::size(upstream.bytes)) }
+                                td.name { (upstream.name) }
+                                td { (format::number(upstream.repositories)) span.narrow-only { " repositories" } }
+                                td { (format::size(upstream.bytes)) span.narrow-only { " synced" } }
                                 td { @match upstream.next_unix_ms { Some(next) => (time_left(next, now_unix_ms)), None => "on demand" } }
-                                td { @match upstream.requests_left { Some(left) => (format::number(left)), None => "unknown" } }
+                                td { span.narrow-only { "requests left: " } @match upstream.requests_left { Some(left) => (format::number(left)), None => "unknown" } }
                                 td.long {
                                     @if upstream.running > 0 { (upstream.running) " are syncing. " }
                                     @if upstream.failed > 0 { span.error { (upstream.failed) " failed: " (upstream.failure) } }

@@ -11,8 +11,13 @@ impl ReaderIndex<'_> {
     /// The home page. It scans all repositories only for readers who may not see all of them.
     pub fn home(&self) -> HomeView {
         let ranking = &self.index.ranking;
+        let mut recent = self.first_visible(ranking.updated.iter().map(|(_, name)| name));
+        if recent.is_empty() {
+            // The ranking has only repositories with tags.
+            recent = self.first_visible(self.index.repositories.keys());
+        }
         HomeView {
-            recent: self.first_visible(ranking.updated.iter().map(|(_, name)| name)),
+            recent,
             popular: self.first_visible(ranking.pulled.iter().map(|(_, name)| name)),
             own: self.marked(),
             names: self.names(""),

@@ -12,7 +12,7 @@ mod views;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use zot_contract::{DescribedImage, PastTag, Result};
+use zot_contract::{DescribedImage, PageRequest, PastTag, RegistryError, Result};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
@@ -21,8 +21,8 @@ pub use comparison::{ComparedLayer, ImageComparison, PropertyDifference};
 pub use details::{ArtifactFile, BuildStep, Layer, ManifestDetails};
 pub use names::{NameGroup, NameGroups};
 pub use views::{
-    BrowseOrder, BrowseQuery, BrowseResults, HomeView, ImageView, PagedList, RepositoryTags,
-    RepositoryView, SearchOutcome, SearchTarget, TagGroup,
+    BrowseOrder, BrowseQuery, BrowseResults, HomeView, ImageView, PagedList, PullVerdict,
+    RepositoryTags, RepositoryView, SearchOutcome, SearchTarget, TagGroup,
 };
 
 use self::found_images::FoundImage;
@@ -59,6 +59,24 @@ impl ImageSearch {
             .run(move || inspect(&ReaderIndex { index: &search.index.read(), reader: &*reader }))
             .await
             .ok_or(SearchUnavailable::Interrupted)
+    }
+
+    /// Whether a repository exists, even if the index has not learned of it yet. The caller has
+    /// checked that the reader may see it.
+    ///
+    /// # Errors
+    /// The registry cannot be asked at the moment.
+    #[boxed]
+    pub async fn exists(&self, repository: &RepositoryName) -> Result<bool> {
+        if self.has(repository) {
+            return Ok(true);
+        }
+        let (cx, page) = (self.reading(repository), PageRequest::first(1));
+        match self.source.registry.list_images(&cx, repository, &page).await {
+            Ok(_) => Ok(true),
+            Err(RegistryError::NameUnknown { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns what a tag pointed to before, or what all tags of a repository did: the last change
@@ -234,6 +252,7 @@ impl ReaderIndex<'_> {
             vulnerabilities: repository.tally_of(&tagged.digest),
             deletable: if is_deletable { vec![tag.to_string()] } else { Vec::new() },
             was: None,
+            verdict: PullVerdict::Allowed,
         }
     }
 }

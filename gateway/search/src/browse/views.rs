@@ -92,6 +92,19 @@ pub struct ImageView {
     pub deletable: Vec<String>,
     /// The last tag of an image that has none any more, as far as that is known.
     pub was: Option<PastTag>,
+    /// The verdict of the pull policies. The index does not know it: the gateway fills it in.
+    pub verdict: PullVerdict,
+}
+
+/// The verdict of the pull policies on an image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PullVerdict {
+    /// No policy refuses it.
+    Allowed,
+    /// There are policies, but they could not be evaluated.
+    Unknown,
+    /// A policy refuses it on all platforms, for this reason.
+    Blocked(String),
 }
 
 /// The home page.

@@ -26,9 +26,11 @@ impl WantedDigest {
     /// Whether the user may mean an image of this repository.
     pub(crate) fn admits(&self, name: &RepositoryName) -> bool {
         let Some(image) = &self.image else { return true };
-        image
-            .strip_suffix(name.as_str())
-            .is_some_and(|address| address.is_empty() || address.ends_with('/'))
+        // People add the registry's address, or leave out the first parts of the name.
+        let ends_with = |whole: &str, end: &str| {
+            whole.strip_suffix(end).is_some_and(|rest| rest.is_empty() || rest.ends_with('/'))
+        };
+        ends_with(image, name.as_str()) || ends_with(name.as_str(), image)
     }
 }
 
@@ -40,7 +42,8 @@ mod tests {
     fn a_digest_may_follow_the_name_of_an_image() {
         for (text, admits) in [
             ("sha256:ab", [true, true]),
-            ("app@sha256:ab", [true, false]),
+            ("app@sha256:ab", [true, true]),
+            ("pp@sha256:ab", [false, false]),
             ("registry.example:5000/team/app@sha256:ab", [true, true]),
             ("registry.example:5000/team/app:v1@sha256:ab", [true, true]),
             ("team/app:v1@sha512:ab", [true, true]),

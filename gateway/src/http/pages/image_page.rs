@@ -1,7 +1,7 @@
 //! The page of an image, with what is attached to it, its files, and its comparison with another
 //! tag.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
 use axum::{
     http::{StatusCode, header},
@@ -10,10 +10,13 @@ use axum::{
 use tokio::time::timeout;
 use zot_auth::authz::RepositoryAction;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
-use zot_pages::{ComparisonPage, ImagePage, ImageScanState, TagHistory, VulnerabilityChanges};
+use zot_pages::{
+    ComparisonPage, ImagePage, ImageScanState, TagHistory, TagPolicies, VulnerabilityChanges,
+    VulnerabilityFilter,
+};
 use zot_search::{ArtifactFile, ImageAround, ImageComparison, ManifestDetails};
 
-use super::{page, show::BrowserRequest};
+use super::{page, policy_effects::POLICIES_WITHIN, show::BrowserRequest};
 use crate::{
     http::{
         error::HttpRefusal,
@@ -24,9 +27,6 @@ use crate::{
     },
     pull_rules::{CheckedRule, RuledRepository},
 };
-
-/// How long a page waits for the pull policies. They may look for signatures elsewhere.
-const RULES_WITHIN: Duration = Duration::from_secs(1);
 
 /// The maximum number of earlier values of a tag on its page.
 const PAST_VALUES: usize = 10;
@@ -119,12 +119,35 @@ impl BrowserRequest<'_> {
             Some(manifest) => search.readme(repository, manifest).await?,
             None => None,
         };
-        let rules = match manifest.and_then(|shown| shown.digest) {
+        let checked = match manifest.and_then(|shown| shown.digest) {
             Some(manifest) => self.pull_rules(repository, manifest).await,
-            None => Vec::new(),
+            None => Some(Vec::new()),
         };
-        let shown =
-            ImagePage { around: image, details: manifest, shown, history, scan, rules, readme };
+        let rules = match &checked {
+            Some(checked) => checked.iter().map(verdict).collect(),
+            None => vec![("all".to_owned(), "unknown: they could not be evaluated".to_owned())],
+        };
+        let refusing = checked.into_iter().flatten().filter(|rule| rule.refused && !rule.dry_run);
+        let refusals = refusing.map(|rule| rule.reason).collect();
+        let protected = self.protected_tags(repository, std::slice::from_ref(&image.image)).await;
+        let filter = VulnerabilityFilter {
+            text: self.parameters.get("cve").to_owned(),
+            severity: self.parameters.get("severity").to_owned(),
+            is_fixable: self.parameters.has("fixable"),
+            platform: shown,
+        };
+        let shown = ImagePage {
+            around: image,
+            details: manifest,
+            shown,
+            history,
+            scan,
+            rules,
+            refusals,
+            policies: TagPolicies { protected, retention: None },
+            filter,
+            readme,
+        };
         Ok(page(StatusCode::OK, zot_pages::image(&self.frame(), &shown)))
     }
 
@@ -192,13 +215,13 @@ impl BrowserRequest<'_> {
             .map_or(ImageScanState::Waiting, ImageScanState::Done))
     }
 
-    /// The pull policies, with what they say about a manifest. A page that shows none of them is
-    /// better than none.
+    /// The pull policies, with what they say about a manifest. Returns nothing if they cannot be
+    /// evaluated in time.
     async fn pull_rules(
         &self,
         repository: &RepositoryName,
         manifest: Digest,
-    ) -> Vec<(String, String)> {
+    ) -> Option<Vec<CheckedRule>> {
         let call = self.call;
         let layers = call.permit.access.policy().pull_policies(repository.as_str());
         let cx = self.finder.search.reading(repository);
@@ -218,16 +241,7 @@ impl BrowserRequest<'_> {
             }
             zot_contract::Result::Ok(checked)
         };
-        let checked = timeout(RULES_WITHIN, checked).await;
-        let says = |rule: CheckedRule| {
-            let verdict = match (rule.refused, rule.dry_run) {
-                (false, _) => "allowed",
-                (true, false) => "refused",
-                (true, true) => "allowed in a dry run",
-            };
-            (rule.rule, format!("{verdict}: {}", rule.reason))
-        };
-        checked.ok().and_then(Result::ok).unwrap_or_default().into_iter().map(says).collect()
+        timeout(POLICIES_WITHIN, checked).await.ok()?.ok()
     }
 
     /// Compares two tags for the first platform that both have.
@@ -270,6 +284,16 @@ impl BrowserRequest<'_> {
         let comparison = ImageComparison::of(old, new);
         Ok(page(StatusCode::OK, zot_pages::compare(&self.frame(), &compared, &comparison)))
     }
+}
+
+/// The name of a rule, and what it says.
+fn verdict(rule: &CheckedRule) -> (String, String) {
+    let verdict = match (rule.refused, rule.dry_run) {
+        (false, _) => "allowed",
+        (true, false) => "refused",
+        (true, true) => "allowed in a dry run",
+    };
+    (rule.rule.clone(), format!("{verdict}: {}", rule.reason))
 }
 
 /// Returns the first two images that are for the same platform, or else the first ones.

@@ -5,6 +5,7 @@ mod compression;
 mod image_page;
 mod operations_page;
 mod parameters;
+mod policy_effects;
 mod reader;
 mod repository_page;
 mod show;

@@ -1,16 +1,18 @@
 //! The page of a repository, and the way from selected tags to their comparison.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use axum::{http::StatusCode, response::Response};
 use zot_auth::authz::RepositoryAction;
-use zot_contract::PastTag;
+use zot_contract::{PageRequest, PastTag};
+use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName, Tag};
-use zot_pages::{PageFrame, RepositoryPage, TagHistory};
+use zot_pages::{PAGE_ENTRIES, PageFrame, RepositoryPage, TagHistory, TagPolicies};
 use zot_search::RepositoryTags;
 
 use super::{
     page,
+    policy_effects::in_time,
     show::{BrowserRequest, redirected},
 };
 use crate::http::error::HttpRefusal;
@@ -18,11 +20,35 @@ use crate::http::error::HttpRefusal;
 /// The earlier values of tags on a page, unless a user asks for all.
 const PAST_TAGS: usize = 10;
 
+/// The most tags of a repository for which its page previews retention without being asked.
+const PREVIEWED_TAGS_MAX: usize = 300;
+
+/// How often, and after which pause, a page looks for a new repository in the index.
+const INDEX_POLLS: usize = 40;
+const INDEX_POLL_PAUSE: Duration = Duration::from_millis(50);
+
 impl BrowserRequest<'_> {
+    /// Waits a moment for the index, if a repository got its first image just now.
+    async fn await_index(&self, name: &str) {
+        let search = &self.finder.search;
+        let name = name.parse().ok().filter(|name| self.call.permit.may_read(name));
+        let Some(name) = name else { return };
+        if search.exists(&name).await.unwrap_or_default() {
+            for _ in 0..INDEX_POLLS {
+                if search.has(&name) {
+                    return;
+                }
+                tokio::time::sleep(INDEX_POLL_PAUSE).await;
+            }
+        }
+    }
+
+    #[boxed]
     pub(super) async fn repository(&self, name: &str) -> Result<Response, HttpRefusal> {
         if self.parameters.has("compare") {
             return self.compare_selected(name).await;
         }
+        self.await_index(name).await;
         let wanted = self.parameters.wanted();
         let (asked, named) = (wanted.clone(), name.to_owned());
         let mut found = match self.with_index(move |index| index.repository(&named, &asked)).await {
@@ -44,7 +70,38 @@ impl BrowserRequest<'_> {
             None => None,
         };
         let frame = PageFrame { search: String::new(), ..self.frame() };
-        let shown = RepositoryPage { found: &found, wanted: &wanted, history, readme };
+        let protected = self.protected_tags(&repository, &found.images.entries).await;
+        let ((), mut quotas) =
+            tokio::join!(self.judge_images(&mut found.images.entries), self.quotas(&repository));
+        quotas.retain(|quota| quota.limit_bytes.is_some());
+        let (tags, mut offers_retention) = (found.repository.tags, self.sees_limits());
+        let mut retention = None;
+        if offers_retention && self.parameters.has("retention") {
+            retention = Some(self.next_removals(&repository).await?);
+        } else if offers_retention && tags <= PREVIEWED_TAGS_MAX {
+            retention = in_time(self.next_removals(&repository)).await;
+            offers_retention = retention.is_none();
+            retention =
+                retention.filter(|it| !it.file_rules.is_empty() || !it.project_rules.is_empty());
+        }
+        let mut untagged = None;
+        if tags == 0 {
+            let first = PageRequest { by_digest: true, ..PageRequest::first(PAGE_ENTRIES) };
+            let cx = self.finder.search.reading(&repository);
+            let mut listed = self.call.registry.list_images(&cx, &repository, &first).await?;
+            listed.entries.retain(|image| self.may_pull(&repository, &image.digest.into()));
+            untagged = Some(listed);
+        }
+        let shown = RepositoryPage {
+            found: &found,
+            wanted: &wanted,
+            history,
+            readme,
+            policies: TagPolicies { protected, retention },
+            offers_retention,
+            quotas,
+            untagged,
+        };
         Ok(page(StatusCode::OK, zot_pages::repository(&frame, &shown)))
     }
 

@@ -86,6 +86,7 @@ impl BrowserRequest<'_> {
         PageFrame {
             user: self.call.permit.who.user().map(str::to_owned),
             is_admin: self.call.permit.is_admin(),
+            are_scanned: self.finder.search.are_scanned(),
             search: self.parameters.get("search").to_owned(),
             ..frame(self.pages, self.call.head, self.call.permit.asked.peer)
         }
@@ -140,6 +141,7 @@ impl BrowserRequest<'_> {
         }
         if let BrowseResults::Images(images) = &mut outcome.results {
             self.find_former_tags(&mut images.entries).await?;
+            self.judge_images(&mut images.entries).await;
         }
         let html = zot_pages::explore(&self.frame(), &wanted, &outcome.results, &names);
         Ok(page(StatusCode::OK, html))

@@ -30,7 +30,7 @@ pub(super) async fn toggle(
     let Some(user) = user.filter(|_| call.permit.may_read(&name)) else {
         return Err(HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied));
     };
-    if is_star && !finder.search.has(&name) {
+    if is_star && !finder.search.exists(&name).await? {
         return Err(HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::NameUnknown));
     }
     let changed = finder.accounts.change(&user, |record| {

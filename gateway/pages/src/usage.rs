@@ -1,0 +1,36 @@
+//! Storage usage against a quota.
+
+use maud::{Markup, html};
+use zot_contract::{QuotaKind, QuotaStatus};
+
+use crate::format;
+
+/// The definition of the figure, which differs from the sizes in lists.
+const DEFINITION: &str =
+    "Each layer counts once. Deleted images count until garbage collection removes them.";
+
+/// The stored bytes, with a meter if they have a limit.
+pub(crate) fn usage(quota: &QuotaStatus) -> Markup {
+    let title = match (quota.limit_bytes, quota.kind) {
+        (None, _) => "Stored".to_owned(),
+        (Some(_), QuotaKind::Project) => "Project quota".to_owned(),
+        (Some(_), QuotaKind::Repository) => "Repository quota".to_owned(),
+        (Some(_), QuotaKind::Group) => format!("Quota {}", quota.name),
+    };
+    html! {
+        div.usage title=(DEFINITION) {
+            p {
+                span.quiet { (title) }
+                span {
+                    @match quota.used_bytes { Some(used) => strong { (format::size(used)) }, None => "not counted yet" }
+                    @match quota.limit_bytes { Some(limit) => { " of " (format::size(limit)) }, None => ", no quota" }
+                }
+            }
+            @if let Some((used, limit)) = quota.used_bytes.zip(quota.limit_bytes) {
+                @let percent = (u128::from(used) * 100 / u128::from(limit.max(1))).min(100);
+                meter min="0" max="100" low="75" high="90" optimum="0" value=(percent) aria-label=(title) { (percent) " %" }
+            }
+            p.quiet { "Shared layers count once." }
+        }
+    }
+}
