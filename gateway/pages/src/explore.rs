@@ -58,7 +58,7 @@ pub fn explore(
     // Without a text, the first order is that of names.
     let orders = ORDERS.get(usize::from(wanted.text.is_empty())..).unwrap_or(&ORDERS);
     let content = html! {
-        (link::parts_of(&wanted.within))
+        (link::parts_of(&wanted.within, frame.project.as_deref()))
         h1 { (title) }
         @if !names.largest.is_empty() { (space(names)) }
         form.filters action="/explore" {

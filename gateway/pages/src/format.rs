@@ -83,6 +83,11 @@ pub(crate) fn unix_ms(time: &str) -> i64 {
     DateTime::parse_from_rfc3339(time).map_or(0, |time| time.timestamp_millis())
 }
 
+/// A time of a project's record, in milliseconds since the Unix epoch.
+pub(crate) fn utc_ms(time: zot_projects::UtcTime) -> i64 {
+    time.unix_seconds().cast_signed().saturating_mul(1000)
+}
+
 /// The day of a time.
 pub(crate) fn date(unix_ms: i64) -> String {
     DateTime::from_timestamp_millis(unix_ms).unwrap_or_default().format("%Y-%m-%d").to_string()

@@ -15,6 +15,12 @@ pub struct PageFrame {
     pub can_log_in: bool,
     /// Whether the user is an administrator.
     pub is_admin: bool,
+    /// Whether the registry has projects.
+    pub has_projects: bool,
+    /// The project of the page's repository, if the user can see it.
+    pub project: Option<String>,
+    /// Whether the user may read the audit log of all projects.
+    pub is_auditor: bool,
     /// Whether the registry scans images for vulnerabilities.
     pub are_scanned: bool,
     /// The text of the last search.
@@ -39,19 +45,22 @@ pub enum PageAsset {
     Style,
     /// The buttons that change something.
     Script,
+    /// The forms of projects, which need [`Self::Script`].
+    Forms,
     /// The icon of the tab.
     Icon,
 }
 
 impl PageAsset {
     /// All files.
-    pub const ALL: [Self; 3] = [Self::Style, Self::Script, Self::Icon];
+    pub const ALL: [Self; 4] = [Self::Style, Self::Script, Self::Forms, Self::Icon];
 
     /// The content.
     pub fn content(self) -> &'static str {
         match self {
             Self::Style => include_str!("../assets/style.css"),
             Self::Script => include_str!("../assets/script.js"),
+            Self::Forms => include_str!("../assets/forms.js"),
             Self::Icon => include_str!("../assets/icon.svg"),
         }
     }
@@ -60,7 +69,7 @@ impl PageAsset {
     pub fn media_type(self) -> &'static str {
         match self {
             Self::Style => "text/css; charset=utf-8",
-            Self::Script => "text/javascript; charset=utf-8",
+            Self::Script | Self::Forms => "text/javascript; charset=utf-8",
             Self::Icon => "image/svg+xml",
         }
     }
@@ -70,6 +79,7 @@ impl PageAsset {
         let name = match self {
             Self::Style => "style.css",
             Self::Script => "script.js",
+            Self::Forms => "forms.js",
             Self::Icon => "icon.svg",
         };
         format!("/assets/{}/{name}", self.version())
@@ -97,6 +107,7 @@ impl PageFrame {
                     link rel="icon" href=(PageAsset::Icon.path());
                     link rel="stylesheet" href=(PageAsset::Style.path());
                     script src=(PageAsset::Script.path()) defer {}
+                    @if self.has_projects { script src=(PageAsset::Forms.path()) defer {} }
                 }
                 body {
                     a.skip href="#content" { "Skip to content" }
@@ -117,6 +128,7 @@ impl PageFrame {
                     }
                     (self.sections())
                     main id="content" { (content) }
+                    div.toast role="status" {}
                     footer { (self.address) }
                 }
             }
@@ -128,6 +140,9 @@ impl PageFrame {
         let sections = [
             ("/home", "Home", icon::HOME, true),
             ("/explore", "Explore", icon::REPOSITORY, true),
+            ("/projects", "Projects", icon::PROJECT, self.has_projects),
+            ("/roles", "Roles", icon::KEY, self.has_projects && self.is_admin),
+            ("/audit", "Audit log", icon::AUDIT, self.has_projects && self.is_auditor),
             ("/operations", "Operations", icon::OPERATIONS, self.is_admin),
         ];
         let here = match self.here.as_str() {

@@ -58,7 +58,7 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
     let ImageView { repository, tag, digest, kind, .. } = &around.image;
     let (name, manifest) = (repository.as_str(), *details);
     let content = html! {
-        (link::parts_of(name))
+        (link::parts_of(name, frame.project.as_deref()))
         (head(frame, &around.image, policies))
         @match manifest.filter(|_| around.manifests.len() > 1) {
             Some(manifest) => (blocked_banner(&format!("{tag} for {}", platform(&manifest.platform)), refusals)),

@@ -9,6 +9,7 @@ mod attachment;
 mod commands;
 mod compare;
 mod explore;
+mod fields;
 mod format;
 mod frame;
 mod history;
@@ -21,6 +22,7 @@ mod login;
 mod markdown;
 mod names;
 mod operations;
+mod projects;
 mod repository;
 mod storage_overview;
 mod tag_policies;
@@ -43,6 +45,10 @@ pub use self::{
     },
     login::{LoginPage, login},
     operations::{OperationsPage, TrustedKeyView, operations},
+    projects::{
+        AuditFilter, AuditView, FilePolicies, ProjectCard, ProjectList, ProjectPage, ProjectTab,
+        RobotCard, audit_log, project, project_list, retention_preview, roles,
+    },
     repository::{RepositoryPage, repository},
     storage_overview::{StorageOverview, StorageProcess},
     tag_policies::TagPolicies,

@@ -21,6 +21,11 @@ pub fn image(name: &str, tag: &str) -> String {
     format!("/image/{}/tag/{}", encoded(name), encoded(tag))
 }
 
+/// The page of a project.
+pub(crate) fn project(name: &str) -> String {
+    format!("/projects/{}", encoded(name))
+}
+
 /// The repositories whose names begin with these parts.
 pub(crate) fn within(parts: &str) -> String {
     format!("/explore?in={}", encoded(parts))
@@ -32,14 +37,15 @@ pub(crate) fn search(text: &str) -> String {
 }
 
 /// Links to the repositories beside one, by the parts of its name.
-pub(crate) fn parts_of(name: &str) -> Markup {
+/// The part that is the name of a `project` leads to its page.
+pub(crate) fn parts_of(name: &str, project: Option<&str>) -> Markup {
     let ends = name.match_indices('/').map(|(at, _)| at);
     let parts = ends.filter_map(|end| name.get(..end));
     html! {
         @if name.contains('/') {
             nav.path aria-label="Breadcrumb" {
                 @for part in parts {
-                    a href=(within(part)) { (part.rsplit('/').next().unwrap_or(part)) } " / "
+                    a href=(if project == Some(part) { self::project(part) } else { within(part) }) { (part.rsplit('/').next().unwrap_or(part)) } " / "
                 }
             }
         }

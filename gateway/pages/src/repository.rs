@@ -125,7 +125,7 @@ fn head(frame: &PageFrame, view: &RepositoryView) -> Markup {
     let name = view.name.as_str();
     let links = [("Source", &view.source), ("Documentation", &view.documentation)];
     html! {
-        (link::parts_of(name))
+        (link::parts_of(name, frame.project.as_deref()))
         h1 {
             (name)
             (format::kind(view.kind))

@@ -1,7 +1,7 @@
 //! Conditions and API key scopes in the web UI.
 
 use serde_json::json;
-use zot_tests::{Image, Manifest, PASSWORDS, Sandbox, content::descriptor, wait};
+use zot_tests::{Image, Manifest, PASSWORDS, Sandbox, content::descriptor, in_both_shapes, wait};
 
 use super::namespaces::push;
 
@@ -65,6 +65,51 @@ async fn pages_show_no_content_that_the_client_cannot_pull() {
         client.get(&of_image).basic("bob", key).await.expect(404);
     }
 }
+
+in_both_shapes!(
+    a_blocked_image_says_so_and_its_deletion_is_undone_without_a_pull,
+    |settings| {
+        let users =
+            json!({"users": ["alice", "bob"], "actions": ["read", "create", "update", "delete"]});
+        settings
+            .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}}))
+            .set(
+                "/http/accessControl/repositories",
+                json!({"**": {"policies": [users], "requireSignature": true}}),
+            )
+            .set(
+                "/extensions",
+                json!({"search": {}, "ui": {}, "trust": {"enable": true, "cosign": true}}),
+            )
+            .shared()
+    },
+    |registry| async move {
+        let (client, image) = (registry.client(), Image::small(1));
+        let page = async |path: &str| client.get(path).basic("bob", "secret").await.text();
+        push(&client, "alice", "team/api", "v1", &image).await;
+        let star = "/v2/_zot/ext/userprefs?action=toggleStar&repo=team/api";
+        client.put(star).basic("bob", "secret").await.expect(200);
+        for path in ["/image/team/api", "/image/team/api/tag/v1"] {
+            wait::until(path, async || page(path).await.contains("Pulls of v1 are blocked")).await;
+        }
+        let search = format!("/explore?search=api@{}", image.digest());
+        wait::until("it is found", async || page(&search).await.contains("blocked</span>")).await;
+
+        client.delete("/v2/team/api/manifests/v1").basic("bob", "secret").await.expect(202);
+        let is_listed = async || page("/image/team/api").await.contains("Untagged images");
+        wait::until("the image is listed without a tag", is_listed).await;
+        let restore = |tag: &str| {
+            let path = format!("/v2/team/api/_zot/restored/{tag}?digest={}", image.digest());
+            client.put(&path).basic("bob", "secret")
+        };
+        restore("never").await.expect(404);
+        restore("v1").await.expect(204);
+        wait::until("the tag is back", async || !is_listed().await).await;
+        let shown = page("/image/team/api").await;
+        assert!(shown.contains(" by alice") && shown.contains("0 pulls"), "{shown}");
+        assert!(!shown.contains(" by bob") && !shown.contains("Tag history"), "{shown}");
+    }
+);
 
 #[tokio::test]
 async fn an_api_key_does_not_open_the_account_page() {

@@ -55,7 +55,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "zot-pages",
-        &["zot-cluster", "zot-contract", "zot-findings", "zot-oci", "zot-search", "zot-trust"],
+        &[
+            "zot-cluster",
+            "zot-config",
+            "zot-contract",
+            "zot-findings",
+            "zot-oci",
+            "zot-projects",
+            "zot-search",
+            "zot-trust",
+        ],
     ),
     (
         "zot-search",

@@ -5,8 +5,8 @@ use std::{cmp::Reverse, sync::Arc};
 use zot_oci::{RepositoryName, Tag, natural_order};
 
 use super::{
-    BrowseOrder, BrowseQuery, BrowseResults, PagedList, ReaderIndex, SearchOutcome, SearchTarget,
-    found_images::FoundImage, names::is_within,
+    BrowseOrder, BrowseQuery, BrowseResults, PagedList, ReaderIndex, RepositoryView, SearchOutcome,
+    SearchTarget, found_images::FoundImage, names::is_within,
 };
 use crate::{
     find::{
@@ -52,6 +52,19 @@ impl ReaderIndex<'_> {
             return self.find_tags(name, tag, wanted, &conditions);
         }
         self.find_names(&lower, wanted, &conditions)
+    }
+
+    /// The repositories below a part of their names, by words in their names and descriptions.
+    pub fn repositories_within(&self, wanted: &BrowseQuery) -> PagedList<RepositoryView> {
+        let text = wanted.text.trim().to_lowercase();
+        let found = self.repositories(&text, &wanted.within, &ImageFilter::default());
+        let (total, part) =
+            (found.len(), PageWindow { limit: wanted.limit, offset: wanted.offset });
+        let shown = self.ordered_repositories(found, wanted.sorting, part);
+        PagedList {
+            total,
+            entries: shown.iter().map(|found| self.repository_view(found)).collect(),
+        }
     }
 
     /// Finds images by a digest that they have or name.

@@ -1,0 +1,93 @@
+//! The members of a project, with their roles.
+
+use maud::{Markup, html};
+use serde_json::json;
+use zot_projects::{ProjectAction, ProjectMember, ProjectRole};
+
+use super::{ProjectPage, action_badges, patterns};
+use crate::{
+    fields::{ApiForm, FormFields, adding, field},
+    icon, link,
+};
+
+pub(super) fn tab(page: &ProjectPage, roles: &[ProjectRole]) -> Markup {
+    let members = &page.card.project.members;
+    let path = page.may_change(ProjectAction::ManageMembers).then(|| page.api() + "/members");
+    html! {
+        @if let Some(path) = &path { (adding("Add member", &new_member(path, roles))) }
+        @if members.is_empty() {
+            div.empty { (icon::GROUP) p { "This project has no members. Only administrators manage it." } }
+        } @else {
+            div.wide {
+                table.stack.members {
+                    thead { tr { th { "Member" } th { "Applies to" } th { "Role" } } }
+                    tbody { @for (number, member) in members.iter().enumerate() { (row(number, member, path.as_deref(), roles)) } }
+                }
+            }
+        }
+        details.more {
+            summary { "What each role allows" }
+            div.wide {
+                table.values { tbody { @for role in roles { tr { th scope="row" { (role.name) } td.long { (action_badges(&role.actions)) } } } } }
+            }
+        }
+    }
+}
+
+fn new_member(path: &str, roles: &[ProjectRole]) -> Markup {
+    let defaults = json!({ "role": "developer" });
+    let fields = FormFields(&defaults);
+    let names: Vec<(&str, &str)> =
+        roles.iter().map(|role| (role.name.as_str(), role.name.as_str())).collect();
+    let content = html! {
+        div.fields {
+            (field("Kind", "", &html! { select data-renames { option value="user" { "User" } option value="group" { "Group" } } }))
+            (field("Name", "As in the login, LDAP or OIDC", &html! { input name="user" data-renamed autocomplete="off" autocapitalize="none" required; }))
+            (fields.select("role", "Role", &names))
+            (fields.repositories())
+        }
+    };
+    ApiForm { id: "new-member", method: "POST", path, done: "Member added", ..ApiForm::default() }
+        .with(&content, &html! { button.main { "Add" } })
+}
+
+/// A member. With the `path` of the members in the API, the reader can change it.
+fn row(number: usize, member: &ProjectMember, path: Option<&str>, roles: &[ProjectRole]) -> Markup {
+    let (kind, icon) =
+        if member.group.is_some() { ("group", icon::GROUP) } else { ("user", icon::USER) };
+    let name = member.group.as_deref().or(member.user.as_deref()).unwrap_or_default();
+    let controls = |path: &str| {
+        let role = html! {
+            input type="hidden" name=(kind) value=(name);
+            input type="hidden" name="repositories" data-type="words" value=(member.repositories.join(" "));
+            select name="role" aria-label={ "Role of " (name) } {
+                @for role in roles { option selected[role.name == member.role] { (role.name) } }
+                @if roles.iter().all(|role| role.name != member.role) { option selected { (member.role) } }
+            }
+            button.main.when-changed { "Save" }
+        };
+        let (id, removal) =
+            (&format!("role-{number}-{}", link::encoded(name)), &format!("remove-{number}"));
+        let question = format!("Remove {name}, with all roles in this project?");
+        html! {
+            div.buttons {
+                (ApiForm { id, method: "POST", path, done: "Role changed", ..ApiForm::default() }.inline(&role))
+                (ApiForm {
+                    id: removal,
+                    method: "DELETE",
+                    path: &format!("{path}?{kind}={}", link::encoded(name)),
+                    confirm: Some(&question),
+                    done: "Member removed",
+                    ..ApiForm::default()
+                }.inline(&html! { button.danger aria-label={ "Remove " (name) } { "Remove" } }))
+            }
+        }
+    };
+    html! {
+        tr {
+            td.name { (icon) strong { (name) } @if member.group.is_some() { " " span.badge { "group" } } }
+            td.long { (patterns(&member.repositories)) }
+            @match path { Some(path) => td.controls { (controls(path)) }, None => td { (member.role) } }
+        }
+    }
+}

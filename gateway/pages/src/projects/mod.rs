@@ -1,0 +1,252 @@
+//! Projects: their list, the tabs of one, roles, and the audit log.
+
+mod audit;
+mod list;
+mod members;
+mod policies;
+mod pull_policies;
+mod retention;
+mod robots;
+mod roles;
+mod webhooks;
+
+use maud::{Markup, html};
+use zot_contract::{QuotaStatus, WebhookDelivery};
+use zot_projects::{
+    Project, ProjectAction, ProjectActions, ProjectLimits, ProjectRole, ProjectVisibility,
+    RecordInfo, RecordSource,
+};
+use zot_search::{BrowseQuery, PagedList, RepositoryView};
+
+pub use self::{
+    audit::{AuditFilter, AuditView, audit_log},
+    list::{ProjectList, project_list},
+    policies::FilePolicies,
+    retention::retention_preview,
+    robots::RobotCard,
+    roles::roles,
+};
+use crate::{
+    explore::{push_first, rows},
+    fields::{ApiForm, FieldChoice, FormFields, read_only},
+    frame::{PageFrame, pager},
+    icon, link,
+    usage::usage,
+};
+
+/// A project as the reader sees it.
+#[derive(Debug)]
+pub struct ProjectCard {
+    /// Its settings, without secrets.
+    pub project: Project,
+    /// Its origin and its revision.
+    pub info: RecordInfo,
+    /// Its visibility within the file's limit.
+    pub visibility: ProjectVisibility,
+    /// The reader's actions in the whole project.
+    pub actions: ProjectActions,
+    /// Whether the reader sees members, robots, policies and webhooks.
+    pub sees_settings: bool,
+    /// The reader's roles.
+    pub roles: Vec<String>,
+}
+
+/// The content of a project's tab.
+#[derive(Debug)]
+pub enum ProjectTab {
+    /// The search among its repositories, and the results.
+    Repositories(BrowseQuery, PagedList<RepositoryView>),
+    /// The members, who can have these roles.
+    Members(Vec<ProjectRole>),
+    /// The robots, and the issuers whose identity tokens they may use.
+    Robots(Vec<RobotCard>, Vec<String>),
+    /// The policies, with those of the configuration file.
+    Policies(FilePolicies),
+    /// The recent deliveries of each webhook; nothing for one whose deliveries are unknown.
+    Webhooks(Vec<Option<Vec<WebhookDelivery>>>),
+    /// The audit log.
+    Audit(AuditView),
+}
+
+/// A tab of a project.
+#[derive(Debug)]
+pub struct ProjectPage {
+    /// The project.
+    pub card: ProjectCard,
+    /// Its stored bytes, if they are known.
+    pub usage: Option<QuotaStatus>,
+    /// The limits in the configuration file.
+    pub limits: ProjectLimits,
+    /// Whether the reader may make administrative changes.
+    pub may_administer: bool,
+    /// The tab.
+    pub tab: ProjectTab,
+}
+
+impl ProjectPage {
+    /// The project's path in the HTTP API.
+    fn api(&self) -> String {
+        format!("projects/{}", link::encoded(&self.card.project.name))
+    }
+
+    /// Whether the reader may change the settings that an action covers.
+    fn may_change(&self, action: ProjectAction) -> bool {
+        self.card.info.source == RecordSource::Api && self.card.actions.contains(action)
+    }
+
+    /// The form for some keys of the project, or only its fields if the reader may not change them.
+    fn settings_form(
+        &self,
+        id: &str,
+        action: ProjectAction,
+        fields: &Markup,
+        buttons: &Markup,
+    ) -> Markup {
+        if !self.may_change(action) {
+            return read_only(fields);
+        }
+        let (path, revision) = (&self.api(), Some(self.card.info.revision));
+        ApiForm { id, method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
+            .with(fields, &html! { (buttons) button.save { "Save" } })
+    }
+}
+
+/// The page of a project.
+pub fn project(frame: &PageFrame, page: &ProjectPage) -> String {
+    let ProjectCard { project, info, actions, sees_settings, .. } = &page.card;
+    let (shown, tab) = match &page.tab {
+        ProjectTab::Repositories(wanted, found) => {
+            ("", repositories(frame, &project.name, wanted, found))
+        }
+        ProjectTab::Members(roles) => ("/members", members::tab(page, roles)),
+        ProjectTab::Robots(robots, issuers) => {
+            ("/robots", robots::tab(frame, page, robots, issuers))
+        }
+        ProjectTab::Policies(file) => ("/policies", policies::tab(page, file)),
+        ProjectTab::Webhooks(deliveries) => ("/webhooks", webhooks::tab(frame, page, deliveries)),
+        ProjectTab::Audit(view) => ("/audit", audit::entries(frame, Some(&project.name), view)),
+    };
+    let tabs = [
+        ("", "Repositories", icon::REPOSITORY, true),
+        ("/members", "Members", icon::GROUP, *sees_settings),
+        ("/robots", "Robots", icon::ROBOT, *sees_settings),
+        ("/policies", "Policies", icon::SHIELD, *sees_settings),
+        ("/webhooks", "Webhooks", icon::WEBHOOK, *sees_settings),
+        ("/audit", "Audit log", icon::AUDIT, actions.contains(ProjectAction::ViewAuditLog)),
+    ];
+    let content = html! {
+        nav.path aria-label="Breadcrumb" { a href="/projects" { "Projects" } " /" }
+        div.heading {
+            div {
+                h1 { (project.name) (badges(&page.card)) }
+                @if !project.description.is_empty() { p.quiet { (project.description) } }
+            }
+            @if let Some(quota) = &page.usage { (usage(quota)) }
+        }
+        nav.tabs aria-label="Project" {
+            @for (path, text, icon, is_shown) in tabs {
+                @if is_shown { a href={ (link::project(&project.name)) (path) } aria-current=[(path == shown).then_some("page")] { (icon) (text) } }
+            }
+        }
+        @if info.source == RecordSource::File && matches!(shown, "/members" | "/policies" | "/webhooks") {
+            p.notice { "The configuration file defines this project, so these settings are read-only." }
+        }
+        (tab)
+    };
+    frame.page(&project.name, &content)
+}
+
+fn repositories(
+    frame: &PageFrame,
+    name: &str,
+    wanted: &BrowseQuery,
+    found: &PagedList<RepositoryView>,
+) -> Markup {
+    let path = link::project(name);
+    html! {
+        @if found.total == 0 && wanted.text.is_empty() { (push_first(frame, &format!("{name}/"))) }
+        @else {
+            form.filters action=(path) {
+                label { "Filter " input type="search" name="search" value=(wanted.text) placeholder="name or description"; }
+                button { "Apply" }
+            }
+            @if found.total == 0 { p { "No repositories match." } }
+            (rows(&found.entries, frame))
+            (pager(&path, wanted, found.entries.len(), found.total, "repositories"))
+        }
+    }
+}
+
+fn badges(card: &ProjectCard) -> Markup {
+    let icon = match card.visibility {
+        ProjectVisibility::Private => icon::LOCK,
+        ProjectVisibility::Internal => icon::GROUP,
+        ProjectVisibility::Public => icon::GLOBE,
+    };
+    html! {
+        " " span.badge.doubtful[card.visibility == ProjectVisibility::Public] { (icon) (card.visibility.as_str()) }
+        @if card.project.personal_of.is_some() { " " span.badge { "personal" } }
+        @if card.info.source == RecordSource::File { " " span.badge { "from the configuration file" } }
+    }
+}
+
+/// The field for the visibility, with the values up to the file's limit, and the present one.
+fn visibility_field(fields: FormFields<'_>, limits: &ProjectLimits) -> Markup {
+    let all = [
+        (ProjectVisibility::Private, "Private", "Only members and robots pull"),
+        (ProjectVisibility::Internal, "Internal", "Everyone who logs in pulls"),
+        (ProjectVisibility::Public, "Public", "Anyone pulls, without a login"),
+    ];
+    let allowed = all.into_iter().filter(|(value, ..)| {
+        *value <= limits.max_visibility || fields.0["visibility"] == value.as_str()
+    });
+    let choices: Vec<FieldChoice<'_>> =
+        allowed.map(|(value, text, hint)| (value.as_str(), text, hint)).collect();
+    html! {
+        (fields.radios("visibility", "Visibility", &choices))
+        @if limits.max_visibility < ProjectVisibility::Public {
+            p.quiet { "The configuration file allows no project to be more than " (limits.max_visibility.as_str()) "." }
+        }
+    }
+}
+
+/// The checkboxes for the actions that `admits` selects.
+fn action_fields(
+    fields: FormFields<'_>,
+    label: &str,
+    admits: &dyn Fn(ProjectAction) -> bool,
+) -> Markup {
+    let admitted = ProjectAction::ALL.into_iter().filter(|action| admits(*action));
+    let choices: Vec<FieldChoice<'_>> =
+        admitted.map(|action| (action.as_str(), action_label(action), "")).collect();
+    fields.set("actions", label, &choices)
+}
+
+fn action_label(action: ProjectAction) -> &'static str {
+    match action {
+        ProjectAction::Read => "Pull",
+        ProjectAction::Create => "Push new tags",
+        ProjectAction::Update => "Move tags",
+        ProjectAction::Delete => "Delete images",
+        ProjectAction::ReadUnsigned => "Pull unsigned images",
+        ProjectAction::ReadVulnerable => "Pull vulnerable images",
+        ProjectAction::ViewSettings => "View settings",
+        ProjectAction::ViewAuditLog => "View the audit log",
+        ProjectAction::ManageMembers => "Manage members",
+        ProjectAction::ManageRobots => "Manage robots",
+        ProjectAction::ManageRetention => "Manage retention",
+        ProjectAction::ManageImmutableTags => "Manage immutable tags",
+        ProjectAction::ManagePullPolicies => "Manage pull policies",
+        ProjectAction::ManageWebhooks => "Manage webhooks",
+        ProjectAction::ManageProject => "Manage the project",
+    }
+}
+
+fn action_badges(actions: &[ProjectAction]) -> Markup {
+    html! { @for action in actions { span.badge title=(action.as_str()) { (action_label(*action)) } " " } }
+}
+
+/// The patterns of a grant or a filter.
+fn patterns(patterns: &[String]) -> Markup {
+    html! { @if patterns.is_empty() { "all repositories" } @else { code { (patterns.join(" ")) } } }
+}
