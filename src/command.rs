@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use zot_process::{ReferenceCommand, VerifyArguments};
+use zot_project_commands::ManagementCommand;
 
 use crate::{cluster, control, mirror_config::MirrorArguments};
 
@@ -122,6 +123,8 @@ pub(crate) enum ZotCommand {
         #[command(subcommand)]
         command: control::tags::TagsCommand,
     },
+    #[command(flatten)]
+    Manage(ManagementCommand),
     #[command(flatten)]
     Reference(ReferenceCommand),
 }

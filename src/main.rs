@@ -83,6 +83,7 @@ fn run_program() -> ExitCode {
         Some(ZotCommand::Rules { command }) => control::rules::run(command),
         Some(ZotCommand::Scan(arguments)) => control::scan::run(&arguments),
         Some(ZotCommand::Scrub(arguments)) => control::scrub::run(&arguments),
+        Some(ZotCommand::Manage(command)) => command.run(),
         Some(ZotCommand::Reference(command)) => command.run(ZotArguments::command()),
         None => output::help(&mut ZotArguments::command()),
     }

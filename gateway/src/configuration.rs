@@ -9,6 +9,7 @@ use zot_config::{
     http::HttpConfig,
 };
 use zot_process::AnsweringServices;
+use zot_project_service::FileSettings;
 use zot_runtime::telemetry::chain;
 use zot_trust::{SigstoreRoots, TrustedRootError};
 
@@ -70,6 +71,7 @@ impl GatewayOptions {
             metrics: config.extensions.metrics.clone().filter(|metrics| metrics.enable),
             management: management(http),
             pages: PageSettings::configured(config),
+            file: FileSettings::of(config),
             has_events: !config.extensions.event_sinks().is_empty()
                 || !config.projects.limits.webhook_hosts.is_empty(),
             namespaces: config

@@ -14,7 +14,7 @@ use super::{
         outage::{self, PulledContent},
         referrers, sites, tags, uploads,
     },
-    pages,
+    pages, projects,
     request::body::RequestBody,
     response::cors,
     route::Route,
@@ -153,6 +153,9 @@ async fn handle_other_routes(
         (Route::Callback { provider }, &Method::GET) => callback::end(call, provider).await,
         (Route::Logout, &Method::POST) => logout::end(call).await?,
 
+        (Route::Api(api), method) if method != Method::OPTIONS => {
+            projects::serve(call, api, body).await?
+        }
         (Route::Extension(extension), method) if method != Method::OPTIONS => {
             search::answer(call, *extension, body).await?
         }

@@ -16,6 +16,7 @@ mod notifications;
 mod oci;
 mod outages;
 mod pages;
+mod projects;
 mod request;
 mod request_logger;
 mod response;
@@ -99,6 +100,7 @@ pub struct Gateway {
     outages: outages::DatabaseOutages,
     pub(crate) notifications: notifications::RequestNotifications,
     upstream_access: UpstreamAccessCache,
+    namespaces: projects::PersonalNamespaces,
     options: ArcSwap<GatewayOptions>,
     health: Health,
     records: Arc<RequestRecords>,
@@ -118,6 +120,7 @@ impl Gateway {
             outages: outages::DatabaseOutages::default(),
             notifications: notifications::RequestNotifications::default(),
             upstream_access: UpstreamAccessCache::new(),
+            namespaces: projects::PersonalNamespaces::new(),
             options: ArcSwap::from_pointee(options),
             health,
             records: Arc::new(RequestRecords { logs, meter }),
@@ -297,7 +300,10 @@ impl Gateway {
         let checked_upstream = private_upstream::read_repository(&route, &requirement);
         let permit =
             ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
+        let created =
+            self.namespaces.create_for_push(opened, &options, &permit, &route, &cx).await?;
         if let Err(refusal) = permit.admit(&requirement, &route).await {
+            let refusal = created.explain(refusal);
             return auth::with_cookies(Err(refusal), cookies);
         }
         let claim = opened
@@ -319,6 +325,7 @@ impl Gateway {
             pull_rules: &opened.pull_rules,
             outages: &self.outages,
             overlook: &opened.overlook,
+            claims: opened.claims.as_ref(),
             options: &options,
             permit: &permit,
             cx: &cx,

@@ -3,5 +3,6 @@
 pub(super) mod client_rights;
 pub(super) mod fail_delay;
 pub(super) mod private_upstream;
+pub(super) mod project_service;
 pub(super) mod sender;
 pub(super) mod vouch;

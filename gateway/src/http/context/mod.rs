@@ -11,10 +11,14 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, Method, request::Parts};
 use zot_auth::AuthService;
+use zot_cluster::ClaimSealer;
 use zot_contract::{CallContext, Registry};
+use zot_project_service::ProjectService;
 
 use super::{
-    access::client_rights::ClientRights, error::HttpRefusal, outages::DatabaseOutages,
+    access::{client_rights::ClientRights, project_service::project_service},
+    error::HttpRefusal,
+    outages::DatabaseOutages,
     uri::query::QueryParameters,
 };
 use crate::{
@@ -44,6 +48,8 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) outages: &'a DatabaseOutages,
     /// Describes the processes that store images.
     pub(crate) overlook: &'a Overlook,
+    /// Signs the claims for nodes, if there are other processes.
+    pub(crate) claims: Option<&'a Arc<ClaimSealer>>,
     /// The gateway's options.
     pub(crate) options: &'a GatewayOptions,
     /// The permissions of the client.
@@ -65,6 +71,11 @@ impl HandlerContext<'_> {
     /// The request's headers.
     pub(crate) fn headers(&self) -> &HeaderMap {
         &self.head.headers
+    }
+
+    /// The operations on projects, with the client as their caller.
+    pub(crate) fn projects(&self) -> ProjectService {
+        project_service(self.registry, self.claims, &self.options.file, self.permit, self.cx)
     }
 
     /// The request's query.

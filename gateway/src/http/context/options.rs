@@ -7,6 +7,7 @@ use zot_config::{
     http::IpNetwork,
 };
 use zot_contract::PAGE_ENTRIES_MAX;
+use zot_project_service::FileSettings;
 
 use super::page_settings::PageSettings;
 use crate::http::response::{configured::ConfiguredHeaders, cors::AllowedOrigins};
@@ -48,6 +49,8 @@ pub struct GatewayOptions {
     pub pages: Option<PageSettings>,
     /// Whether events are sent, which name the client of a change.
     pub has_events: bool,
+    /// The settings that projects must agree with.
+    pub file: FileSettings,
 }
 
 impl Default for GatewayOptions {
@@ -70,6 +73,7 @@ impl Default for GatewayOptions {
             management: String::new(),
             pages: None,
             has_events: false,
+            file: FileSettings::default(),
         }
     }
 }

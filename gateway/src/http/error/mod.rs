@@ -4,6 +4,7 @@
 //! once; the client gets the request ID to ask about it.
 
 mod login;
+mod project;
 mod quota;
 mod render;
 mod request;

@@ -50,6 +50,7 @@ fn methods(route: &Route) -> Option<HeaderValue> {
         | Route::Replication { .. }
         | Route::AcceptedImage { .. }
         | Route::RestoredTag { .. }
+        | Route::Api(_)
         | Route::Live
         | Route::Ready
         | Route::Started => None,

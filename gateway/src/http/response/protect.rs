@@ -9,8 +9,8 @@ use crate::http::uri::host::host;
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 /// Browsers that came over TLS use only TLS for a year, on every port of the host (RFC 6797).
 const ONLY_TLS: HeaderValue = HeaderValue::from_static("max-age=31536000");
-/// The endpoints for logins and credentials.
-const CREDENTIALS: &str = "/zot/auth/";
+/// The endpoints for logins and credentials, which include the secrets of robots.
+const CREDENTIALS: [&str; 2] = ["/zot/auth/", "/zot/api/"];
 /// Their pages load, run and send nothing, and cannot be framed.
 const NOTHING_ACTIVE: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -26,7 +26,7 @@ pub(crate) fn protect(headers: &mut HeaderMap, asked: &Parts, peer: &ClientPeer)
     if peer.tls.is_some() && has_default_port(asked) {
         headers.insert(header::STRICT_TRANSPORT_SECURITY, ONLY_TLS);
     }
-    if asked.uri.path().starts_with(CREDENTIALS) {
+    if CREDENTIALS.iter().any(|prefix| asked.uri.path().starts_with(prefix)) {
         headers.insert(header::CONTENT_SECURITY_POLICY, NOTHING_ACTIVE);
         headers.insert(header::X_FRAME_OPTIONS, NO_FRAMES);
         headers.insert(header::REFERRER_POLICY, NO_REFERRER);

@@ -11,6 +11,7 @@ use zot_oci::{
     Digest, InvalidDigest, InvalidName, InvalidReference, InvalidTag, ManifestReference,
     RepositoryName,
 };
+use zot_project_service::api::{API_PREFIX, ApiRoute};
 use zot_trust::SigningTool;
 
 use super::uri::percent::{InvalidEscape, decode_path};
@@ -107,6 +108,8 @@ pub(crate) enum Route {
     Sessions,
     /// `/zot/auth/token`: gives a token for credentials.
     Token,
+    /// `/zot/api/v1/…`: manages projects, roles and robots.
+    Api(ApiRoute),
     /// The metrics, at the path of the configuration. So [`Route::parse`] does not know it.
     Metrics,
     /// The keys and certificates whose signatures of a signing tool are trusted, if they are
@@ -151,6 +154,10 @@ pub(crate) enum RouteError {
 impl Route {
     /// Parses the path of a request's target, without its query.
     pub(crate) fn parse(path: &str) -> Result<Self, RouteError> {
+        // The name of a project may have an escaped slash.
+        if path.starts_with(API_PREFIX) {
+            return ApiRoute::parse(path).map(Self::Api).ok_or(RouteError::Unknown);
+        }
         let path = decode_path(path).map_err(RouteError::Escape)?;
         match path.as_ref() {
             "/v2" | "/v2/" => Ok(Self::Base),
@@ -244,6 +251,7 @@ impl Route {
             Self::Upload { .. } => "GET, HEAD, PATCH, PUT, DELETE",
             Self::AcceptedImage { .. } | Self::RestoredTag { .. } => "PUT",
             Self::Home => "GET",
+            Self::Api(api) => api.allow(),
             // They change something, so HEAD must not do it.
             Self::Login | Self::Callback { .. } => "GET",
             Self::Logout => "POST, OPTIONS",
@@ -274,6 +282,7 @@ impl Route {
             Self::Replication { .. } => "replication",
             Self::Login | Self::Callback { .. } | Self::Logout | Self::Sessions => "login",
             Self::ApiKeys => "apikeys",
+            Self::Api(_) => "projects",
             Self::TrustedKeys(_) => "trustedkeys",
             Self::Token => "token",
             Self::Extension(_) => "search",
@@ -297,7 +306,7 @@ impl Route {
             Self::Home | Self::Page(_) | Self::Base | Self::Catalog | Self::Discover => None,
             Self::Login | Self::Callback { .. } | Self::Logout | Self::Sessions => None,
             Self::ApiKeys | Self::Token | Self::TrustedKeys(_) | Self::Extension(_) => None,
-            Self::Metrics | Self::Live | Self::Ready | Self::Started => None,
+            Self::Api(_) | Self::Metrics | Self::Live | Self::Ready | Self::Started => None,
         }
     }
 }
@@ -341,6 +350,7 @@ impl fmt::Display for Route {
             Self::TrustedKeys(tool) => f.write_str(trusted_keys_path(*tool)),
             Self::Extension(extension) => f.write_str(extension.path()),
             Self::Page(_) => f.write_str("/home"),
+            Self::Api(api) => write!(f, "{api}"),
             Self::Metrics => f.write_str("/metrics"),
             Self::Live => f.write_str("/livez"),
             Self::Ready => f.write_str("/readyz"),

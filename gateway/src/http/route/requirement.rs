@@ -137,6 +137,11 @@ impl<'r> AccessRequirement<'r> {
                 Self::Known,
             ),
             Route::Sessions => only(matches!(verb, HttpVerb::Read | HttpVerb::Delete), Self::Known),
+            // The service decides about each operation.
+            Route::Api(api) => only(
+                api.has_method(method.as_str()),
+                if api.is_public() { Self::Nothing } else { Self::Known },
+            ),
             // The search decides about each repository.
             Route::Extension(ExtensionEndpoint::Search) => {
                 only(matches!(verb, HttpVerb::Read | HttpVerb::Post), Self::Search)

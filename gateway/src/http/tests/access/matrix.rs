@@ -81,12 +81,14 @@ macro_rules! words {
 
 /// The words of endpoints that have a path only if they are configured: `tests/home.rs`,
 /// `metrics.rs` and `search.rs` have their cases, those of trusted keys are in the suite of
-/// clients, and those of accepted images in that of cooldowns.
-const ELSEWHERE: [&str; 5] = ["home", "metrics", "search", "trustedkeys", "accepted"];
+/// clients, those of accepted images in that of cooldowns, and those of the management API in
+/// `project_api/matrix.rs`.
+const ELSEWHERE: [&str; 6] = ["projects", "home", "metrics", "search", "trustedkeys", "accepted"];
 
 words! {
     Route::Home | Route::Page(_) => "home",
     Route::Metrics => "metrics",
+    Route::Api(_) => "projects",
     Route::Extension(_) => "search",
     Route::TrustedKeys(_) => "trustedkeys",
     Route::AcceptedImage { .. } => "accepted",

@@ -1,0 +1,212 @@
+//! Changes to robots and their secrets.
+//!
+//! A secret or a subject gives all of a robot's permissions. So every change that is not purely a
+//! revocation needs a caller who has these permissions, and for at least as long.
+
+use std::time::Duration;
+
+use zot_projects::{
+    AuditEntry, ProjectAction, ProjectActions, ProjectChange, RobotAccount, RobotEntry,
+    RobotSecret, robot_login,
+};
+
+use super::{
+    ChangePlan,
+    describe::{missing_from, robot_changes},
+    require_revision, require_room, require_same_name,
+};
+use crate::{caller::CallerRights, error::ProjectError};
+
+impl<'a> ChangePlan<'a> {
+    /// A robot that the caller manages. It must still have `revision`.
+    pub(crate) fn robot(
+        &self,
+        project: &str,
+        name: &str,
+        revision: Option<u64>,
+    ) -> Result<&'a RobotEntry, ProjectError> {
+        self.rights(project)?.require(ProjectAction::ManageRobots)?;
+        let entry = self.snapshot.robot(&robot_login(project, name)).ok_or_else(|| {
+            ProjectError::NotFound(format!("project `{project}` has no robot `{name}`"))
+        })?;
+        require_revision(&entry.info, revision, &format!("robot `{name}`"))?;
+        Ok(entry)
+    }
+
+    /// Creates a robot. Without an expiry, it gets the latest one that is allowed.
+    pub(crate) fn create_robot(
+        &mut self,
+        project: &str,
+        mut new: RobotAccount,
+    ) -> Result<(), ProjectError> {
+        let rights = self.rights(project)?;
+        rights.require(ProjectAction::ManageRobots)?;
+        let login = robot_login(project, &new.name);
+        if self.snapshot.robot(&login).is_some() {
+            return Err(ProjectError::Conflict(format!("robot `{}` exists already", new.name)));
+        }
+        let first = robot_login(project, "");
+        let planned = self.robots.range(first.clone()..).take_while(|it| it.starts_with(&first));
+        let count = self.snapshot.robots_of(project).count() + planned.count();
+        require_room(count, count + 1, self.limits().max_robots, "maxRobots")?;
+        let longest = self.limits().max_robot_lifetime.map(|lifetime| self.now.after(lifetime));
+        let latest = longest.into_iter().chain(self.caller.expiry(self.snapshot)).min();
+        new.expires_at = new.expires_at.or(latest);
+        self.check_robot(None, &new, &rights)?;
+        if new.secrets.is_empty() && new.subjects.is_empty() {
+            self.planned.notes.push(format!(
+                "{login} has no secret yet: get one with `zot robot rotate {project} {}`",
+                new.name
+            ));
+        }
+        self.robots.insert(login);
+        let detail = robot_changes(None, &new);
+        self.push_robot(project, new, "robot.create", detail)
+    }
+
+    /// Replaces the settings of a robot, unless nothing differs. Its secrets stay.
+    pub(crate) fn update_robot(
+        &mut self,
+        old: &RobotEntry,
+        mut new: RobotAccount,
+    ) -> Result<(), ProjectError> {
+        let (project, old) = (&old.project, &old.robot);
+        require_same_name(&old.name, &new.name)?;
+        new.secrets.clone_from(&old.secrets);
+        if *old == new {
+            return Ok(());
+        }
+        let rights = self.rights(project)?;
+        rights.require(ProjectAction::ManageRobots)?;
+        let only_switches = RobotAccount { disabled: old.disabled, ..new.clone() } == *old;
+        if !(only_switches && new.disabled) {
+            self.check_robot(Some(old), &new, &rights)?;
+        }
+        let (action, detail) = match (only_switches, new.disabled) {
+            (true, true) => ("robot.disable", String::new()),
+            (true, false) => ("robot.enable", String::new()),
+            (false, _) => ("robot.update", robot_changes(Some(old), &new)),
+        };
+        self.push_robot(project, new, action, detail)
+    }
+
+    /// Adds a secret. The one before stays valid for `grace`.
+    pub(crate) fn rotate_secret(
+        &mut self,
+        project: &str,
+        name: &str,
+        secret: RobotSecret,
+        grace: Duration,
+    ) -> Result<(), ProjectError> {
+        let mut robot = self.robot(project, name, None)?.robot.clone();
+        self.require_as_strong(&robot, &self.rights(project)?)?;
+        let end = self.now.after(grace);
+        robot.secrets.retain(|secret| end > self.now && secret.is_valid_at(self.now));
+        let detail = match robot.secrets.as_mut_slice() {
+            [] => "no other secret is valid".to_owned(),
+            [previous] => {
+                previous.expires_at = Some(end);
+                format!("the previous secret is valid until {end}")
+            }
+            // Dropping the older one would fail the pulls of those who still use it.
+            _ => {
+                return Err(ProjectError::Conflict(format!(
+                    "robot `{name}` has two valid secrets: retire the previous one first, or end both with a grace period of `0s`"
+                )));
+            }
+        };
+        robot.secrets.push(secret);
+        self.push_robot(project, robot, "robot.rotate", detail)
+    }
+
+    /// Ends the grace period of the previous secret.
+    pub(crate) fn retire_secret(&mut self, project: &str, name: &str) -> Result<(), ProjectError> {
+        let mut robot = self.robot(project, name, None)?.robot.clone();
+        if robot.secrets.len() < 2 {
+            return Ok(());
+        }
+        robot.secrets.remove(0);
+        self.push_robot(project, robot, "robot.retire", "the previous secret".to_owned())
+    }
+
+    pub(crate) fn delete_robot(&mut self, project: &str, name: &str) -> Result<(), ProjectError> {
+        let entry = self.robot(project, name, None)?;
+        self.remove_robot_members(&|login| *login == *entry.login)?;
+        let audit = AuditEntry::new(project, "robot.delete", name, "");
+        let (project, name) = (project.to_owned(), name.to_owned());
+        self.push(ProjectChange::DeleteRobot { project, name }, vec![audit])
+    }
+
+    fn push_robot(
+        &mut self,
+        project: &str,
+        robot: RobotAccount,
+        action: &str,
+        detail: String,
+    ) -> Result<(), ProjectError> {
+        let audit = AuditEntry::new(project, action, &robot.name, detail);
+        self.push(ProjectChange::PutRobot { project: project.to_owned(), robot }, vec![audit])
+    }
+
+    fn check_robot(
+        &self,
+        old: Option<&RobotAccount>,
+        new: &RobotAccount,
+        rights: &CallerRights<'_>,
+    ) -> Result<(), ProjectError> {
+        ProjectError::unless_valid(&new.problems())?;
+        let (scopes, subjects) =
+            old.map_or((&[][..], &[][..]), |it| (it.scopes.as_slice(), it.subjects.as_slice()));
+        let mut added = missing_from(scopes, &new.scopes).into_iter().flat_map(|it| &it.actions);
+        if let Some(action) = added.find(|it| self.limits().denied_actions.contains(it)) {
+            return Err(ProjectError::Invalid(format!(
+                "scopes: this registry does not allow `{}` (`projects.limits.deniedActions`)",
+                action.as_str()
+            )));
+        }
+        let issuers = &self.snapshot.config().robot_issuers;
+        for subject in missing_from(subjects, &new.subjects) {
+            if issuers.iter().all(|known| known.issuer != subject.issuer) {
+                return Err(ProjectError::Invalid(format!(
+                    "subjects: the issuer `{}` is not in `projects.robotIssuers`: ask an administrator to add it",
+                    subject.issuer
+                )));
+            }
+        }
+        if old.is_none_or(|old| old.expires_at != new.expires_at) {
+            self.check_expiry(new)?;
+        }
+        self.require_as_strong(new, rights)
+    }
+
+    fn check_expiry(&self, robot: &RobotAccount) -> Result<(), ProjectError> {
+        let latest = self.limits().max_robot_lifetime.map(|lifetime| self.now.after(lifetime));
+        let reason = match (robot.expires_at, latest) {
+            (Some(end), _) if end <= self.now => format!("{end} is in the past"),
+            (end, Some(latest)) if end.is_none_or(|end| end > latest) => {
+                format!("must be {latest} or earlier (`projects.limits.maxRobotLifetime`)")
+            }
+            _ => return Ok(()),
+        };
+        Err(ProjectError::Invalid(format!("expiresAt: {reason}")))
+    }
+
+    fn require_as_strong(
+        &self,
+        robot: &RobotAccount,
+        rights: &CallerRights<'_>,
+    ) -> Result<(), ProjectError> {
+        let doing = format!("give access to the robot `{}`", robot.name);
+        let denied = ProjectActions::of(&self.limits().denied_actions);
+        for scope in &robot.scopes {
+            let actions = ProjectActions::of(&scope.actions).without(denied);
+            rights.require_held(actions, &scope.repositories, &doing)?;
+        }
+        match self.caller.expiry(self.snapshot) {
+            Some(own) if robot.expires_at.is_none_or(|end| end > own) => Err(ProjectError::Denied(
+                format!("you cannot {doing}, because it would outlive you: you expire at {own}"),
+            )),
+            _ => Ok(()),
+        }
+    }
+}

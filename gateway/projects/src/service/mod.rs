@@ -1,0 +1,180 @@
+//! The operations. Each reads the newest snapshot, so a client sees its own changes at every
+//! gateway.
+
+mod content;
+mod projects;
+mod reports;
+mod robots;
+mod roles;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use zot_contract::{CallContext, Registry};
+use zot_macros::boxed;
+use zot_oci::RepositoryName;
+use zot_projects::{
+    AuditEntry, ChangeAuthor, ProjectDirectory, ProjectSnapshot, ProjectTransaction,
+    ProjectWriteError, TRANSACTION_AUDIT_ENTRIES_MAX, TRANSACTION_RECORDS_MAX,
+};
+use zot_timing::{ExponentialBackoff, jitter};
+
+use crate::{
+    caller::ProjectCaller,
+    error::ProjectError,
+    file_settings::FileSettings,
+    plan::{ChangePlan, PlannedChanges},
+};
+
+/// How often a write is planned again because other writes came first, and its pauses.
+const CONFLICTS_MAX: usize = 30;
+const PAUSES: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(5), Duration::from_millis(500));
+
+/// The permission that a call of the service needs from a node.
+#[derive(Debug, Clone, Copy)]
+pub enum NodeAccess<'a> {
+    /// Listing repositories.
+    Catalog,
+    /// Reading a repository.
+    Repository(&'a RepositoryName),
+    /// Testing webhooks, and listing their deliveries.
+    Webhooks,
+}
+
+/// Makes the contexts for the service's own calls.
+pub type ContextSource = Arc<dyn Fn(NodeAccess<'_>) -> CallContext + Send + Sync>;
+
+/// Changes a copy of a stored record. It runs again if another write comes first.
+pub type RecordEdit<'a, T> = &'a (dyn Fn(&mut T) -> Result<(), ProjectError> + Sync);
+
+/// Adds changes to a plan.
+pub(crate) type PlanBuilder<'a> =
+    &'a (dyn Fn(&mut ChangePlan<'_>) -> Result<(), ProjectError> + Sync);
+
+/// The operations on projects, for one caller.
+pub struct ProjectService {
+    /// The projects of the registry.
+    pub directory: ProjectDirectory,
+    /// The registry.
+    pub registry: Arc<dyn Registry>,
+    /// The contexts for calls of the registry.
+    pub contexts: ContextSource,
+    /// The configuration file.
+    pub file: FileSettings,
+    /// The sender of the request.
+    pub caller: ProjectCaller,
+}
+
+/// The result of a write, or of a dry run.
+pub(crate) struct WriteOutcome {
+    /// A snapshot that has the changes, unless it was a dry run.
+    pub(crate) snapshot: Arc<ProjectSnapshot>,
+    pub(crate) changes: Vec<AuditEntry>,
+    pub(crate) notes: Vec<String>,
+}
+
+impl ProjectService {
+    /// Whether the registry has projects.
+    pub fn is_enabled(&self) -> bool {
+        self.directory.is_enabled()
+    }
+
+    #[boxed]
+    pub(crate) async fn snapshot(&self) -> Result<Arc<ProjectSnapshot>, ProjectError> {
+        if !self.is_enabled() {
+            return Err(ProjectError::Disabled);
+        }
+        if self.caller.has_scopes() {
+            let reason = "a key or a token with scopes cannot manage projects: use a password, an API key without scopes, or a robot";
+            return Err(ProjectError::Denied(reason.to_owned()));
+        }
+        Ok(self.directory.refresh().await?)
+    }
+
+    /// Checks changes as [`Self::write`] does, and stores nothing.
+    #[boxed]
+    pub(crate) async fn dry_run(
+        &self,
+        build: PlanBuilder<'_>,
+    ) -> Result<WriteOutcome, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        let PlannedChanges { steps, notes, .. } = self.plan(&snapshot, build).await?;
+        let changes = steps.into_iter().flat_map(|step| step.audit).collect();
+        Ok(WriteOutcome { snapshot, changes, notes })
+    }
+
+    /// Checks all changes, and commits them. More than one transaction holds take several, each of
+    /// which is conditional on the one before: after another writer, the rest is planned anew.
+    #[boxed]
+    pub(crate) async fn write(&self, build: PlanBuilder<'_>) -> Result<WriteOutcome, ProjectError> {
+        let (actor, request) = (self.caller.name().to_owned(), self.caller.request.clone());
+        let author = ChangeAuthor { actor, request };
+        let (_turn, mut pauses) = (self.directory.write_turn().await, PAUSES);
+        let (mut changes, mut notes, mut conflicts) = (Vec::new(), Vec::new(), 0);
+        'planning: while conflicts < CONFLICTS_MAX {
+            let mut snapshot = self.snapshot().await?;
+            let planned = self.plan(&snapshot, build).await?;
+            if changes.is_empty() {
+                notes = planned.notes;
+            }
+            let mut expected = snapshot.revision();
+            for transaction in batches(planned.steps) {
+                if snapshot.revision() != expected {
+                    continue 'planning;
+                }
+                let audit = transaction.audit.clone();
+                let committed = self.directory.commit(&snapshot, &author, transaction).await;
+                if matches!(committed, Err(ProjectWriteError::Conflict)) {
+                    conflicts += 1;
+                    tokio::time::sleep(jitter(pauses.next_pause())).await;
+                    continue 'planning;
+                }
+                (snapshot, expected) = (committed?, expected + 1);
+                changes.extend(audit);
+            }
+            return Ok(WriteOutcome { snapshot, changes, notes });
+        }
+        Err(ProjectWriteError::Conflict.into())
+    }
+
+    #[boxed]
+    async fn plan(
+        &self,
+        snapshot: &ProjectSnapshot,
+        build: PlanBuilder<'_>,
+    ) -> Result<PlannedChanges, ProjectError> {
+        let mut plan = ChangePlan::new(snapshot, &self.caller, &self.file);
+        build(&mut plan)?;
+        let planned = plan.finish()?;
+        for check in &planned.checks {
+            self.verify(check).await?;
+        }
+        Ok(planned)
+    }
+}
+
+/// Joins steps to as few transactions as possible.
+fn batches(steps: Vec<ProjectTransaction>) -> Vec<ProjectTransaction> {
+    let mut batches: Vec<ProjectTransaction> = Vec::new();
+    for step in steps {
+        // The entries measure the size too: a project with many members has many.
+        let fits = |last: &&mut ProjectTransaction| {
+            last.changes.len() < TRANSACTION_RECORDS_MAX
+                && last.audit.len() + step.audit.len() <= TRANSACTION_AUDIT_ENTRIES_MAX / 4
+        };
+        match batches.last_mut().filter(fits) {
+            Some(last) => {
+                last.changes.extend(step.changes);
+                last.audit.extend(step.audit);
+            }
+            None => batches.push(step),
+        }
+    }
+    batches
+}
+
+impl fmt::Debug for ProjectService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ProjectService").field("caller", &self.caller).finish_non_exhaustive()
+    }
+}

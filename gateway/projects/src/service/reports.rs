@@ -1,0 +1,201 @@
+//! The operations that change no record: previews, usage, webhook deliveries and the audit log.
+
+use serde_json::json;
+use zot_config::{extensions::EventSink, storage::RetentionPolicyConfig};
+use zot_contract::{
+    PageRequest, QuotaKind, QuotaStatus, RegistryError, WEBHOOK_DELIVERIES_MAX, WebhookDelivery,
+};
+use zot_macros::boxed;
+use zot_oci::RepositoryName;
+use zot_projects::{AuditPage, AuditQuery, Project, ProjectAction};
+
+use super::{NodeAccess, ProjectService};
+use crate::{
+    error::ProjectError,
+    views::{ProjectRetentionPreview, SinkView},
+};
+
+/// The most repositories on a result page of a retention preview.
+const PREVIEWED_REPOSITORIES_MAX: usize = 100;
+
+/// The repository in the test event of a sink.
+const TEST_REPOSITORY: &str = "test";
+
+impl ProjectService {
+    /// The images that retention would remove, with the `proposed` policies or the saved ones.
+    #[boxed]
+    pub async fn preview_retention(
+        &self,
+        project: &str,
+        proposed: Option<&[RetentionPolicyConfig]>,
+        after: Option<&str>,
+    ) -> Result<ProjectRetentionPreview, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        let (_, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require_settings()?;
+        rights.require(ProjectAction::Read)?;
+        if let Some(policies) = proposed {
+            rights.require(ProjectAction::ManageRetention)?;
+            let changed = Project { retention: policies.to_vec(), ..Project::named(project) };
+            ProjectError::unless_valid(&changed.problems())?;
+        }
+        let proposed = proposed.map(|policies| json!(policies).to_string());
+        let page = self.repositories(project, after, PREVIEWED_REPOSITORIES_MAX).await?;
+        let next = page.entries.last().filter(|_| page.more).map(RepositoryName::to_string);
+        let mut repositories = Vec::new();
+        for name in page.entries {
+            // The file may have added a project inside this one.
+            if snapshot.project_of(name.as_str()).is_some_and(|(it, _)| it.name() == project) {
+                let cx = (self.contexts)(NodeAccess::Repository(&name));
+                match self.registry.preview_retention(&cx, &name, proposed.as_deref()).await {
+                    Err(RegistryError::NameUnknown { .. }) => {}
+                    preview => repositories.push((name, preview?)),
+                }
+            }
+        }
+        Ok(ProjectRetentionPreview { repositories, next })
+    }
+
+    /// The usage of a project against its quota, and against those of the file that it shares.
+    #[boxed]
+    pub async fn usage(&self, project: &str) -> Result<Vec<QuotaStatus>, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        self.caller.find(&snapshot, project, &self.file)?.1.require(ProjectAction::Read)?;
+        let name = repository(&format!("{project}/x"))?;
+        let cx = (self.contexts)(NodeAccess::Repository(&name));
+        let mut quotas = self.registry.get_quotas(&cx, &name).await?;
+        quotas.retain(|quota| quota.kind != QuotaKind::Repository);
+        Ok(quotas)
+    }
+
+    /// Sends a test event to a project's webhook.
+    #[boxed]
+    pub async fn test_webhook(
+        &self,
+        project: &str,
+        name: &str,
+    ) -> Result<WebhookDelivery, ProjectError> {
+        let id = self.webhook_id(project, name, true).await?;
+        self.send_test(project, id).await
+    }
+
+    /// The recent deliveries to a project's webhook, the newest first.
+    #[boxed]
+    pub async fn webhook_deliveries(
+        &self,
+        project: &str,
+        name: &str,
+    ) -> Result<Vec<WebhookDelivery>, ProjectError> {
+        let id = self.webhook_id(project, name, false).await?;
+        self.deliveries(id).await
+    }
+
+    /// The event sinks of the configuration file.
+    #[boxed]
+    pub async fn sinks(&self) -> Result<Vec<SinkView>, ProjectError> {
+        let sinks = self.file_sinks(self.caller.is_admin)?.iter().enumerate();
+        let view = |(number, sink): (usize, &EventSink)| SinkView {
+            number,
+            address: zot_events::place(sink),
+            format: sink.format.as_str().to_owned(),
+            types: sink.types.iter().map(|kind| kind.as_str().to_owned()).collect(),
+            repositories: sink.repositories.clone(),
+        };
+        Ok(sinks.map(view).collect())
+    }
+
+    /// Sends a test event to a sink of the configuration file.
+    #[boxed]
+    pub async fn test_sink(&self, number: usize) -> Result<WebhookDelivery, ProjectError> {
+        let id = self.sink_id(number, self.caller.may_administer)?;
+        self.send_test(TEST_REPOSITORY, id).await
+    }
+
+    /// The recent deliveries to a sink of the configuration file, the newest first.
+    #[boxed]
+    pub async fn sink_deliveries(
+        &self,
+        number: usize,
+    ) -> Result<Vec<WebhookDelivery>, ProjectError> {
+        let id = self.sink_id(number, self.caller.is_admin)?;
+        self.deliveries(id).await
+    }
+
+    /// A result page of the audit log of a project. It begins with the project's creation, so a
+    /// reused name shows nothing of the project before. Without a project, it is the whole log.
+    #[boxed]
+    pub async fn audit_log(&self, mut query: AuditQuery) -> Result<AuditPage, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        let Some(project) = &query.project else { return self.whole_audit_log(query).await };
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require(ProjectAction::ViewAuditLog)?;
+        query.from_revision = query.from_revision.max(entry.info.created_revision);
+        Ok(self.directory.audit_log(&query).await?)
+    }
+
+    /// A result page of the audit log of all projects, also of deleted ones.
+    #[boxed]
+    pub(crate) async fn whole_audit_log(
+        &self,
+        query: AuditQuery,
+    ) -> Result<AuditPage, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        if !self.caller.reads_audit_log(&snapshot) {
+            let reason = "only administrators and `projects.auditors` read the whole audit log: ask for that of a project";
+            return Err(ProjectError::Denied(reason.to_owned()));
+        }
+        Ok(self.directory.audit_log(&query).await?)
+    }
+
+    #[boxed]
+    async fn webhook_id(
+        &self,
+        project: &str,
+        name: &str,
+        is_test: bool,
+    ) -> Result<u64, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require_settings()?;
+        if is_test {
+            rights.require(ProjectAction::ManageWebhooks)?;
+        }
+        entry.webhook_id(name).ok_or_else(|| {
+            ProjectError::NotFound(format!("project `{project}` has no webhook `{name}`"))
+        })
+    }
+
+    fn file_sinks(&self, is_allowed: bool) -> Result<&[EventSink], ProjectError> {
+        if !is_allowed {
+            let reason = "only administrators see the sinks of the configuration file, and testing one needs `update` in `adminPolicy`";
+            return Err(ProjectError::Denied(reason.to_owned()));
+        }
+        Ok(self.file.config().extensions.event_sinks())
+    }
+
+    fn sink_id(&self, number: usize, is_allowed: bool) -> Result<u64, ProjectError> {
+        self.file_sinks(is_allowed)?.get(number).map(zot_events::identifier).ok_or_else(|| {
+            ProjectError::NotFound(format!("`extensions.events.sinks` has no entry {number}"))
+        })
+    }
+
+    #[boxed]
+    async fn send_test(&self, name: &str, id: u64) -> Result<WebhookDelivery, ProjectError> {
+        let (cx, name) = ((self.contexts)(NodeAccess::Webhooks), repository(name)?);
+        self.registry.test_webhook(&cx, &name, id).await?.ok_or_else(|| {
+            let reason = "the node does not know this webhook: check that it has the same configuration file, and try again";
+            ProjectError::Conflict(reason.to_owned())
+        })
+    }
+
+    #[boxed]
+    async fn deliveries(&self, id: u64) -> Result<Vec<WebhookDelivery>, ProjectError> {
+        let cx = (self.contexts)(NodeAccess::Webhooks);
+        let page = PageRequest::first(WEBHOOK_DELIVERIES_MAX);
+        Ok(self.registry.list_webhook_deliveries(&cx, id, &page).await?.entries)
+    }
+}
+
+fn repository(name: &str) -> Result<RepositoryName, ProjectError> {
+    name.parse().map_err(|error| ProjectError::Invalid(format!("`{name}`: {error}")))
+}

@@ -1,0 +1,45 @@
+//! Hands a client over to the service that manages projects.
+
+use std::sync::Arc;
+
+use zot_cluster::{ClaimSealer, GrantedActions, GrantedRights};
+use zot_contract::{CallContext, Registry};
+use zot_project_service::{FileSettings, NodeAccess, ProjectCaller, ProjectService};
+
+use super::client_rights::ClientRights;
+use crate::internal_context::internal_for;
+
+/// The service for one request. It checks the client's permissions itself, so its calls are the
+/// gateway's own.
+pub(crate) fn project_service(
+    registry: &Arc<dyn Registry>,
+    claims: Option<&Arc<ClaimSealer>>,
+    file: &FileSettings,
+    permit: &ClientRights<'_>,
+    cx: &CallContext,
+) -> ProjectService {
+    let claims = claims.cloned();
+    let contexts = move |access: NodeAccess<'_>| {
+        internal_for(claims.as_deref(), || match access {
+            NodeAccess::Catalog => GrantedRights::Catalog,
+            NodeAccess::Webhooks => GrantedRights::Users,
+            NodeAccess::Repository(name) => GrantedRights::Repository {
+                name: name.to_string(),
+                acts: GrantedActions { read: true, ..GrantedActions::default() },
+                from: None,
+            },
+        })
+    };
+    ProjectService {
+        directory: permit.access.projects().clone(),
+        registry: Arc::clone(registry),
+        contexts: Arc::new(contexts),
+        file: file.clone(),
+        caller: ProjectCaller {
+            identity: permit.who.clone(),
+            is_admin: permit.is_admin(),
+            may_administer: permit.may_administer(),
+            request: cx.request.to_string(),
+        },
+    }
+}
