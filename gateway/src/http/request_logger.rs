@@ -227,14 +227,17 @@ impl Drop for RequestLogger {
         if logs.access.is_enabled() {
             self.write_access(&self.request.to_string());
         }
-        // Searches and the messages of other sites are sent with POST, but change nothing.
-        let is_query =
-            matches!(self.endpoint, "replication" | "search") && self.head.method == Method::POST;
-        let method = if is_query { &Method::GET } else { &self.head.method };
+        let method = audited_method(self.endpoint, &self.head.method);
         if logs.audit.is_some() && is_audited(method, self.status, self.denied) {
             self.write_audit(&self.request.to_string());
         }
     }
+}
+
+/// Searches and the messages of other sites are sent with POST, but count as reads.
+fn audited_method<'m>(endpoint: &str, method: &'m Method) -> &'m Method {
+    let is_query = matches!(endpoint, "replication" | "search") && method == Method::POST;
+    if is_query { &Method::GET } else { method }
 }
 
 /// Whether the audit log has a line for a request: for changes that were made, or may have been
@@ -346,5 +349,8 @@ mod tests {
             "a refusal says itself whether it is a denial"
         );
         assert!(!is_audited(&Method::GET, 401, Some(false)));
+        assert!(!is_audited(audited_method("search", &Method::POST), 200, None));
+        assert!(is_audited(audited_method("search", &Method::POST), 403, None));
+        assert!(is_audited(audited_method("search", &Method::PUT), 200, None), "a star");
     }
 }

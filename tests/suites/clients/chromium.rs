@@ -11,7 +11,7 @@ use tokio::process::Child;
 use zot_services::port;
 use zot_tests::{Client, wait};
 
-use crate::program::Program;
+use crate::program::{Program, build_directory};
 
 /// The name under which WebDriver tells an element.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
@@ -119,6 +119,34 @@ impl Chromium {
         self.send_command(&format!("{element}/value"), &json!({ "text": text })).await.unwrap();
     }
 
+    /// Replaces the text of a field.
+    pub(crate) async fn replace(&self, selector: &str, text: &str) {
+        let element = self.find(selector).await;
+        self.send_command(&format!("{element}/clear"), &json!({})).await.unwrap();
+        self.write(selector, text).await;
+    }
+
+    /// Clicks on a button that copies a text, and returns that text.
+    pub(crate) async fn copy(&self, selector: &str) -> String {
+        self.value("(window.copied = null, navigator.clipboard.writeText = async (text) => { window.copied = text; }, 0)").await;
+        self.click(selector).await;
+        self.until("window.copied != null").await;
+        self.value("window.copied").await.as_str().expect("a text").to_owned()
+    }
+
+    /// Waits until an element has a text.
+    pub(crate) async fn shows(&self, selector: &str, text: &str) {
+        let (selector, text) = (json!(selector), json!(text));
+        self.until(&format!("[...document.querySelectorAll({selector})].some((it) => it.textContent.includes({text}))")).await;
+    }
+
+    /// Asserts that neither the page nor one of its tables is wider than its place.
+    pub(crate) async fn assert_fits(&self) {
+        let cut = "[document.documentElement, ...document.querySelectorAll('.wide')].filter((it) => it.scrollWidth > it.clientWidth + 1).length";
+        let found = self.value(&format!("[{cut}, innerWidth, location.href]")).await;
+        assert_eq!(found[0], 0, "something is cut off: {found}");
+    }
+
     /// Agrees to the question that the page asks.
     pub(crate) async fn agree(&self) {
         wait::until("the page asks", async || {
@@ -135,11 +163,14 @@ impl Chromium {
         self.send_command("/goog/cdp/execute", &command).await.unwrap();
     }
 
-    /// Returns a picture of the window, as PNG.
-    pub(crate) async fn picture(&self) -> Vec<u8> {
+    /// Saves a picture of the window in `target/pictures/`, for the documentation.
+    pub(crate) async fn keep_picture(&self, name: &str) {
         let reply =
             self.driver.get(&format!("{}/screenshot", self.session)).await.expect(200).json();
-        STANDARD.decode(reply["value"].as_str().expect("a picture")).expect("base64")
+        let picture = STANDARD.decode(reply["value"].as_str().expect("a picture")).expect("base64");
+        let pictures = build_directory().join("pictures");
+        std::fs::create_dir_all(&pictures).unwrap();
+        std::fs::write(pictures.join(format!("{name}.png")), picture).unwrap();
     }
 
     /// Waits until an expression is true.

@@ -28,9 +28,6 @@ fi
 
 const COMMIT: &str = "8a9a021ea648a7dd06839eb905b6e6e307d4bedc";
 
-/// Catches what a page copies.
-const CATCH: &str = "(navigator.clipboard.writeText = async (text) => { window.copied = text; })";
-
 /// An image with a team and a commit, and with this software in its layer.
 fn image(seed: u64, team: &str, commit: &str, software: &str) -> Image {
     let mut image = Image::with_layers(seed, vec![software.as_bytes().to_vec()]);
@@ -111,15 +108,15 @@ async fn copies_commands(browser: &Chromium, url: &str) {
         ("docs%2Fhandbook", format!("oras pull {address}/docs/handbook:2026")),
     ] {
         browser.open(&format!("{url}/image/{page}")).await;
-        browser.value(CATCH).await;
-        browser.click(".pull [open] [data-copy]").await;
-        browser.until(&format!("window.copied == '{command}'")).await;
+        assert_eq!(browser.copy(".pull [open] [data-copy]").await, command);
     }
 }
 
 async fn deletes_and_brings_back(browser: &Chromium, url: &str) {
     browser.open(&format!("{url}/image/team%2Fapp")).await;
-    for tag in ["main", "pr-1", "pr-2"] {
+    browser.click("[data-select-all]").await;
+    browser.shows("[data-delete-selected]", "Delete 5 tags").await;
+    for tag in ["v1.9", "v1.10"] {
         browser.click(&format!("[name=tag][value='{tag}']")).await;
     }
     browser

@@ -25,6 +25,7 @@ mod oras;
 mod pages;
 mod passwords;
 mod program;
+mod project_pages;
 mod redirect;
 mod regctl;
 mod robots;

@@ -7,7 +7,6 @@ use zot_tests::{Client, Image, Manifest, PASSWORDS, Sandbox, in_both_shapes, ski
 use crate::{
     chromium::{Chromium, HOST},
     layout::archive,
-    program::build_directory,
 };
 
 in_both_shapes!(
@@ -93,7 +92,13 @@ in_both_shapes!(
             .until("document.querySelector('.secret code').textContent.startsWith('zak_')")
             .await;
         let key = browser.value("document.querySelector('.secret code').textContent").await;
-        client.get("/v2/").basic("alice", key.as_str().unwrap()).await.expect(200);
+        let key = key.as_str().unwrap();
+        // By default, a key only pulls, and expires.
+        client.get_manifest("team/app", "v2").basic("alice", key).await.expect(200);
+        client.post("/v2/team/app/blobs/uploads/").basic("alice", key).await.expect(403);
+        let keys = client.get("/zot/auth/apikey").basic("alice", "secret").await.json();
+        assert!(keys["apiKeys"][0]["expirationDate"].as_str().unwrap().starts_with("20"), "{keys}");
+        browser.shows(".secret", &format!("docker login {} -u alice", registry.address())).await;
         browser.open(&format!("{url}/user/apikey")).await;
         browser.until("document.querySelector('form[data-key]').parentElement.textContent.includes('<b>ci</b>')").await;
 
@@ -303,18 +308,13 @@ async fn every_page_fits_into_wide_and_narrow_windows() {
                 found[0].as_i64().unwrap() <= 0 && found[1] == 1,
                 "{page} in a window of {width}: {found}"
             );
+            browser.assert_fits().await;
         }
     }
     browser.open(&format!("{url}/operations")).await;
     browser.value("document.querySelector('[data-live]').replaceChildren()").await;
     browser.until("document.querySelector('[data-live]').textContent.includes('Jobs')").await;
-    keep_picture(&browser, &format!("{url}/image/shop%2Forders")).await;
-}
-
-async fn keep_picture(browser: &Chromium, page: &str) {
-    browser.emulate(1100, 760).await;
-    browser.open(page).await;
-    let pictures = build_directory().join("pictures");
-    std::fs::create_dir_all(&pictures).unwrap();
-    std::fs::write(pictures.join("repository.png"), browser.picture().await).unwrap();
+    browser.emulate(1280, 760).await;
+    browser.open(&format!("{url}/image/shop%2Forders")).await;
+    browser.keep_picture("repository").await;
 }

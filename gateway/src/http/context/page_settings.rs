@@ -24,6 +24,8 @@ pub struct PageSettings {
     pub logo: Option<BrandLogo>,
     /// The file of the audit log.
     pub audit: Option<PathBuf>,
+    /// The configuration, without secrets, if it enables projects. Their pages show its policies.
+    pub file: Arc<serde_json::Value>,
 }
 
 impl PageSettings {
@@ -38,6 +40,9 @@ impl PageSettings {
             audit: config.log.audit.clone(),
             ..Self::default()
         };
+        if config.projects.enable {
+            pages.file = Arc::new(serde_json::to_value(config).unwrap_or_default());
+        }
         for way in config.http.login_ways() {
             match way {
                 LoginWay::Ldap(_) | LoginWay::Htpasswd(_) => pages.has_passwords = true,

@@ -2,10 +2,12 @@
 
 mod brand;
 mod compression;
+mod file_policies;
 mod image_page;
 mod operations_page;
 mod parameters;
 mod policy_effects;
+mod project_pages;
 mod reader;
 mod repository_page;
 mod show;

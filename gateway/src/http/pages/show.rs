@@ -7,6 +7,7 @@ use axum::{
     response::Response,
 };
 use tokio::time::Instant;
+use zot_auth::authz::{ProjectRights, is_auditor};
 use zot_contract::RegistryError;
 use zot_pages::{AccountPage, ApiKeyView, LoginPage, PageAsset, PageFrame, SessionView};
 use zot_search::{
@@ -59,6 +60,10 @@ pub(crate) async fn show(
         PageRoute::Login => Ok(visit.login()),
         PageRoute::Account => visit.account().await,
         PageRoute::Operations => visit.operations().await,
+        PageRoute::Projects => visit.of_projects(visit.project_list().await),
+        PageRoute::Project(name, section) => visit.of_projects(visit.project(name, *section).await),
+        PageRoute::Roles => visit.of_projects(visit.roles().await),
+        PageRoute::AuditLog => visit.of_projects(visit.whole_audit_log().await),
     };
     compressed(call.headers(), answer?).await
 }
@@ -83,9 +88,22 @@ pub(super) struct BrowserRequest<'a> {
 
 impl BrowserRequest<'_> {
     pub(super) fn frame(&self) -> PageFrame {
+        let (who, is_admin) = (self.call.permit.who, self.call.permit.is_admin());
+        let projects = self.call.access.projects();
+        let snapshot = projects.current();
+        let project = match self.route {
+            PageRoute::Repository(name) | PageRoute::Image(name, _) => snapshot.project_of(name),
+            _ => None,
+        };
+        let project = project.map(|(project, _)| project);
+        let project = project
+            .filter(|project| is_admin || ProjectRights::of(&snapshot, project, who).can_see());
         PageFrame {
-            user: self.call.permit.who.user().map(str::to_owned),
-            is_admin: self.call.permit.is_admin(),
+            user: who.user().map(str::to_owned),
+            is_admin,
+            has_projects: projects.is_enabled(),
+            project: project.map(|project| project.name().to_owned()),
+            is_auditor: is_admin || is_auditor(&snapshot, who),
             are_scanned: self.finder.search.are_scanned(),
             search: self.parameters.get("search").to_owned(),
             ..frame(self.pages, self.call.head, self.call.permit.asked.peer)

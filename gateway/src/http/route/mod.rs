@@ -17,7 +17,7 @@ use zot_trust::SigningTool;
 use super::uri::percent::{InvalidEscape, decode_path};
 
 pub(crate) use extension::{ExtensionEndpoint, trusted_keys_path};
-pub(crate) use page::PageRoute;
+pub(crate) use page::{PageRoute, ProjectSection};
 pub(crate) use requirement::AccessRequirement;
 
 /// The prefix of callbacks.

@@ -20,12 +20,33 @@ pub(crate) enum PageRoute {
     Account,
     /// `/operations`.
     Operations,
+    /// `/projects`.
+    Projects,
+    /// `/projects/NAME` and `/projects/NAME/TAB`. Slashes in the name are escaped.
+    Project(String, ProjectSection),
+    /// `/roles`.
+    Roles,
+    /// `/audit`.
+    AuditLog,
     /// A file with an address of its own.
     Asset(PageAsset),
     /// The logo in the header of the web UI.
     Logo,
     /// A file of zot's own interface.
     File(String),
+}
+
+/// A part of a project's pages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProjectSection {
+    Repositories,
+    Members,
+    Robots,
+    Policies,
+    Webhooks,
+    AuditLog,
+    /// The retention preview, which a script adds to the policies.
+    RetentionPreview,
 }
 
 impl PageRoute {
@@ -37,12 +58,33 @@ impl PageRoute {
             "/login" => Some(Self::Login),
             "/user" | "/user/apikey" => Some(Self::Account),
             "/operations" => Some(Self::Operations),
+            "/projects" => Some(Self::Projects),
+            "/roles" => Some(Self::Roles),
+            "/audit" => Some(Self::AuditLog),
+            path if path.starts_with("/projects/") => {
+                Self::of_project(path.strip_prefix("/projects/")?)
+            }
             LOGO_PATH => Some(Self::Logo),
             path if path.starts_with("/assets/") => {
                 PageAsset::ALL.into_iter().find(|asset| asset.path() == path).map(Self::Asset)
             }
             path => Self::of_image(path.strip_prefix("/image/")?),
         }
+    }
+
+    fn of_project(path: &str) -> Option<Self> {
+        let (name, section) = path.split_once('/').unwrap_or((path, ""));
+        let section = match section {
+            "" => ProjectSection::Repositories,
+            "members" => ProjectSection::Members,
+            "robots" => ProjectSection::Robots,
+            "policies" => ProjectSection::Policies,
+            "webhooks" => ProjectSection::Webhooks,
+            "audit" => ProjectSection::AuditLog,
+            "retention" => ProjectSection::RetentionPreview,
+            _ => return None,
+        };
+        Some(Self::Project(percent_decode_str(name).decode_utf8().ok()?.into_owned(), section))
     }
 
     /// Links escape the slashes in names, but people who type an address do not.
@@ -74,6 +116,11 @@ mod tests {
             ("/image/team%2Fapp/tag/v1", Some(image("team/app", "v1"))),
             ("/image/team/app/tag/v1", Some(image("team/app", "v1"))),
             ("/image/a%2Ftag%2Fb", Some(PageRoute::Repository("a/tag/b".to_owned()))),
+            (
+                "/projects/a%2Fb/robots",
+                Some(PageRoute::Project("a/b".to_owned(), ProjectSection::Robots)),
+            ),
+            ("/projects/a/b", None),
             ("/image/%ff", None),
             ("/assets/0/style.css", None),
             ("/v2/", None),

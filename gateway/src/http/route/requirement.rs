@@ -168,14 +168,15 @@ impl<'r> AccessRequirement<'r> {
         }
     }
 
-    /// The requirement of a page of the web UI. Those of repositories, images and the account
+    /// The requirement of a page of the web UI. Those of repositories, images, projects and the account
     /// check more themselves.
     fn of_page(page: &PageRoute) -> Self {
         match page {
             PageRoute::Login | PageRoute::Asset(_) | PageRoute::Logo | PageRoute::File(_) => {
                 Self::Nothing
             }
-            PageRoute::Home | PageRoute::Explore => Self::Search,
+            PageRoute::Home | PageRoute::Explore | PageRoute::Projects => Self::Search,
+            PageRoute::Project(..) | PageRoute::Roles | PageRoute::AuditLog => Self::Guest,
             PageRoute::Repository(_) | PageRoute::Image(..) | PageRoute::Account => Self::Guest,
             PageRoute::Operations => Self::Administrator,
         }

@@ -1,0 +1,263 @@
+//! A team manages its project in a real browser, against a cluster with two gateways.
+
+use serde_json::json;
+use zot_services::{Webhook, port};
+use zot_tests::{Client, Cluster, Image, PASSWORDS, Reply, digest_of, wait};
+
+use crate::{chromium::Chromium, program::Program};
+
+/// The story of one project. The browser uses the first gateway.
+struct Team<'t> {
+    browser: &'t Chromium,
+    gateways: [Client; 2],
+    project: String,
+}
+
+impl Team<'_> {
+    async fn open(&self, path: &str) {
+        self.browser.open(&format!("{}{path}", self.gateways[0].base())).await;
+    }
+
+    async fn log_in(&self, user: &str) {
+        self.open("/login?back=%2Fprojects").await;
+        self.browser.write("[name=user]", user).await;
+        self.browser.write("[name=password]", "secret").await;
+        self.browser.click("form[data-login] button").await;
+        self.browser.shows("h1", "Projects").await;
+    }
+
+    async fn tab(&self, name: &str) {
+        self.browser.click(&format!(".tabs [href$='/{name}']")).await;
+        let is_open =
+            format!("location.pathname.endsWith('/{name}') && document.readyState == 'complete'");
+        self.browser.until(&is_open).await;
+    }
+
+    /// Sends a form, and waits until the page has been refreshed and says `done`.
+    async fn submit(&self, form: &str, done: &str) {
+        self.browser.assert_fits().await;
+        self.browser.value("document.querySelector('.toast').replaceChildren()").await;
+        self.browser.click(&format!("#{form} button:not([type])")).await;
+        self.browser.shows(".toast", done).await;
+        self.browser.assert_fits().await;
+    }
+
+    fn repository(&self) -> String {
+        format!("{}/web", self.project)
+    }
+
+    fn robot(&self) -> String {
+        format!("robot+{}+ci", self.project)
+    }
+
+    /// Pushes as the robot, through the gateway that the browser does not use.
+    async fn push(&self, secret: &str, tag: &str, image: &Image) -> Reply {
+        let (client, name, robot) = (&self.gateways[1], self.repository(), self.robot());
+        for blob in image.blobs() {
+            let path = format!("/v2/{name}/blobs/uploads/?digest={}", digest_of(blob));
+            client.post(&path).basic(&robot, secret).body(blob.to_vec()).await.expect(201);
+        }
+        client.put_manifest(&name, tag, &image.manifest).basic(&robot, secret).await
+    }
+
+    /// The status of a pull at each gateway.
+    async fn pulls(&self, user: &str, password: &str) -> [u16; 2] {
+        let name = self.repository();
+        let [one, other] =
+            self.gateways.each_ref().map(|it| it.get_manifest(&name, "v1").basic(user, password));
+        [one.await.status.as_u16(), other.await.status.as_u16()]
+    }
+
+    async fn create_project(&self) {
+        let browser = self.browser;
+        self.log_in("root").await;
+        browser.click(".adding > summary").await;
+        browser.write("#new-project [name=name]", "Not a name").await;
+        browser.write("#new-project [name=description]", "Orders & <payments>").await;
+        browser.write("#new-project [name=members]", "alice").await;
+        browser.write("#new-project [name=quota]", "10MB").await;
+        browser.click("#new-project button").await;
+        browser.shows("#new-project [role=alert]", "lower-case").await;
+        browser.assert_fits().await;
+        // The other fields keep their input.
+        browser.replace("#new-project [name=name]", &self.project).await;
+        browser.click("#new-project button").await;
+        browser.shows(".heading", "Orders & <payments>").await;
+    }
+
+    async fn add_colleague(&self) {
+        self.log_in("alice").await;
+        self.browser.click(&format!(".tiles [href$='/{}']", self.project)).await;
+        self.tab("members").await;
+        self.browser.click(".adding > summary").await;
+        self.browser.write("#new-member [data-renamed]", "bob").await;
+        self.submit("new-member", "Member added").await;
+        self.browser.shows(".members", "bob").await;
+    }
+
+    /// Returns the robot's secret.
+    async fn create_robot(&self, docker: &Program) -> String {
+        let browser = self.browser;
+        self.tab("robots").await;
+        browser.click(".adding > summary").await;
+        browser.write("#new-robot [name=name]", "ci").await;
+        for action in ["create", "update"] {
+            browser.click(&format!("#new-robot [value={action}]")).await;
+        }
+        self.submit("new-robot", "Robot created").await;
+        let command = browser.copy("[data-shows=command] button").await;
+        let shell = Program::find("sh").expect("a shell");
+        // Without an engine at this address, docker logs in by itself.
+        let engine = format!("unix://{}/none", shell.home().display());
+        let mut login = shell.environment("DOCKER_HOST", engine);
+        login = login.environment("PATH", docker.path().parent().unwrap().display());
+        let output = login.command().args(["-c", &command]).output().await.unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains("Login Succeeded"), "{output:?}");
+        browser.copy("[data-shows=secret] button").await
+    }
+
+    async fn protect_releases(&self, secret: &str) {
+        self.push(secret, "v1", &Image::small(1)).await.expect(201);
+        self.tab("policies").await;
+        self.browser.click("[data-add=immutableTags]").await;
+        self.browser.write("#immutableTags [name=tags]", "v*").await;
+        self.submit("immutableTags", "Saved").await;
+        let page = format!("/image/{}", self.repository());
+        wait::until("the repository's owner knows the rule", async || {
+            self.gateways[1]
+                .get(&page)
+                .basic("alice", "secret")
+                .await
+                .text()
+                .contains("immutable</span>")
+        })
+        .await;
+        let refused = self.push(secret, "v1", &Image::small(2)).await.expect(403).text();
+        assert!(refused.contains("immutable"), "{refused}");
+    }
+
+    async fn receive_webhook(&self, secret: &str) {
+        let (browser, hook) = (self.browser, Webhook::start(port::free()));
+        self.tab("webhooks").await;
+        browser.click(".adding > summary").await;
+        browser.write("#new-webhook [name=name]", "deploy").await;
+        browser
+            .write("#new-webhook [name=url]", &format!("http://127.0.0.1:{}/", hook.port()))
+            .await;
+        browser.click("#new-webhook [value='image.updated']").await;
+        self.submit("new-webhook", "Webhook created").await;
+        self.submit("test-deploy", "Test delivered").await;
+        browser.shows("#deliveries-deploy[open]", "200").await;
+        let mut seed = 10;
+        wait::until("the event of a push arrives", async || {
+            seed += 1;
+            self.push(secret, "nightly", &Image::small(seed)).await.expect(201);
+            hook.received().iter().any(|event| event.body.to_string().contains("nightly"))
+        })
+        .await;
+    }
+
+    async fn set_retention(&self, secret: &str) {
+        let browser = self.browser;
+        self.push(secret, "build-1", &Image::small(3)).await.expect(201);
+        self.tab("policies").await;
+        // What is typed into one form outlasts the saving of another.
+        browser.write("#general [name=description]", "!").await;
+        browser.click("[data-add=retention]").await;
+        browser.write("#retention [name=patterns]", "(").await;
+        browser.click("[data-preview]").await;
+        browser.shows("#retention [role=alert]", "patterns").await;
+        browser.replace("#retention [name=patterns]", "^nightly$").await;
+        browser.click("[data-preview]").await;
+        browser.shows(".preview td.name", "build-1").await;
+        browser.shows(".preview strong", "1 tag").await;
+        self.submit("retention", "Saved").await;
+        self.submit("general", "Saved").await;
+        browser.shows(".heading", "<payments>!").await;
+        let path = format!("/zot/api/v1/projects/{}", self.project);
+        let saved = self.gateways[1].get(&path).basic("alice", "secret").await.expect(200).json();
+        let rule = &saved["project"]["retention"][0]["keepTags"][0];
+        assert_eq!(
+            (&rule["patterns"], &rule["mostRecentlyPushedCount"]),
+            (&json!(["^nightly$"]), &json!(10)),
+            "{saved}"
+        );
+    }
+
+    async fn rotate(&self, old: &str) {
+        let (browser, robot) = (self.browser, self.robot());
+        self.tab("robots").await;
+        browser.click("#robot-ci summary").await;
+        let pulling = async {
+            loop {
+                assert_eq!(self.pulls(&robot, old).await, [200; 2]);
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = self.submit("rotate-ci", "Secret rotated") => {}
+            () = pulling => {}
+        }
+        let new = browser.copy("[data-shows=secret] button").await;
+        for secret in [old, &new] {
+            assert_eq!(self.pulls(&robot, secret).await, [200; 2]);
+        }
+        browser.keep_picture(&format!("{}-robots", self.project)).await;
+        browser.click("#retire-ci button").await;
+        browser.agree().await;
+        wait::until("the old secret is refused", async || {
+            self.pulls(&robot, old).await == [401; 2]
+        })
+        .await;
+        assert_eq!(self.pulls(&robot, &new).await, [200; 2]);
+    }
+
+    async fn remove_colleague(&self) {
+        assert_eq!(self.pulls("bob", "secret").await, [200; 2]);
+        self.tab("members").await;
+        self.browser.click("[aria-label='Remove bob']").await;
+        self.browser.agree().await;
+        wait::until("bob is refused", async || self.pulls("bob", "secret").await == [403; 2]).await;
+        self.tab("audit").await;
+        self.browser.shows("td", "robot.rotate").await;
+        self.browser.assert_fits().await;
+        self.browser.click("[name=action] [value=member]").await;
+        self.browser.click("form.search button").await;
+        self.browser
+            .until("location.search.includes('member') && document.readyState == 'complete'")
+            .await;
+        let text =
+            self.browser.value("document.querySelector('tbody').textContent").await.to_string();
+        assert!(text.contains("member.remove") && !text.contains("robot"), "{text}");
+        self.browser.shows(".usage", "of 10.0 MB").await;
+    }
+}
+
+/// Also makes a picture in the documentation, `target/pictures/shop-robots.png`.
+#[tokio::test]
+async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
+    let Some(docker) = Program::find("docker") else { return };
+    let Some(browser) = Chromium::start().await else { return };
+    let administrators =
+        json!({ "users": ["root"], "actions": ["read", "create", "update", "delete"] });
+    let cluster = Cluster::builder()
+        .set("/http/auth", json!({ "htpasswd": { "path": PASSWORDS } }))
+        .set("/http/accessControl", json!({ "adminPolicy": administrators }))
+        .set("/extensions", json!({ "search": {}, "ui": {} }))
+        .set("/projects", json!({ "enable": true, "limits": { "webhookHosts": ["127.0.0.1"] } }))
+        .start()
+        .await;
+    for (width, project) in [(1440, "shop"), (390, "mobile")] {
+        browser.emulate(width, 900).await;
+        let gateways = [0, 1].map(|number| cluster.gateways()[number].client());
+        let team = Team { browser: &browser, gateways, project: project.to_owned() };
+        team.create_project().await;
+        team.add_colleague().await;
+        let secret = team.create_robot(&docker).await;
+        team.protect_releases(&secret).await;
+        team.receive_webhook(&secret).await;
+        team.set_retention(&secret).await;
+        team.rotate(&secret).await;
+        team.remove_colleague().await;
+    }
+}
