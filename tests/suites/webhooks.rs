@@ -139,7 +139,7 @@ async fn only_allowed_hosts_are_reached(registry: &Registry, hook: &Webhook) {
     let is_denied = async || test(&client, "projects/team/webhooks/harbor").await.contains(denied);
     wait::until("the address is denied", is_denied).await;
     let named = json!({"name": "named", "url": format!("http://localhost:{port}/named")});
-    api(client.post(&path), named).await.expect(201);
+    api(client.post(&path), named).await.expect(200);
     let tested = test(&client, "projects/team/webhooks/named").await;
     assert!(tested.starts_with("failed: the host has an internal address"), "{tested}");
     assert!(received(hook, "/named").is_empty());
