@@ -42,6 +42,7 @@ mod movers;
 mod older_metadata;
 mod operations;
 mod postgresql;
+mod project_api;
 mod project_policies;
 mod project_storage;
 mod published;

@@ -20,3 +20,6 @@ pub use error::ProjectError;
 pub use file_settings::FileSettings;
 pub use service::{ContextSource, NodeAccess, ProjectService, RecordEdit};
 pub use views::{CallerOverview, ProjectRetentionPreview, ProjectView, RobotView, SinkView};
+
+#[cfg(test)]
+mod tests;

@@ -125,10 +125,10 @@ fn components() -> Value {
     }
     for name in ["Project", "Robot", "Role", "Webhook"] {
         schemas[format!("{name}Patch")] = patch(&schemas[name]);
-    }
-    for name in ["Project", "Robot", "Role"] {
         schemas[format!("Applied{name}")] = required(patch(&schemas[name]), &["name"]);
     }
+    schemas["AppliedProject"]["properties"]["webhooks"]["anyOf"][0]["items"] =
+        reference("schemas", "AppliedWebhook");
     schemas["AppliedProject"]["properties"]["robots"] =
         json!({ "type": "array", "items": reference("schemas", "AppliedRobot") });
     components

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use zot_config::JsonForm;
 use zot_projects::{
-    Project, ProjectAction, ProjectRole, ProjectSnapshot, RecordSource, RobotAccount, robot_login,
+    Project, ProjectAction, ProjectRole, ProjectSnapshot, ProjectWebhook, RecordSource,
+    RobotAccount, robot_login,
 };
 
 use super::ChangePlan;
@@ -124,6 +125,7 @@ impl ChangePlan<'_> {
                 let place = format!("project {name}");
                 settings = self.with_omitted(&settings, &compact(&old.project), &place, options);
             }
+            keep_omitted_secrets(&mut settings, &old.project);
             self.update_project(name, merged_project(&old.project, &settings)?)?;
         } else {
             let listed = merged_project(&Project::default(), &settings)?;
@@ -196,6 +198,19 @@ impl ChangePlan<'_> {
             }
         }
         changes
+    }
+}
+
+/// Adds masks for the stored secrets that the listed webhooks omit, so that a document needs none.
+fn keep_omitted_secrets(settings: &mut JsonKeys, stored: &Project) {
+    let listed = settings.get_mut("webhooks").and_then(Value::as_array_mut);
+    for keys in listed.into_iter().flatten().filter_map(Value::as_object_mut) {
+        let name = keys.get("name").and_then(Value::as_str);
+        let old = stored.webhooks.iter().find(|webhook| Some(webhook.name.as_str()) == name);
+        let old = old.map(ProjectWebhook::to_json).unwrap_or_default();
+        for key in ["secret", "authorization"].into_iter().filter(|key| !old[*key].is_null()) {
+            keys.entry(key).or_insert_with(|| old[key].clone());
+        }
     }
 }
 

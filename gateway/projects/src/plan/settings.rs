@@ -167,5 +167,6 @@ impl ChangePlan<'_> {
 
 /// Robots get no management actions from a membership, so they do not count as owners.
 fn is_person_owner(member: &ProjectMember) -> bool {
-    is_owner(member) && !member.user.as_ref().is_some_and(|user| user.starts_with(ROBOT_PREFIX))
+    let name = member.user.as_ref().or(member.group.as_ref());
+    is_owner(member) && !name.is_some_and(|name| name.starts_with(ROBOT_PREFIX))
 }

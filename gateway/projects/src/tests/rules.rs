@@ -1,0 +1,211 @@
+//! The rules of single operations, and of documents.
+
+use serde_json::{Value, json};
+
+use super::TestRegistry;
+
+const NONE: Value = Value::Null;
+
+async fn team(settings: &[(&str, Value)]) -> TestRegistry {
+    let registry = TestRegistry::new(settings);
+    let members = json!([{"user": "alice", "role": "owner"}, {"user": "bob", "role": "developer"}]);
+    registry.ok("root", "POST /projects", json!({"name": "a", "members": members})).await;
+    registry
+}
+
+fn robot(name: &str, actions: &[&str]) -> Value {
+    json!({"name": name, "scopes": [{"actions": actions}]})
+}
+
+#[tokio::test]
+async fn the_limits_of_the_file_hold_for_everybody_and_block_no_other_change() {
+    let loose = team(&[("/projects/limits/webhookHosts", json!(["ci.example"]))]).await;
+    let hook = json!({"name": "ci", "url": "https://ci.example/a"});
+    loose
+        .ok("alice", "PATCH /projects/a", json!({"visibility": "public", "webhooks": [hook]}))
+        .await;
+    let limits = json!({"maxVisibility": "internal", "deniedActions": ["delete"], "maxRobotLifetime": "24h", "maxMembers": 1, "maxRobots": 1});
+    let fixed = json!([{"name": "fixed", "members": [{"user": "alice", "role": "owner"}]}]);
+    let settings = [("/projects/limits", limits), ("/projects/static", fixed)];
+    let registry = TestRegistry::over(loose.registry, &settings);
+    registry.ok("alice", "PATCH /projects/a", json!({"description": "still public"})).await;
+    registry.ok("alice", "PATCH /projects/a", json!({"visibility": null})).await;
+    let created = registry.ok("alice", "POST /projects/fixed/robots", robot("ci", &["read"])).await;
+    assert!(created["robot"]["expiresAt"].is_string(), "{created}");
+    let subjects = json!({"subjects": [{"issuer": "https://id.example", "subject": "job"}]});
+    for user in ["alice", "root"] {
+        for (request, body, reason) in [
+            ("PATCH /projects/a", json!({"visibility": "public"}), "maxVisibility"),
+            (
+                "PATCH /projects/a",
+                json!({"pullPolicies": [{"requireSignature": true}]}),
+                "extensions.trust",
+            ),
+            (
+                "PATCH /projects/a/webhooks/ci",
+                json!({"url": "https://ci.example/b"}),
+                "webhookHosts",
+            ),
+            ("POST /projects/a/members", json!({"user": "carol", "role": "guest"}), "maxMembers"),
+            ("POST /projects/a/robots", robot("ci", &["delete"]), "deniedActions"),
+            ("POST /projects/fixed/robots", robot("second", &["read"]), "maxRobots"),
+            ("PATCH /projects/fixed/robots/ci", json!({"expiresAt": null}), "maxRobotLifetime"),
+            (
+                "PATCH /projects/fixed/robots/ci",
+                json!({"expiresAt": "2999-01-01"}),
+                "maxRobotLifetime",
+            ),
+            ("PATCH /projects/fixed/robots/ci", subjects.clone(), "robotIssuers"),
+            (
+                "PATCH /projects/fixed",
+                json!({"description": "x"}),
+                "409 project `fixed` is defined in",
+            ),
+            ("DELETE /projects/fixed", NONE, "409 project `fixed` is defined in"),
+        ] {
+            registry.refuses(user, request, body, reason).await;
+        }
+    }
+    registry.refuses("alice", "PATCH /projects/a", json!({"quota": "1TB"}), "403 only admin").await;
+    registry
+        .refuses("root", "PATCH /roles/guest", json!({"actions": ["create"]}), "built in")
+        .await;
+    registry.ok("alice", "DELETE /projects/a/members?user=bob", NONE).await;
+}
+
+#[tokio::test]
+async fn the_last_owner_stays_even_if_two_leave_at_once() {
+    let registry = team(&[]).await;
+    let members = "POST /projects/a/members";
+    registry
+        .refuses("alice", "DELETE /projects/a/members?user=alice", NONE, "409 this would")
+        .await;
+    registry
+        .refuses("alice", members, json!({"user": "alice", "role": "guest"}), "last owner")
+        .await;
+    let misspelled = json!({"members": [{"user": "alcie", "role": "owner"}]});
+    registry.refuses("alice", "PATCH /projects/a", misspelled, "last owner").await;
+    registry.ok("alice", members, json!({"user": "bob", "role": "owner"})).await;
+    let other = TestRegistry::over(registry.registry.clone(), &[]);
+    let ((one, _), (two, _)) = tokio::join!(
+        registry.send("alice", "DELETE /projects/a/members?user=alice", NONE),
+        other.send("bob", "DELETE /projects/a/members?user=bob", NONE),
+    );
+    assert_eq!((one.min(two), one.max(two)), (204, 409));
+}
+
+#[tokio::test]
+async fn an_administrator_grants_only_the_actions_of_the_admin_policy() {
+    let registry =
+        team(&[("/http/accessControl/adminPolicy/actions", json!(["read", "update"]))]).await;
+    let member = |role: &str| json!({"user": "root", "role": role});
+    registry.refuses("root", "POST /projects/a/members", member("owner"), "create, delete").await;
+    registry.ok("root", "POST /roles", json!({"name": "mine", "actions": ["read"]})).await;
+    registry.ok("root", "POST /projects/a/members", member("mine")).await;
+    registry.refuses("root", "PATCH /roles/mine", json!({"actions": ["delete"]}), "403").await;
+    registry.refuses("root", "DELETE /roles/mine", NONE, "409 members of the project `a`").await;
+}
+
+#[tokio::test]
+async fn a_robot_creates_nothing_that_outlives_it() {
+    let registry = team(&[]).await;
+    let mut manager = robot("manager", &["read", "manageRobots"]);
+    manager["expiresAt"] = json!("2999-01-01");
+    for body in [manager, robot("lasting", &["read"])] {
+        registry.ok("alice", "POST /projects/a/robots", body).await;
+    }
+    let login = "robot+a+manager";
+    let child = registry.ok(login, "POST /projects/a/robots", robot("child", &["read"])).await;
+    assert_eq!(child["robot"]["expiresAt"], "2999-01-01T00:00:00Z");
+    registry
+        .refuses(login, "PATCH /projects/a/robots/manager", json!({"expiresAt": null}), "outlive")
+        .await;
+    registry.refuses(login, "POST /projects/a/robots/lasting/secrets", NONE, "outlive").await;
+    registry.ok(login, "PATCH /projects/a/robots/lasting", json!({"disabled": true})).await;
+    let rotate = "POST /projects/a/robots/child/secrets";
+    registry.ok(login, rotate, NONE).await;
+    registry.refuses(login, rotate, NONE, "409 robot `child` has two valid secrets").await;
+    let replaced = registry.ok(login, rotate, json!({"grace": "0s"})).await;
+    assert_eq!(replaced["secrets"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_reused_name_inherits_nothing() {
+    let registry = team(&[("/projects/creators/everyone", json!(true))]).await;
+    let (member, members) =
+        (json!({"user": "robot+a+ci", "role": "guest"}), "POST /projects/b/members");
+    registry.ok("carol", "POST /projects", json!({"name": "b"})).await;
+    registry.refuses("carol", members, member.clone(), "does not exist").await;
+    for deletion in ["DELETE /projects/a/robots/ci", "DELETE /projects/a"] {
+        registry.ok("alice", "POST /projects/a/robots", robot("ci", &["read"])).await;
+        registry.ok("carol", members, member.clone()).await;
+        registry.ok("alice", deletion, NONE).await;
+        let other = registry.ok("carol", "GET /projects/b", NONE).await;
+        assert!(!other.to_string().contains("robot+"), "{other}");
+    }
+    registry.ok("bob", "POST /projects", json!({"name": "a"})).await;
+    assert_eq!(registry.ok("bob", "GET /projects/a/robots", NONE).await["robots"], json!([]));
+    let log = registry.ok("bob", "GET /projects/a/audit", NONE).await.to_string();
+    assert!(log.contains("project.create") && !log.contains("alice"), "{log}");
+    let whole = registry.ok("root", "GET /audit?project=a&action=project.delete", NONE).await;
+    assert_eq!(whole["entries"][0]["actor"], "alice");
+}
+
+#[tokio::test]
+async fn the_secrets_of_a_webhook_are_never_shown_or_sent_elsewhere() {
+    let registry = team(&[("/projects/limits/webhookHosts", json!(["*.example"]))]).await;
+    let hook = json!({"name": "ci", "url": "https://ci.example/path", "secret": "hunter2", "authorization": "hunter3"});
+    let mut shown = vec![registry.ok("alice", "POST /projects/a/webhooks", hook).await];
+    let patch = "PATCH /projects/a/webhooks/ci";
+    shown.push(registry.ok("alice", patch, json!({"format": "harbor"})).await);
+    registry
+        .refuses("alice", patch, json!({"url": "https://other.example"}), "authorization")
+        .await;
+    let without = json!([{"name": "ci", "url": "https://ci.example/path"}]);
+    let document = json!({"projects": [{"name": "a", "webhooks": without}]});
+    shown.push(registry.ok("alice", "POST /apply", document).await);
+    let stored = registry.directory.current().project("a").unwrap().project.to_json_with_secrets();
+    assert_eq!(stored["webhooks"][0]["secret"], "hunter2");
+    for user in ["alice", "bob"] {
+        let exported = registry.ok(user, "GET /export", NONE).await;
+        assert_eq!(exported.to_string().contains("/path"), user == "alice");
+        assert_eq!(registry.ok(user, "POST /apply", exported.clone()).await["changes"], json!([]));
+        shown.push(exported);
+    }
+    let log = registry.ok("root", "GET /audit", NONE).await;
+    assert!(log.to_string().contains("https://ci.example") && !log.to_string().contains("/path"));
+    assert!(!json!([shown, log]).to_string().contains("hunter"));
+}
+
+#[tokio::test]
+async fn a_large_document_is_checked_as_a_whole_and_pruned_only_on_request() {
+    let registry = TestRegistry::new(&[]);
+    let members = json!([{"group": "devs", "role": "pusher"}]);
+    let project = |number: usize| json!({"name": format!("p{number:02}"), "visibility": "internal", "members": members, "robots": [robot("ci", &["read"])]});
+    let roles = json!([{"name": "pusher", "actions": ["create", "read"]}]);
+    let document = json!({"roles": roles, "projects": (0..50).map(project).collect::<Value>()});
+    let mut wrong = document.clone();
+    wrong["projects"][49]["robots"][0]["scopse"] = json!([]);
+    registry.refuses("root", "POST /apply", wrong, "project `p49`: robot `ci`: scopse").await;
+    let planned = registry.ok("root", "POST /apply?dryRun", document.clone()).await;
+    assert_eq!(registry.directory.refresh().await.unwrap().revision(), 0);
+    let applied = registry.ok("root", "POST /apply", document.clone()).await;
+    assert_eq!((&applied["changes"], &applied["notes"]), (&planned["changes"], &planned["notes"]));
+    assert_eq!(registry.directory.current().robots().count(), 50);
+    let all = "POST /apply?prune=settings,robots,projects,roles";
+    for document in [document, registry.ok("root", "GET /export", NONE).await] {
+        assert_eq!(registry.ok("root", all, document).await["changes"], json!([]));
+    }
+    let page = registry.ok("dave", "GET /projects?limit=30&cursor=p09", NONE).await;
+    assert_eq!(
+        (&page["projects"][0]["project"]["name"], &page["next"]),
+        (&json!("p10"), &json!("p39"))
+    );
+
+    let small = json!({"projects": [{"name": "p00"}]});
+    let kept = registry.ok("root", "POST /apply", small.clone()).await;
+    assert_eq!((&kept["changes"], kept["notes"].as_array().unwrap().len()), (&json!([]), 3));
+    registry.ok("root", all, small.clone()).await;
+    let left = registry.ok("root", "GET /export", NONE).await;
+    assert_eq!((&left["projects"], &left["roles"]), (&small["projects"], &json!([])));
+}
