@@ -79,7 +79,6 @@ impl GatewayOptions {
                 .sync
                 .as_ref()
                 .map_or_else(|| Ok(UpstreamNamespaces::default()), UpstreamNamespaces::new)?,
-            ..Self::default()
         })
     }
 }
