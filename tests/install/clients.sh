@@ -15,6 +15,8 @@ ZLI=zotregistry.dev/zot/v2@v2.1.23
 ZLI_GO=go1.27.3
 HELM=4.2.0
 OLLAMA=0.24.0
+TALOSCTL=1.12.6
+KIND=0.31.0
 KUBERNETES_VALIDATE=1.37.0
 
 has() { command -v "$1" >/dev/null; }
@@ -25,7 +27,7 @@ as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo -n "$@"; fi; }
 # From the system's own archive.
 install_packages() {
   local missing=()
-  for pair in skopeo:skopeo umoci:umoci buildah:buildah podman:podman curl:curl dockerd:docker.io ctr:containerd docker-compose:docker-compose zstd:zstd unshare:util-linux go:golang-go chromium:chromium chromedriver:chromium-driver; do
+  for pair in skopeo:skopeo umoci:umoci buildah:buildah podman:podman curl:curl dockerd:docker.io ctr:containerd docker-compose:docker-compose zstd:zstd ssh-keygen:openssh-client unshare:util-linux go:golang-go chromium:chromium chromedriver:chromium-driver; do
     has "${pair%%:*}" || missing+=("${pair##*:}")
   done
   has docker || missing+=(docker.io)
@@ -41,7 +43,7 @@ install_packages() {
 # From newer releases in the same archive, unpacked beside the system and not into it.
 unpack_newer() {
   local program missing=
-  for program in oras crane docker-compose-v2 cosign cosign-3 notation; do [ -x "$cache/bin/$program" ] || missing=1; done
+  for program in oras crane docker-compose-v2 docker-buildx cosign cosign-3 notation; do [ -x "$cache/bin/$program" ] || missing=1; done
   [ -n "$missing" ] || return
   local keys=/usr/share/keyrings/debian-archive-keyring.gpg apt="$cache/apt" archive
   archive=$(cat /etc/apt/sources.list /etc/apt/sources.list.d/* 2>/dev/null | grep -oE 'https?://[^ ]+/debian/?( |$)' | grep -v snapshot | head -1)
@@ -57,14 +59,15 @@ CONF
   (
     export APT_CONFIG="$apt/apt.conf"
     apt-get update -qq
-    cd "$apt/debs" && apt-get download -qq oras/trixie docker-compose/trixie cosign/trixie crane/sid notation/sid
+    cd "$apt/debs" && apt-get download -qq oras/trixie docker-compose/trixie docker-buildx/trixie cosign/trixie crane/sid notation/sid
     # Both are in use, and they sign differently.
     mkdir -p "$apt/cosign-3" && cd "$apt/cosign-3" && apt-get download -qq cosign/sid
   )
   for package in "$apt"/debs/*.deb; do dpkg -x "$package" "$apt/unpacked"; done
   cp "$apt"/unpacked/usr/bin/{oras,crane,cosign,notation} "$cache/bin/"
   dpkg -x "$apt"/cosign-3/*.deb "$apt/cosign-3" && cp "$apt/cosign-3/usr/bin/cosign" "$cache/bin/cosign-3"
-  # A plugin of docker that also runs by itself.
+  # Plugins of docker that also run by themselves.
+  cp "$apt/unpacked/usr/libexec/docker/cli-plugins/docker-buildx" "$cache/bin/"
   cp "$apt/unpacked/usr/libexec/docker/cli-plugins/docker-compose" "$cache/bin/docker-compose-v2"
 }
 
@@ -101,15 +104,23 @@ install_ollama() {
   micromamba create -y -q -p "$cache/ollama" -c conda-forge "ollama=$OLLAMA=cpu*" && ln -sf ../ollama/bin/ollama "$cache/bin/ollama"
 }
 
+# They read the files of `zot mirror-config`.
+install_cluster_tools() {
+  [ -x "$cache/bin/kind" ] || ! has micromamba && return
+  micromamba create -y -q -p "$cache/clusters" -c conda-forge "talosctl=$TALOSCTL" "kubernetes-kind=$KIND" &&
+    ln -sf ../clusters/bin/{talosctl,kind} "$cache/bin/"
+}
+
 install_packages >"$cache/log/apt" 2>"$cache/log/errors"
 build_with_go >"$cache/log/go" 2>&1 &
-{ install_helm >"$cache/log/helm" 2>&1; install_ollama >"$cache/log/ollama" 2>&1; } &
+{ install_helm >"$cache/log/helm" 2>&1; install_ollama >"$cache/log/ollama" 2>&1; install_cluster_tools >"$cache/log/clusters" 2>&1; } &
 unpack_newer >"$cache/log/newer" 2>>"$cache/log/errors"
 wait
 export PATH="$cache/bin:$PATH"
-for program in skopeo umoci buildah podman curl dockerd docker docker-compose ctr containerd zstd go chromium chromedriver; do has $program || left_out $program apt; done
-for program in oras crane docker-compose-v2 cosign cosign-3 notation; do has $program || left_out $program newer; done
+for program in skopeo umoci buildah podman curl dockerd docker docker-compose ctr containerd zstd ssh-keygen go chromium chromedriver; do has $program || left_out $program apt; done
+for program in oras crane docker-compose-v2 docker-buildx cosign cosign-3 notation; do has $program || left_out $program newer; done
 for program in regctl zli; do has $program || left_out $program go; done
 has helm && [ -d "$cache/python" ] || left_out "helm or kubernetes-validate" helm
+for program in talosctl kind; do has $program || left_out $program clusters; done
 has ollama || left_out ollama ollama
 exit 0

@@ -19,6 +19,7 @@ mod immutable_tags;
 mod large;
 mod layout;
 mod layouts;
+mod mirror_files;
 mod mirror_logins;
 mod ollama;
 mod oras;
