@@ -108,6 +108,7 @@ async fn each_format_arrives(registry: &Registry, hook: &Webhook) {
 
     assert_signed(&until_received(hook, "/sink", "/reference", "foreign").await, "s3cret-sink");
     until_received(hook, "/harbor", "/event_data/resources/0/tag", "v0").await;
+    until_received(hook, "/distribution", "/events/0/target/tag", "v0").await;
     let fields = json!({"reference": "v1", "outcome": "delivered", "response": "200 OK"});
     until_listed(registry, "projects/team/webhooks/harbor", fields).await;
     until_listed(registry, "sinks/0", json!({"repository": "other/web/app"})).await;
@@ -166,7 +167,7 @@ async fn story(shape: Shape, settings: Settings) {
         .set("/http/externalUrl", "http://registry.example")
         .set("/http/accessControl", json!({"adminPolicy": admins}))
         .set("/projects", json!({"enable": true}))
-        .set(HOSTS, json!([format!("127.0.0.1:{}", hook.port())]))
+        .set(HOSTS, json!(["*", format!("127.0.0.1:{}", hook.port())]))
         .set("/extensions/events", json!({"enable": true, "sinks": [sink]}));
     let registry = shape.start(settings).await;
     let client = registry.client();
