@@ -103,9 +103,11 @@ async fn every_caller_may_do_what_the_table_says() {
     fs::write(&passwords, lines.join("\n")).unwrap();
     let projects =
         json!({"auditors": {"users": ["inspector"]}, "limits": {"webhookHosts": [host]}});
-    let settings = settings(projects)
-        .set("/http/auth/htpasswd/path", passwords.to_str().unwrap())
-        .set("/extensions/events", json!({"sinks": [{"type": "http", "address": url}]}));
+    let settings =
+        settings(projects).set("/http/auth/htpasswd/path", passwords.to_str().unwrap()).set(
+            "/extensions/events",
+            json!({"enable": true, "sinks": [{"type": "http", "address": url}]}),
+        );
     let registry = Shape::AllInOne.start(settings).await;
     let (client, api) = (registry.client(), DescribedApi::of(registry.client()).await);
     let (reset, document) = ("POST /apply?prune=settings,robots,projects,roles", document(&url));
