@@ -106,8 +106,8 @@ async fn local_registries(host: &DockerHost) {
     assert!(host.curl.home().join("mnt/my-ubuntu/index.json").exists());
 }
 
-/// The sections from "Run an externally-accessible registry" on. A Swarm service is a container that
-/// has its secrets in `/run/secrets`. The Compose file has the settings of "Native basic auth".
+/// The sections "Run an externally-accessible registry" and "Run the registry as a service". A Swarm
+/// service is a container that has its secrets in `/run/secrets`.
 async fn secured_registries(host: &DockerHost) {
     let (engine, home) = (&host.engine, host.curl.home().display());
     host.run(&format!(
@@ -121,28 +121,43 @@ async fn secured_registries(host: &DockerHost) {
     for command in ["exec service".to_owned(), format!("run --rm {RELEASE_2}")] {
         assert!(engine.run(&format!("{command} {collect}")).await.contains("Nothing was removed"));
     }
+}
 
-    let Some(compose) = Program::find("docker-compose-v2") else { return };
-    let compose = compose.environment("DOCKER_HOST", engine.host());
-    let file = json!({"services": {"registry": {
-        "restart": "always", "image": RELEASE_3, "ports": ["5000:5000"],
-        "environment": {
-            "REGISTRY_HTTP_TLS_CERTIFICATE": "/certs/domain.crt", "REGISTRY_HTTP_TLS_KEY": "/certs/domain.key",
-            "REGISTRY_AUTH": "htpasswd", "REGISTRY_AUTH_HTPASSWD_PATH": "/auth/htpasswd", "REGISTRY_AUTH_HTPASSWD_REALM": "Registry Realm",
-        },
-        "volumes": [format!("{home}/data:/var/lib/registry"), format!("{home}/certs:/certs"), format!("{home}/auth:/auth")],
-    }}});
-    fs::write(compose.home().join("docker-compose.yml"), file.to_string()).unwrap();
+/// The guide's Compose file, which has the settings of "Native basic auth". It starts with Distribution,
+/// and then follows the steps of our migration guide.
+async fn compose_changes_the_image(host: &DockerHost) -> Option<()> {
+    let (engine, home) = (&host.engine, host.curl.home().display());
+    let compose = Program::find("docker-compose-v2")?.environment("DOCKER_HOST", engine.host());
+    stand_in::make_distribution(engine, compose.home()).await?;
+    let write_file = |image: &str| {
+        let file = json!({"services": {"registry": {
+            "restart": "always", "image": image, "ports": ["5000:5000"],
+            "environment": {
+                "REGISTRY_HTTP_TLS_CERTIFICATE": "/certs/domain.crt", "REGISTRY_HTTP_TLS_KEY": "/certs/domain.key",
+                "REGISTRY_AUTH": "htpasswd", "REGISTRY_AUTH_HTPASSWD_PATH": "/auth/htpasswd", "REGISTRY_AUTH_HTPASSWD_REALM": "Registry Realm",
+            },
+            "volumes": [format!("{home}/data:/var/lib/registry"), format!("{home}/certs:/certs"), format!("{home}/auth:/auth")],
+        }}});
+        fs::write(compose.home().join("docker-compose.yml"), file.to_string()).unwrap();
+    };
+    write_file("registry:2");
     compose.run("-p guide up -d").await;
+    host.expect("https://localhost:5000/v2/", "401").await;
+    engine.run("login -u alice -p secret localhost:5000").await;
+    copy_an_image(engine, "localhost:5000/old").await;
+
+    write_file(RELEASE_2);
+    compose.run("-p guide run --rm -T registry zot verify /etc/distribution/config.yml").await;
+    compose.run("-p guide up -d -t 1").await;
     // Load balancers rely on these.
     let challenge = host.expect("https://localhost:5000/v2/", "401").await;
-    assert!(
-        challenge.contains("Basic realm=\"Registry Realm\"") && challenge.contains("registry/2.0"),
-        "{challenge}"
-    );
+    for text in ["Basic realm=\"Registry Realm\"", "registry/2.0", "x-request-id"] {
+        assert!(challenge.contains(text), "{challenge}");
+    }
     host.expect("https://localhost:5000/", "200").await;
-    engine.run("login -u alice -p secret localhost:5000").await;
-    copy_an_image(engine, "localhost:5000/private").await;
+    engine.run("pull localhost:5000/old").await;
+    copy_an_image(engine, "localhost:5000/new").await;
+    Some(())
 }
 
 /// A file with passwords must count at the path of either release.
@@ -178,5 +193,6 @@ async fn the_commands_for_distributions_image_work_with_ours() {
     host.engine.build("small", &context.join("Dockerfile"), "", &context).await;
     local_registries(&host).await;
     secured_registries(&host).await;
+    compose_changes_the_image(&host).await;
     files_and_charts(&host).await;
 }

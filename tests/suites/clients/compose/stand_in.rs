@@ -41,6 +41,14 @@ pub(super) async fn make_our_image(engine: &Engine, scratch: &Path) -> Option<()
     Some(())
 }
 
+/// Builds `registry:2` with Debian's Distribution.
+pub(super) async fn make_distribution(engine: &Engine, scratch: &Path) -> Option<()> {
+    let image = Image::of(scratch, "registry:2").with_programs(&["docker-registry"])?;
+    image.add(&super::deploy().join("distribution/default2.yml"), "config.yml");
+    image.says(r#"CMD ["docker-registry", "serve", "/config.yml"]"#).make(engine).await;
+    Some(())
+}
+
 /// The options that build a stage. No stand-in has the digest that the Dockerfile pins.
 fn stage(name: &str) -> String {
     format!("--target {name} --build-arg TRIVY_IMAGE={TRIVY}")
