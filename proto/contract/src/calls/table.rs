@@ -16,16 +16,16 @@ use super::{
 use crate::{
     BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
     LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
-    ManifestPush, PageRequest, PastTag, PushedManifest, QuotaStatus, Result, RetentionPreview,
-    StoredManifest, TagPush, TagStatus, TaggedImage, UploadChunk, UploadId, UploadStatus,
-    UpstreamAccess, UpstreamProbe, UserName, UserRecord, UserRevision, WebhookDelivery,
+    ManifestPush, PageRequest, PastTag, ProjectRow, ProjectRowRange, ProjectRowWrite,
+    PushedManifest, QuotaStatus, Result, RetentionPreview, StoredManifest, TagPush, TagStatus,
+    TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName,
+    UserRecord, UserRevision, WebhookDelivery,
 };
 #[cfg(doc)]
 use crate::{
     DESCRIBED_TAGS_MAX, ManifestOrigin, PAST_TAGS_MAX, REFERRERS_BYTES_MAX, RegistryError,
     USER_RECORD_BYTES_MAX,
 };
-use crate::{ProjectRow, ProjectRowRange, ProjectRowWrite};
 
 declare_calls! {
     /// Reads, mounts and deletes blobs.
@@ -351,9 +351,7 @@ declare_calls! {
         /// Lists the users that have a record, in bytewise order.
         #[call(ListUsers, scope = Registry, effect = Read, needs = Users)]
         async fn list_users(
-            &self,
-            cx: &CallContext,
-            page: &PageRequest,
+            &self, cx: &CallContext, page: &PageRequest,
         ) -> Result<ListPage<UserName>>;
 
         /// Replaces the record of a user. `expected` is the revision that the caller read, or
@@ -404,10 +402,7 @@ declare_calls! {
         // A `Change`, because a second node would fetch the same blobs.
         #[call(AnswerSite, scope = Repository(repository), effect = Change, needs = Read)]
         async fn answer_site(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            message: Bytes,
+            &self, cx: &CallContext, repository: &RepositoryName, message: Bytes,
         ) -> Result<Option<Bytes>>;
 
         /// Begins, extends or ends a gateway's lease on a repository. While it is valid, the gateway
@@ -415,20 +410,14 @@ declare_calls! {
         /// under it. Returns nothing if the gateway has no lease: it must release one that it had.
         #[call(RenewLease, scope = Repository(repository), effect = Change, needs = Read)]
         async fn renew_lease(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            renewal: LeaseRenewal,
+            &self, cx: &CallContext, repository: &RepositoryName, renewal: LeaseRenewal,
         ) -> Result<Option<LeaseGrant>>;
 
         /// Ends this node's lease on a repository, and waits until those of its gateways have ended.
         /// Returns `false` if the holder is another process.
         #[call(RevokeLease, scope = Repository(repository), effect = Change, needs = Read)]
         async fn revoke_lease(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            revocation: LeaseRevocation,
+            &self, cx: &CallContext, repository: &RepositoryName, revocation: LeaseRevocation,
         ) -> Result<bool>;
 
         /// Requests `probe` from the upstream of a repository with
@@ -436,20 +425,14 @@ declare_calls! {
         /// that fails is an error. Without a pull-through cache, access is denied.
         #[call(CheckUpstreamAccess, scope = Repository(repository), effect = Read, needs = Read)]
         async fn check_upstream_access(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            probe: &UpstreamProbe,
+            &self, cx: &CallContext, repository: &RepositoryName, probe: &UpstreamProbe,
         ) -> Result<UpstreamAccess>;
 
         /// Returns those of `tags` that exist and are immutable, in the same order. Fails for more
         /// than [`DESCRIBED_TAGS_MAX`] tags.
         #[call(DescribeTags, scope = Repository(repository), effect = Read, needs = Read)]
         async fn describe_tags(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            tags: &[Tag],
+            &self, cx: &CallContext, repository: &RepositoryName, tags: &[Tag],
         ) -> Result<Vec<TagStatus>>;
 
         /// Returns what retention would remove from a repository now, and changes nothing.
@@ -457,19 +440,14 @@ declare_calls! {
         /// repository's project. The caller must have validated it.
         #[call(PreviewRetention, scope = Repository(repository), effect = Read, needs = Read)]
         async fn preview_retention(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            proposed: Option<&str>,
+            &self, cx: &CallContext, repository: &RepositoryName, proposed: Option<&str>,
         ) -> Result<RetentionPreview>;
 
         /// Returns the quotas against which the content of a repository counts. The repository
         /// need not exist.
         #[call(GetQuotas, scope = Repository(repository), effect = Read, needs = Read)]
         async fn get_quotas(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
+            &self, cx: &CallContext, repository: &RepositoryName,
         ) -> Result<Vec<QuotaStatus>>;
 
         /// Sends a test event to a webhook, once, and adds the result to its recent deliveries.
@@ -477,20 +455,14 @@ declare_calls! {
         /// names `repository`. Returns nothing if there is no such webhook.
         #[call(TestWebhook, scope = Repository(repository), effect = Change, needs = Users)]
         async fn test_webhook(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            webhook: u64,
+            &self, cx: &CallContext, repository: &RepositoryName, webhook: u64,
         ) -> Result<Option<WebhookDelivery>>;
 
         /// Lists the recent deliveries of all nodes to a webhook, newest first. There is only one
         /// result page.
         #[call(ListWebhookDeliveries, scope = Registry, effect = Read, needs = Users)]
         async fn list_webhook_deliveries(
-            &self,
-            cx: &CallContext,
-            webhook: u64,
-            page: &PageRequest,
+            &self, cx: &CallContext, webhook: u64, page: &PageRequest,
         ) -> Result<ListPage<WebhookDelivery>>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
@@ -500,10 +472,7 @@ declare_calls! {
         /// always so without a pull-through cache.
         #[call(AcceptImage, scope = Repository(repository), effect = Change, needs = Push)]
         async fn accept_image(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            digest: &Digest,
+            &self, cx: &CallContext, repository: &RepositoryName, digest: &Digest,
         ) -> Result<()>;
     }
 }
