@@ -116,7 +116,8 @@ impl Setting for ByteSize {
     fn show(&self) -> Value {
         let (name, unit) = UNITS
             .into_iter()
-            .find(|(_, unit)| self.0 > 0 && self.0.is_multiple_of(*unit))
+            .filter(|(_, unit)| self.0 > 0 && self.0.is_multiple_of(*unit))
+            .max_by_key(|(_, unit)| *unit)
             .unwrap_or(("B", 1));
         Value::String(format!("{}{name}", self.0 / unit))
     }
@@ -144,6 +145,13 @@ mod tests {
             ["", "GiB", "-1", "1.5", "1.GB", "1..5GB", "1.500GB", "1,5GB", "1 x", "99999999TiB"]
         {
             assert_eq!(read(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_size_is_shown_in_the_largest_unit_that_fits() {
+        for text in ["100GB", "50GiB", "2TB", "1500MB", "7B", "0B"] {
+            assert_eq!(ByteSize::parse(text).unwrap().show(), text);
         }
     }
 
