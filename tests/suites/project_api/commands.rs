@@ -163,6 +163,7 @@ async fn every_command_works(terminal: &Terminal, registry: &Registry, hook: &We
         (ALICE, "project set web --description late --revision 1", "failed: somebody else"),
         (ALICE, "project set web", "failed: nothing to change"),
         (ALICE, "project show web", "visibility: internal\n"),
+        (ALICE, "project export web", "quota: \"1GB\"\n"),
         (BOB, "project list", "web      internal"),
         (ALICE, "project usage web", "1.00 GB"),
         (ROOT, "role create cleaner --actions read", "Created role cleaner."),

@@ -86,6 +86,8 @@ async fn projects_neither_capture_nor_delete_images(client: &Client, api: &Descr
     api.send(ALICE, "POST /projects", &json!({"name": "free"})).await.expect(201);
     assert_says(push(client, BOB, "bob/app:v1", 2).await, 403, "personal namespace");
     assert_eq!(pull(client, BOB, "bob/tools:v1").await, 403);
+    // oras begins a push like this, and gives up after a 403.
+    client.head("/v2/alice/app/manifests/v1").basic(ALICE.0, ALICE.1).await.expect(404);
     push(client, ALICE, "alice/app:v1", 2).await.expect(201);
     assert_eq!(
         api.send(ALICE, "GET /projects/alice", NONE).await.json()["roles"],

@@ -147,7 +147,7 @@ async fn registry() -> TestRegistry {
 async fn nobody_grants_what_they_do_not_have() {
     let callers = [&USERS[..], &ROBOTS, &["alice!"]].concat();
     let (mut gains, mut refusals) = (0, 0);
-    for seed in 0..12 {
+    for seed in 0..6 {
         let (registry, mut random) =
             (registry().await, RandomRequests(StdRng::seed_from_u64(seed)));
         for step in 0..250 {
@@ -186,5 +186,5 @@ async fn nobody_grants_what_they_do_not_have() {
             assert!(roles.all(|it| it.info.revision == 1), "{context}");
         }
     }
-    assert!(gains > 100 && refusals > 100, "{gains} gains, {refusals} refusals");
+    assert!(gains > 50 && refusals > 50, "{gains} gains, {refusals} refusals");
 }

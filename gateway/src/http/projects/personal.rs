@@ -78,9 +78,9 @@ impl NamespaceAttempt {
 }
 
 fn missing_namespace(permit: &ClientRights<'_>, route: &Route) -> Option<String> {
-    // Most clients begin a push by asking for a blob, and stop at a 403.
+    // Most clients begin a push by asking for a blob or the manifest, and stop at a 403.
     let repository = match (route, permit.asked.method) {
-        (Route::Blob { repository, .. }, &Method::HEAD)
+        (Route::Blob { repository, .. } | Route::Manifest { repository, .. }, &Method::HEAD)
         | (Route::Uploads { repository }, &Method::POST)
         | (Route::Manifest { repository, .. }, &Method::PUT) => repository.as_str(),
         _ => return None,
