@@ -159,7 +159,8 @@ impl StorageNode {
             .map_err(|error| OpenStoreError::new("extensions.replication", error))?;
         let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
         let journal = JobJournal::default();
-        let registry = RetentionPreviews::around(registry, &stores, &numbers, &projects, &journal);
+        let each: Vec<_> = stores.iter().map(OpenedStore::collecting).collect();
+        let registry = RetentionPreviews::around(registry, &each, &numbers, &projects, &journal);
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
         let node = Self {

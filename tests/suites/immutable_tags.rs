@@ -28,15 +28,13 @@ in_each_shape!(nothing_moves_or_deletes_an_immutable_tag, nothing_moves);
 async fn nothing_moves(shape: Shape) {
     let other = Sandbox::start().await;
     let content = json!([{"prefix": "**", "destination": "cache"}]);
-    let upstream = json!({"urls": [other.url()], "onDemand": true, "listUpstreamTags": false, "content": content});
+    let upstream = json!({"urls": [other.url()], "onDemand": true, "listUpstreamTags": false, "manifestCheckInterval": "0s", "content": content});
     let settings = Settings::default().set("/extensions/sync", json!({"registries": [upstream]}));
-    let registry = shape.start(settings).await;
+    let registry = shape.start(settings.set("/storage/immutableTags", rules())).await;
     let (client, [old, new]) = (registry.client(), [1, 2].map(Image::small));
     for tag in ["v1", "v1-rc1", "latest", "B1"] {
         client.push_image("app", tag, &old).await;
     }
-    registry.reconfigure(&[("/storage/immutableTags", rules())], &["immutable tag rules"]).await;
-
     client.push_image("app", "latest", &new).await;
     client.push_image("app", "v1-rc1", &new).await;
     client.push_image("app", "v1", &old).await;
@@ -52,6 +50,11 @@ async fn nothing_moves(shape: Shape) {
     commands_do_not_replace(&registry, &other, &new).await;
     assert_eq!(resolve(&client, "app", "v1").await, old.digest());
     assert_eq!(client.tags("app").await, ["latest", "v1", "v1-rc1", "v2"]);
+
+    let excepted = [("/storage/immutableTags", json!([{"except": ["v1"]}]))];
+    registry.reconfigure(&excepted, &["immutable tag rules"]).await;
+    client.push_image("app", "v1", &new).await;
+    assert_eq!(delete(&client, "app", "latest").await, 403);
 }
 
 async fn the_cache_does_not_follow(registry: &Registry, other: &Sandbox, old: &Image, new: &Image) {
@@ -73,13 +76,18 @@ async fn the_cache_does_not_follow(registry: &Registry, other: &Sandbox, old: &I
         other.client().push_image("lib", tag, new).await;
     }
     assert_eq!(delete(&client, "cache/lib", "B1").await, 202);
-    let synced = registry.run("sync now", &["cache/lib"]);
-    assert!(
-        synced.code == Some(0) && synced.stdout.contains("2 tags pushed or immutable"),
-        "{synced:?}"
-    );
-    for (tag, image) in [("latest", new), ("v1", old), ("B1", old)] {
-        assert_eq!(resolve(&client, "cache/lib", tag).await, image.digest(), "{tag}");
+    // A gateway's file does not lead to the nodes' sockets.
+    if registry.shape() == Shape::AllInOne {
+        let synced = registry.run("sync now", &["cache/lib"]);
+        let is_reported = synced.stdout.contains("2 tags pushed or immutable");
+        assert!(synced.code == Some(0) && is_reported, "{synced:?}");
+    }
+    wait::until("the other tag follows", async || {
+        resolve(&client, "cache/lib", "latest").await == new.digest()
+    })
+    .await;
+    for tag in ["v1", "B1"] {
+        assert_eq!(resolve(&client, "cache/lib", tag).await, old.digest(), "{tag}");
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) use combined::CombinedRetention;
 use description::described;
 pub(crate) use forecast::ForecastCache;
 pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start, start_upgrading};
-pub(crate) use preview::RetentionPreviews;
+pub(crate) use preview::{CollectingStore, RetentionPreviews};
 use rules::KeepRules;
 
 /// The policies of a store. The first one that matches a repository decides.

@@ -15,13 +15,13 @@ use zot_runtime::schedule::JobJournal;
 use zot_storage::{GarbageCollector, RetentionRules as _};
 
 use super::GarbageSettings;
-use crate::{routed_registry::route_of, stores::OpenedStore};
+use crate::routed_registry::route_of;
 
 /// The most previews that run at a time. Each reads a whole repository.
 const PREVIEWS_AT_A_TIME: usize = 4;
 
 /// The collector and the settings of a store; nothing if it collects no garbage.
-type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
+pub(crate) type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
 
 /// A registry that serves previews of retention.
 #[derive(Debug)]
@@ -39,15 +39,12 @@ impl RetentionPreviews {
     /// garbage collection.
     pub(crate) fn around(
         registry: Arc<dyn Registry>,
-        stores: &[OpenedStore],
+        stores: &[CollectingStore],
         routes: &BTreeMap<String, usize>,
         projects: &ProjectDirectory,
         journal: &JobJournal,
     ) -> Arc<dyn Registry> {
-        let collecting = |number: usize| {
-            let store = stores.get(number)?;
-            Some((store.collector.clone(), store.garbage.clone()?))
-        };
+        let collecting = |number: usize| stores.get(number).cloned().flatten();
         let routes = routes.iter().map(|(route, number)| (Some(route.clone()), *number));
         let stores =
             routes.chain([(None, 0)]).map(|(route, number)| (route, collecting(number))).collect();

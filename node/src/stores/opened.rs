@@ -9,7 +9,7 @@ use zot_storage::{
 };
 
 use super::{bucket_lease::BucketLease, orphaned_bytes::OrphanedBytes};
-use crate::retention::GarbageSettings;
+use crate::retention::{CollectingStore, GarbageSettings};
 
 /// An open store.
 #[derive(Debug)]
@@ -52,6 +52,11 @@ impl OpenedStore {
     /// Whether the store collects garbage, and does more than to log what retention would remove.
     pub(crate) fn removes_garbage(&self) -> bool {
         self.garbage.as_ref().is_some_and(|settings| !settings.policies().is_dry_run())
+    }
+
+    /// Returns handles for previews of retention.
+    pub(crate) fn collecting(&self) -> CollectingStore {
+        Some((self.collector.clone(), self.garbage.clone()?))
     }
 
     /// The place of the store, for people.
