@@ -158,3 +158,41 @@ async fn one_process_serves_recent_tags_if_they_may_be_stale() {
     OUTAGE.iter().for_each(|error| registry.tolerate_errors(error));
     recent_content_is_served(&registry.client(), &mut server, true).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_known_projects_decide_about_pulls() {
+    let test = "the_last_known_projects_decide_about_pulls";
+    let Some((mut server, endpoints)) = database(test).await else { return };
+    let team = json!({"name": "team", "members": [{"user": "alice", "role": "owner"}]});
+    let builder = Cluster::builder()
+        .sized(1, 1)
+        .shared(&endpoints)
+        .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}}))
+        .set("/http/accessControl/adminPolicy", json!({"users": ["root"], "actions": ["update"]}))
+        .set("/projects", json!({"enable": true, "static": [team]}));
+    let mut cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).start().await;
+    let client = cluster.gateways()[0].client();
+    let robot = json!({"name": "ci", "scopes": [{"actions": ["read", "create"]}]});
+    let create = client.post("/zot/api/v1/projects/team/robots").basic("alice", "secret");
+    let made = create.header("content-type", "application/json").body(robot.to_string()).await;
+    let secret = made.expect(201).json()["secret"].as_str().unwrap().to_owned();
+    let (login, digest) = ("robot+team+ci", digest_of(PRIVATE));
+    let upload = format!("/v2/team/app/blobs/uploads/?digest={digest}");
+    client.post(&upload).basic(login, &secret).body(PRIVATE).await.expect(201);
+    client.get_blob("team/app", &digest).basic(login, &secret).await.expect(200);
+
+    server.kill();
+    // This push outlasts the time for which the snapshot counts as current.
+    client.post(&upload).basic(login, &secret).body(PRIVATE).await.expect(503);
+    assert!(is_stale(
+        &client.get_blob("team/app", &digest).basic(login, &secret).await.expect(200)
+    ));
+    client.get_blob("team/app", &digest).basic("bob", "secret").await.expect(403);
+
+    server.restart().await;
+    let push = async || client.post(&upload).basic(login, &secret).body(PRIVATE).await.status;
+    wait::until("pushes work again", async || push().await == 201).await;
+    cluster.terminate().await;
+    let lowered = cluster.nodes()[0].run("downgrade", &[]);
+    assert!(lowered.stdout.contains("has format 2"), "{lowered:?}");
+}
