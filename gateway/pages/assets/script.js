@@ -23,7 +23,8 @@ async function reason(response) {
 
 function showError(form, text) {
   const place = form.querySelector("[role=alert]");
-  place.textContent = text;
+  // Errors have names and values between backticks.
+  place.replaceChildren(...text.split("`").map((part, number) => number % 2 ? Object.assign(document.createElement("code"), { textContent: part }) : part));
   place.hidden = !text;
 }
 

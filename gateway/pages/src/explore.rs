@@ -46,8 +46,10 @@ pub fn explore(
     names: &NameGroups,
 ) -> String {
     let (total, shown, noun) = match results {
-        BrowseResults::Repositories(found) => (found.total, found.entries.len(), "repositories"),
-        BrowseResults::Images(found) => (found.total, found.entries.len(), "images"),
+        BrowseResults::Repositories(found) => {
+            (found.total, found.entries.len(), ("repository", "repositories"))
+        }
+        BrowseResults::Images(found) => (found.total, found.entries.len(), ("image", "images")),
     };
     let title = match (wanted.text.as_str(), wanted.within.as_str()) {
         ("", "") => "All repositories".to_owned(),

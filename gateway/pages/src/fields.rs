@@ -65,11 +65,7 @@ impl<'v> FormFields<'v> {
 
     /// The patterns of a project's repositories.
     pub(crate) fn repositories(self) -> Markup {
-        self.patterns(
-            "repositories",
-            "Repositories",
-            "Patterns without the project's name, such as web/** api",
-        )
+        self.patterns("repositories", "Repositories", "Patterns below the project, such as web/**")
     }
 
     /// A number, of which zero means none.

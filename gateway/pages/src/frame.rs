@@ -179,7 +179,7 @@ pub(crate) fn pager(
     wanted: &zot_search::BrowseQuery,
     shown: usize,
     total: usize,
-    noun: &str,
+    (one, several): (&str, &str),
 ) -> Markup {
     let end = wanted.offset + shown;
     let count = |number: usize| format::number(number as u64);
@@ -189,7 +189,7 @@ pub(crate) fn pager(
                 a rel="prev" href=(link::part(path, wanted, wanted.offset.saturating_sub(wanted.limit))) { "← Previous" }
             }
             @if shown > 0 {
-                span { (count(wanted.offset + 1)) "–" (count(end)) " of " (count(total)) " " (noun) }
+                span { (count(wanted.offset + 1)) "–" (count(end)) " of " (format::count(total as u64, one, several)) }
             }
             @if end < total {
                 a rel="next" href=(link::part(path, wanted, end)) { "Next →" }

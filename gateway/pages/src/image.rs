@@ -187,7 +187,12 @@ fn platforms(name: &str, tag: &str, around: &ImageAround, shown: usize) -> Marku
 }
 
 fn platform(name: &str) -> &str {
-    if name.is_empty() { "unknown platform" } else { name }
+    match name {
+        "" => "unknown platform",
+        // BuildKit marks its attestations so.
+        "unknown/unknown" => "attestation",
+        name => name,
+    }
 }
 
 fn contents(frame: &PageFrame, name: &str, tag: &str, manifest: &ManifestDetails) -> Markup {

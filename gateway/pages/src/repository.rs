@@ -64,8 +64,8 @@ pub fn repository(frame: &PageFrame, page: &RepositoryPage<'_>) -> String {
         .find(|image| view.main.iter().any(|main| image.tags.contains(main)));
     let content = html! {
         (just_deleted(name, history))
-        (head(frame, view))
-        @if !quotas.is_empty() { div.quotas { @for quota in quotas { (usage(quota)) } } }
+        (link::parts_of(name, frame.project.as_deref()))
+        div.heading { div { (head(frame, view)) } @for quota in quotas { (usage(quota)) } }
         @if let Some(tag) = &view.main {
             @if let Some(PullVerdict::Blocked(reason)) = main.map(|main| &main.verdict) { (blocked_banner(tag, std::slice::from_ref(reason))) }
             (commands(frame, name, tag, view.kind))
@@ -88,7 +88,7 @@ pub fn repository(frame: &PageFrame, page: &RepositoryPage<'_>) -> String {
             p { @if view.tags == 0 { "This repository has no tags." } @else { "No tags match." } }
         } @else {
             (tags(frame, &path, &found.images.entries, page))
-            (pager(&path, wanted, found.images.entries.len(), found.images.total, "images"))
+            (pager(&path, wanted, found.images.entries.len(), found.images.total, ("image", "images")))
         }
         @if let Some(images) = page.untagged.as_ref().filter(|images| !images.entries.is_empty()) { (untagged(frame, name, images)) }
         @if let Some(preview) = &policies.retention { (retention(frame, name, preview)) }
@@ -125,7 +125,6 @@ fn head(frame: &PageFrame, view: &RepositoryView) -> Markup {
     let name = view.name.as_str();
     let links = [("Source", &view.source), ("Documentation", &view.documentation)];
     html! {
-        (link::parts_of(name, frame.project.as_deref()))
         h1 {
             (name)
             (format::kind(view.kind))

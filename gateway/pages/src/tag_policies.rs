@@ -37,13 +37,20 @@ impl TagPolicies {
             .filter_map(|removal| removal.tag.as_ref().map(zot_oci::Tag::as_str))
             .filter(|removed| tags.iter().any(|tag| tag == removed))
             .collect();
+        let immutable: Vec<&str> = protected.iter().map(|status| status.tag.as_str()).collect();
+        // A badge that does not hold for all tags of the row names those for which it does.
+        let only = |some: &[&str]| match some {
+            _ if some.len() == tags.len() => String::new(),
+            [one] => format!(": {one}"),
+            _ => format!(": {} tags", some.len()),
+        };
         html! {
-            @if !protected.is_empty() { " " span.badge title=(rules.join(". ")) { (icon::LOCK) "immutable" } }
+            @if !protected.is_empty() { " " span.badge title=(rules.join(". ")) { (icon::LOCK) "immutable" (only(&immutable)) } }
             @for conflict in protected.iter().filter_map(|status| status.conflict.as_ref()) {
                 " " span.badge.doubtful title="Each site keeps its own value of an immutable tag" { "differs at " (conflict.site) }
             }
             @if !removed.is_empty() {
-                " " span.badge.doubtful title={ "Retention will remove " (removed.join(", ")) } { (icon::CLOCK) "expires" }
+                " " span.badge.doubtful title={ "Retention will remove " (removed.join(", ")) } { (icon::CLOCK) "expires" (only(&removed)) }
             }
         }
     }

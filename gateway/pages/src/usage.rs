@@ -30,7 +30,9 @@ pub(crate) fn usage(quota: &QuotaStatus) -> Markup {
                 @let percent = (u128::from(used) * 100 / u128::from(limit.max(1))).min(100);
                 meter min="0" max="100" low="75" high="90" optimum="0" value=(percent) aria-label=(title) { (percent) " %" }
             }
-            p.quiet { "Shared layers count once." }
+            @if quota.used_bytes.zip(quota.limit_bytes).is_some_and(|(used, limit)| used >= limit) {
+                p.error { "Full: new layers are refused." }
+            } @else { p.quiet { "Shared layers count once." } }
         }
     }
 }

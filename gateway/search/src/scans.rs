@@ -20,7 +20,7 @@ use crate::{ImageSearch, RegistryCallScope};
 #[derive(Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct ManifestFindings {
     /// Whether the image could be scanned.
-    is_known: bool,
+    pub(crate) is_known: bool,
     /// In order.
     found: Box<[VulnerabilityHash]>,
 }

@@ -112,8 +112,10 @@ pub(super) fn copies(upstreams: &[UpstreamActivity], now_unix_ms: i64) -> Markup
                         @for upstream in upstreams {
                             tr {
                                 td.name { (upstream.name) }
-                                td { (format::number(upstream.repositories)) span.narrow-only { " repositories" } }
-                                td { (format::size(upstream.bytes)) span.narrow-only { " synced" } }
+                                // These count scheduled sync only.
+                                @let is_synced = upstream.next_unix_ms.is_some() || upstream.repositories + upstream.bytes > 0;
+                                td { @if is_synced { (format::number(upstream.repositories)) span.narrow-only { " repositories" } } }
+                                td { @if is_synced { (format::size(upstream.bytes)) span.narrow-only { " synced" } } }
                                 td { @match upstream.next_unix_ms { Some(next) => (time_left(next, now_unix_ms)), None => "on demand" } }
                                 td { span.narrow-only { "requests left: " } @match upstream.requests_left { Some(left) => (format::number(left)), None => "unknown" } }
                                 td.long {

@@ -18,7 +18,7 @@ use crate::{
 pub struct ProjectList {
     /// The search among them.
     pub wanted: BrowseQuery,
-    /// The results, each with the number of repositories with tags that the reader can see, if
+    /// The results, each with the number of repositories that the reader can see, if
     /// that is known.
     pub found: PagedList<(ProjectCard, Option<usize>)>,
     /// Whether the reader may create a project.
@@ -61,7 +61,7 @@ pub fn project_list(frame: &PageFrame, list: &ProjectList) -> String {
                     }
                 }
             }
-            (pager("/projects", wanted, found.entries.len(), found.total, "projects"))
+            (pager("/projects", wanted, found.entries.len(), found.total, ("project", "projects")))
         }
     };
     frame.page("Projects", &content)

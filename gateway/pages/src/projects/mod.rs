@@ -172,7 +172,7 @@ fn repositories(
             }
             @if found.total == 0 { p { "No repositories match." } }
             (rows(&found.entries, frame))
-            (pager(&path, wanted, found.entries.len(), found.total, "repositories"))
+            (pager(&path, wanted, found.entries.len(), found.total, ("repository", "repositories")))
         }
     }
 }

@@ -121,8 +121,8 @@ fn immutable_fields(rule: FormFields<'_>) -> Markup {
     html! {
         div.fields {
             (rule.repositories())
-            (rule.patterns("tags", "Tags", "Patterns, such as v* release-*"))
-            (rule.exceptions("except", "Except tags", "Patterns, such as latest *-rc*"))
+            (rule.patterns("tags", "Tags", "Patterns with spaces between them, such as v*"))
+            (rule.exceptions("except", "Except tags", "Patterns, such as *-rc*"))
         }
         div.choices {
             (rule.flag("preventMove", "Cannot be moved", ""))

@@ -229,6 +229,12 @@ impl ReaderIndex<'_> {
         let IndexedImage { name, repository, tag, tagged } = image;
         let platforms = repository.platforms_of(&tagged.digest);
         let is_deletable = !repository.is_of_untagged && self.reader.may_delete(name, tag);
+        // An image is not clean while the scan of one of its platforms has failed.
+        let tally = repository.tally_of(&tagged.digest);
+        let has_failed_scan = repository.scanned_of(&tagged.digest).any(|found| {
+            found.summary.platform.os != "unknown"
+                && found.summary.scan().is_some_and(|scan| !scan.is_known)
+        });
         ImageView {
             repository: (*name).clone(),
             tag: image.tag_name().to_owned(),
@@ -249,7 +255,7 @@ impl ReaderIndex<'_> {
             pushed_by: tagged.pushed_by.clone(),
             pulls: tagged.pulls,
             signatures: Arc::clone(&tagged.signatures),
-            vulnerabilities: repository.tally_of(&tagged.digest),
+            vulnerabilities: tally.filter(|tally| tally.total() > 0 || !has_failed_scan),
             deletable: if is_deletable { vec![tag.to_string()] } else { Vec::new() },
             was: None,
             verdict: PullVerdict::Allowed,

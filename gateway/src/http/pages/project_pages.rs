@@ -1,6 +1,6 @@
 //! The pages of projects, roles and their audit log. They only read: their forms call the HTTP API.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use axum::{
     http::{HeaderValue, StatusCode, header},
@@ -8,7 +8,7 @@ use axum::{
 };
 use futures::future::join_all;
 use tokio::time::timeout;
-use zot_config::{projects::below_project, storage::RetentionPolicyConfig};
+use zot_config::storage::RetentionPolicyConfig;
 use zot_contract::{QuotaKind, WebhookDelivery};
 use zot_macros::boxed;
 use zot_pages::{
@@ -68,22 +68,14 @@ impl BrowserRequest<'_> {
         let cards: Vec<ProjectCard> = shown.map(card).collect();
         let names: Vec<String> = cards.iter().map(|card| card.project.name.clone()).collect();
         let counting = self.with_index(move |index| {
-            let mut counts = BTreeMap::<String, usize>::new();
-            for repository in index.repository_names() {
-                let project =
-                    names.iter().find(|it| below_project(it, repository.as_str()).is_some());
-                if let Some(project) = project {
-                    *counts.entry(project.clone()).or_default() += 1;
-                }
-            }
-            counts
+            let within = |within| BrowseQuery { within, limit: 1, ..BrowseQuery::default() };
+            let counts =
+                names.into_iter().map(|name| index.repositories_within(&within(name)).total);
+            counts.collect::<Vec<usize>>()
         });
         // Projects can be managed while the index is not ready.
-        let counts = counting.await.ok();
-        let counted = |card: ProjectCard| {
-            let count = counts.as_ref().map(|it| it.get(&card.project.name).copied().unwrap_or(0));
-            (card, count)
-        };
+        let mut counts = counting.await.unwrap_or_default().into_iter();
+        let counted = |card: ProjectCard| (card, counts.next());
         let list = ProjectList {
             found: PagedList { total, entries: cards.into_iter().map(counted).collect() },
             wanted,
