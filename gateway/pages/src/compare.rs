@@ -176,7 +176,7 @@ fn vulnerability_changes(changes: &VulnerabilityChanges) -> Markup {
 
 fn file_changes(changes: &FileChanges, before: &str, after: &str) -> Markup {
     let FileChanges { added, removed, changed, largest } = changes;
-    let size = |size: Option<u64>| html! { @if let Some(size) = size { (format::size(size)) } };
+    let size = |label: &str, size: Option<u64>| html! { @if let Some(size) = size { span.narrow-only { (label) } (format::size(size)) } };
     html! {
         @if largest.is_empty() {
             p { "All files are the same." }
@@ -186,15 +186,15 @@ fn file_changes(changes: &FileChanges, before: &str, after: &str) -> Markup {
                 @if added + removed + changed > largest.len() { "Largest size differences:" }
             }
             div.wide {
-                table {
+                table.stack {
                     thead { tr { th { "File" } th { (before) } th { (after) } th { "Difference" } } }
                     tbody {
                         @for FileChange { path, before, after } in largest {
                             @let (old, new) = (before.unwrap_or_default(), after.unwrap_or_default());
                             tr {
                                 td.name { (path) }
-                                td { (size(*before)) }
-                                td { (size(*after)) }
+                                td { (size("was ", *before)) }
+                                td { (size("now ", *after)) }
                                 td {
                                     @if new == old { "same size" }
                                     @else { @if new > old { "+" } @else { "−" } (format::size(new.abs_diff(old))) }

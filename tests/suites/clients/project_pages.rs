@@ -68,9 +68,19 @@ impl Team<'_> {
         [one.await.status.as_u16(), other.await.status.as_u16()]
     }
 
+    /// Waits until a page has a text. A page leaves out what nodes do not report in time.
+    async fn await_text(&self, path: &str, text: &str) {
+        let page = async || self.gateways[1].get(path).basic("alice", "secret").await.text();
+        wait::until(text, async || page().await.contains(text)).await;
+    }
+
     async fn create_project(&self) {
         let browser = self.browser;
         self.log_in("root").await;
+        for page in ["/operations", "/roles", "/projects"] {
+            self.open(page).await;
+            browser.assert_fits().await;
+        }
         browser.click(".adding > summary").await;
         browser.write("#new-project [name=name]", "Not a name").await;
         browser.write("#new-project [name=description]", "Orders & <payments>").await;
@@ -117,22 +127,21 @@ impl Team<'_> {
     }
 
     async fn protect_releases(&self, secret: &str) {
-        self.push(secret, "v1", &Image::small(1)).await.expect(201);
+        for seed in [0, 1] {
+            self.push(secret, "v1", &Image::small(seed)).await.expect(201);
+        }
         self.tab("policies").await;
         self.browser.click("[data-add=immutableTags]").await;
         self.browser.write("#immutableTags [name=tags]", "v*").await;
         self.submit("immutableTags", "Saved").await;
-        let page = format!("/image/{}", self.repository());
-        wait::until("the repository's owner knows the rule", async || {
-            self.gateways[1]
-                .get(&page)
-                .basic("alice", "secret")
-                .await
-                .text()
-                .contains("immutable</span>")
-        })
-        .await;
+        self.await_text(&format!("/image/{}", self.repository()), "immutable</span>").await;
         let refused = self.push(secret, "v1", &Image::small(2)).await.expect(403).text();
+        assert!(refused.contains("immutable"), "{refused}");
+        // Nor does a restore from the history move it, not even for an administrator.
+        let (name, earlier) = (self.repository(), Image::small(0).digest());
+        let restore =
+            self.gateways[0].put(&format!("/v2/{name}/_zot/restored/v1?digest={earlier}"));
+        let refused = restore.basic("root", "secret").await.expect(403).text();
         assert!(refused.contains("immutable"), "{refused}");
     }
 
@@ -147,7 +156,7 @@ impl Team<'_> {
         browser.click("#new-webhook [value='image.updated']").await;
         self.submit("new-webhook", "Webhook created").await;
         self.submit("test-deploy", "Test delivered").await;
-        browser.shows("#deliveries-deploy[open]", "200").await;
+        self.await_text(&format!("/projects/{}/webhooks", self.project), "200 OK").await;
         let mut seed = 10;
         wait::until("the event of a push arrives", async || {
             seed += 1;
@@ -214,10 +223,22 @@ impl Team<'_> {
 
     async fn remove_colleague(&self) {
         assert_eq!(self.pulls("bob", "secret").await, [200; 2]);
+        let as_bob = |tab: &str| {
+            self.gateways[1]
+                .get(&format!("/projects/{}/{tab}", self.project))
+                .basic("bob", "secret")
+        };
+        let policies = as_bob("policies").await.expect(200).text();
+        assert!(
+            policies.contains("^nightly$") && !policies.contains("data-api"),
+            "a developer only reads"
+        );
+        as_bob("audit").await.expect(403);
         self.tab("members").await;
         self.browser.click("[aria-label='Remove bob']").await;
         self.browser.agree().await;
         wait::until("bob is refused", async || self.pulls("bob", "secret").await == [403; 2]).await;
+        as_bob("policies").await.expect(404);
         self.tab("audit").await;
         self.browser.shows("td", "robot.rotate").await;
         self.browser.assert_fits().await;
@@ -229,7 +250,7 @@ impl Team<'_> {
         let text =
             self.browser.value("document.querySelector('tbody').textContent").await.to_string();
         assert!(text.contains("member.remove") && !text.contains("robot"), "{text}");
-        self.browser.shows(".usage", "of 10.0 MB").await;
+        self.await_text(&format!("/projects/{}", self.project), "of 10.0 MB").await;
     }
 }
 

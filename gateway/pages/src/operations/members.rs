@@ -38,12 +38,12 @@ pub(super) fn cluster(overview: &StorageOverview, status: &ClusterState) -> Mark
             }
         }
         div.wide {
-            table {
+            table.stack {
                 thead { tr { th { "Member" } th { "State" } th { "Repositories" } th { "Address" } } }
                 tbody {
                     @for (number, member) in members.iter().enumerate() {
                         tr {
-                            td {
+                            td.name {
                                 svg.mark viewBox="0 0 10 10" aria-hidden="true" { rect class={ "tone" (number % 6) } width="10" height="10" rx="2" {} }
                                 (member.name)
                                 @if status.leader == Some(member.id) { " " span.badge { "leader" } }
