@@ -35,13 +35,13 @@ const LOGIN_HELP: &str = "set ZOT_USER and ZOT_PASSWORD, or use `--login NAME --
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Registry")]
 pub struct ConnectionArguments {
-    /// The registry, such as `registry.example` or `http://127.0.0.1:8080`. [default: $ZOT_REGISTRY]
+    /// The registry, such as `registry.example` or `http://127.0.0.1:8080`; `$ZOT_REGISTRY` by default.
     #[arg(long, global = true, value_name = "URL")]
     registry: Option<String>,
-    /// The user or robot that logs in. [default: $ZOT_USER, or that of `docker login`]
+    /// The user or robot that logs in; `$ZOT_USER` or that of `docker login` by default.
     #[arg(long, global = true, value_name = "NAME")]
     login: Option<String>,
-    /// Read the password, API key or secret from standard input instead of $ZOT_PASSWORD.
+    /// Read the password, API key or secret from standard input instead of `$ZOT_PASSWORD`.
     #[arg(long, global = true)]
     password_stdin: bool,
     /// A PEM file with a CA to trust in addition to those of the system.

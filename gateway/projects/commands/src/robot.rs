@@ -33,7 +33,7 @@ pub enum RobotCommand {
         /// The robot.
         #[command(flatten)]
         robot: RobotName,
-        /// How long the previous secret stays valid; `0s` if it has leaked. [default: 7d]
+        /// How long the previous secret stays valid, 7d by default; `0s` if it has leaked.
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         grace: Option<Duration>,
     },
