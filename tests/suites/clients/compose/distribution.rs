@@ -13,6 +13,9 @@ use crate::program::Program;
 const RELEASE_2: &str = "localhost/zot:distribution2";
 const RELEASE_3: &str = "localhost/zot:distribution3";
 
+/// A user whose password is `secret`. Distribution accepts only bcrypt.
+const ALICE: &str = "alice:$2b$04$nAzY3q80BC4oEOBd4s91SunVmor0bpVEtqrp58u.zOm5cYLrK2KnG\n";
+
 /// An engine with the images, and a directory with `certs`, `auth` and `data`.
 struct DockerHost {
     engine: Engine,
@@ -31,7 +34,7 @@ impl DockerHost {
             fs::create_dir(&directory).unwrap();
             fs::set_permissions(directory, fs::Permissions::from_mode(0o700)).unwrap();
         }
-        fs::copy(PASSWORDS, curl.home().join("auth/htpasswd")).unwrap();
+        fs::write(curl.home().join("auth/htpasswd"), ALICE).unwrap();
         write_certificates(curl.home());
         Some(Self { engine, curl })
     }
