@@ -48,11 +48,12 @@ fn the_default_file_keeps_untagged_images_and_deletes_nothing() {
 #[test]
 fn the_default_file_of_release_3_deletes_and_has_a_metrics_port_unless_the_registry_takes_it() {
     let TranslatedConfig { loaded, printable } = translate(DEFAULT_3, &[]).unwrap();
-    assert!(loaded.config.http.allow_delete && loaded.warnings.is_empty());
+    assert!(loaded.config.http.allow_delete);
+    assert_eq!(warnings(DEFAULT_3, &[]), ["http.auth"]);
     assert_eq!(printable["extensions"]["metrics"]["prometheus"]["listen"], "0.0.0.0:5001");
     let moved = ["HTTP_ADDR=0.0.0.0:5001"];
     assert_eq!(translate(DEFAULT_3, &moved).unwrap().loaded.config.extensions.metrics, None);
-    assert_eq!(warnings(DEFAULT_3, &moved), ["http.debug.addr"]);
+    assert_eq!(warnings(DEFAULT_3, &moved), ["http.debug.addr", "http.auth"]);
 }
 
 #[test]
