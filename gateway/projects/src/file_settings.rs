@@ -57,7 +57,7 @@ impl FileSettings {
         if let Some(pattern) = replicated.find(|pattern| covers(pattern, PatternUse::List)) {
             return Some(format!("`extensions.replication` replicates `{pattern}`"));
         }
-        if self.names_robot_of(name) {
+        if self.names_user(&|user| split_robot_login(user).is_some_and(|(of, _)| of == name)) {
             return Some("`http.accessControl` grants permissions to one of its robots".to_owned());
         }
         // Without a prefix, a user called `library` would get the images of Docker Hub.
@@ -79,13 +79,14 @@ impl FileSettings {
             })
     }
 
-    fn names_robot_of(&self, project: &str) -> bool {
+    /// Whether a policy or a group of `http.accessControl` names such a user.
+    pub(crate) fn names_user(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
         self.0.http.access_control.iter().any(|rules| {
             let policies = rules.repositories.values().flat_map(|it| &it.policies);
             let mut users = policies
                 .flat_map(|policy| &policy.users)
                 .chain(rules.groups.values().flat_map(|group| &group.users));
-            users.any(|user| split_robot_login(user).is_some_and(|(of, _)| of == project))
+            users.any(|user| is_wanted(user.as_str()))
         })
     }
 }

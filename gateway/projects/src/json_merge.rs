@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use zot_config::{JsonForm, join_problems};
-use zot_projects::{Project, ProjectRole, ProjectWebhook, RobotAccount};
+use zot_config::{JsonForm, KeyPath, join_problems};
+use zot_projects::{Project, ProjectMember, ProjectRole, ProjectWebhook, RobotAccount};
 
 use crate::error::ProjectError;
 
@@ -11,8 +11,13 @@ use crate::error::ProjectError;
 pub(crate) type JsonKeys = Map<String, Value>;
 
 /// Reads a record. Unknown keys are errors.
-pub(crate) fn read<T: JsonForm>(value: &Value) -> Result<T, ProjectError> {
+fn read<T: JsonForm>(value: &Value) -> Result<T, ProjectError> {
     T::from_json(value).map_err(|problems| ProjectError::Invalid(join_problems(&problems)))
+}
+
+pub(crate) fn read_member(value: &Value) -> Result<ProjectMember, ProjectError> {
+    refuse_ambiguous(value, &ProjectMember::json_schema(), &KeyPath::root())?;
+    read(value)
 }
 
 /// The keys of a value that has to be an object.
@@ -31,7 +36,7 @@ fn merge(mut record: Value, changes: &JsonKeys) -> Value {
 }
 
 pub(crate) fn merged_project(old: &Project, changes: &JsonKeys) -> Result<Project, ProjectError> {
-    refuse_unknown_nulls(changes, &Project::json_schema())?;
+    check_changes(changes, &Project::json_schema())?;
     read(&merge(old.to_json_with_secrets(), changes))
 }
 
@@ -39,7 +44,7 @@ pub(crate) fn merged_role(
     old: &ProjectRole,
     changes: &JsonKeys,
 ) -> Result<ProjectRole, ProjectError> {
-    refuse_unknown_nulls(changes, &ProjectRole::json_schema())?;
+    check_changes(changes, &ProjectRole::json_schema())?;
     read(&merge(old.to_json(), changes))
 }
 
@@ -48,7 +53,7 @@ pub(crate) fn merged_webhook(
     old: &ProjectWebhook,
     changes: &JsonKeys,
 ) -> Result<ProjectWebhook, ProjectError> {
-    refuse_unknown_nulls(changes, &ProjectWebhook::json_schema())?;
+    check_changes(changes, &ProjectWebhook::json_schema())?;
     read(&merge(old.to_json(), changes))
 }
 
@@ -71,12 +76,44 @@ pub(crate) fn merged_robot(
     RobotAccount::deserialize(&merge(json!(old), &changes)).map_err(|error| invalid("robot", error))
 }
 
-/// The file's parser skips every key that is null, but a misspelled reset must not succeed.
-fn refuse_unknown_nulls(changes: &JsonKeys, schema: &Value) -> Result<(), ProjectError> {
-    let is_unknown = |key: &String| schema["properties"].get(key).is_none();
-    match changes.iter().find(|(key, value)| value.is_null() && is_unknown(key)) {
-        Some((key, _)) => Err(ProjectError::Invalid(format!("{key}: unknown key"))),
-        None => Ok(()),
+/// Checks the keys of a change, each of which may be null.
+fn check_changes(changes: &JsonKeys, schema: &Value) -> Result<(), ProjectError> {
+    for (key, value) in changes {
+        match (property(schema, key), value.is_null()) {
+            // The file's parser skips every key that is null, but a misspelled reset must fail.
+            (None, true) => return Err(ProjectError::Invalid(format!("{key}: unknown key"))),
+            (Some(schema), false) => refuse_ambiguous(value, schema, &KeyPath::of(key))?,
+            (None, false) | (Some(_), true) => {}
+        }
+    }
+    Ok(())
+}
+
+fn property<'a>(schema: &'a Value, key: &str) -> Option<&'a Value> {
+    let mut properties = schema["properties"].as_object()?.iter();
+    properties.find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, schema)| schema)
+}
+
+/// Refuses what the file's parser would silently take for something else: YAML turns the tag `1.10`
+/// into the number 1.1, and a list whose only pattern is commented out into no restriction.
+fn refuse_ambiguous(value: &Value, schema: &Value, path: &KeyPath) -> Result<(), ProjectError> {
+    let is_list = schema["type"] == "array";
+    let invalid = |path: &KeyPath, reason: &str| ProjectError::Invalid(format!("{path}: {reason}"));
+    match value {
+        Value::Null if is_list => Err(invalid(path, "has no entry: add one, or remove the key")),
+        Value::Array(items) => items.iter().enumerate().try_for_each(|(index, item)| match item {
+            Value::Null => Err(invalid(&path.index(index), "is empty: fill it in, or remove it")),
+            item => refuse_ambiguous(item, &schema["items"], &path.index(index)),
+        }),
+        _ if is_list => refuse_ambiguous(value, &schema["items"], path),
+        Value::Object(keys) => keys.iter().try_for_each(|(key, value)| {
+            let schema = property(schema, key).unwrap_or(&Value::Null);
+            refuse_ambiguous(value, schema, &path.key(key))
+        }),
+        Value::Number(_) | Value::Bool(_) if schema["type"] == "string" => {
+            Err(invalid(path, "must be a string: put it in quotes"))
+        }
+        _ => Ok(()),
     }
 }
 

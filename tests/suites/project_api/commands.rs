@@ -181,6 +181,8 @@ async fn every_command_works(terminal: &Terminal, registry: &Registry, hook: &We
         (ALICE, "robot create web pull --actions read --expires 90d", "Secret:  zrs_"),
         (ALICE, "robot set web pull --disable --expires never", "Saved robot pull."),
         (ALICE, "robot list web", "yes\n"),
+        (ROOT, "member remove web alice", "so rotate or delete them: pull"),
+        (ROOT, "member add web alice --role owner", "alice has the role owner"),
         (ALICE, "robot delete web ..", "failed: a name must not be"),
         (ALICE, "robot delete web pull", "Deleted robot pull."),
         (ALICE, &add_webhook, "Added webhook chat."),

@@ -99,7 +99,11 @@ async fn projects_neither_capture_nor_delete_images(client: &Client, api: &Descr
     api.send(ROOT, "POST /projects?adopt=true", &old).await.expect(201);
     assert_eq!(pull(client, ALICE, "old/app:v1").await, 200);
     assert_says(api.send(ROOT, "DELETE /projects/old", NONE).await, 409, "keepImages");
-    assert_says(api.send(ROOT, "POST /apply?prune=projects", &json!({})).await, 409, "has images");
+    assert_says(
+        api.send(ROOT, "POST /apply?prune=projects", &json!({"projects": []})).await,
+        409,
+        "has images",
+    );
     api.send(ROOT, "DELETE /projects/old?keepImages=true", NONE).await.expect(204);
     assert_eq!(pull(client, ROOT, "old/app:v1").await, 200);
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{
     ApiCommand,
     client::ApiClient,
-    report::{CommandReport, cell},
+    report::{CommandReport, cell, entries},
 };
 
 /// The subcommands.
@@ -70,7 +70,18 @@ impl ApiCommand for MemberCommand {
             Self::Remove { project, name, group } => {
                 let call = client.call(Method::DELETE, &["projects", project, "members"]);
                 let removed = call.query(kind(*group), Some(name)).send()?;
-                CommandReport::line(removed, &format!("Removed {name} from {project}."))
+                let mut line = format!("Removed {name} from {project}.");
+                // Users who have removed themselves no longer see the robots.
+                let robots = client.get(&["projects", project, "robots"]).unwrap_or_default();
+                let own = entries(&robots["robots"]).filter(|it| it["info"]["createdBy"] == *name);
+                let own: Vec<String> = own.map(|it| cell(&it["robot"]["name"])).collect();
+                if !own.is_empty() && !group {
+                    line += &format!(
+                        " Their robots keep working, so rotate or delete them: {}",
+                        own.join(", ")
+                    );
+                }
+                CommandReport::line(removed, &line)
             }
         })
     }

@@ -189,6 +189,11 @@ fn show(view: Value) -> CommandReport {
     let mut project = view["project"].clone();
     if let Some(keys) = project.as_object_mut() {
         keys.retain(|_, value| cell(value) != "-");
+        // `zot apply` refuses an empty list of patterns.
+        let members = keys.get_mut("members").and_then(Value::as_array_mut);
+        for member in members.into_iter().flatten().filter_map(Value::as_object_mut) {
+            member.retain(|_, value| *value != json!([]));
+        }
     }
     let text =
         format!("# {origin}; your actions: {}\n{}", cell(&view["actions"]), yaml::write(&project));

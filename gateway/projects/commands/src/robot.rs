@@ -132,7 +132,15 @@ impl ApiCommand for RobotCommand {
         Ok(match self {
             Self::List { project } => {
                 let robots = client.get(&["projects", project, "robots"])?["robots"].take();
-                let heading = ["LOGIN", "SCOPES", "EXPIRES", "LAST USED", "SECRETS", "DISABLED"];
+                let heading = [
+                    "LOGIN",
+                    "SCOPES",
+                    "EXPIRES",
+                    "LAST USED",
+                    "CREATED BY",
+                    "SECRETS",
+                    "DISABLED",
+                ];
                 CommandReport::table(robots, heading, row)
             }
             Self::Create(settings) => {
@@ -171,7 +179,7 @@ impl ApiCommand for RobotCommand {
     }
 }
 
-fn row(view: &Value) -> [String; 6] {
+fn row(view: &Value) -> [String; 7] {
     let robot = &view["robot"];
     let scopes =
         entries(&robot["scopes"]).map(|scope| match cell(&scope["repositories"]).as_str() {
@@ -183,6 +191,7 @@ fn row(view: &Value) -> [String; 6] {
         scopes.collect::<Vec<_>>().join("; "),
         cell(&robot["expiresAt"]),
         cell(&view["lastUsedAt"]),
+        cell(&view["info"]["createdBy"]),
         entries(&view["secrets"]).count().to_string(),
         if robot["disabled"] == true { "yes" } else { "no" }.to_owned(),
     ]

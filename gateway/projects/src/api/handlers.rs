@@ -10,7 +10,7 @@ use zot_projects::{
 use super::{input::OperationInput, openapi, operations::OperationId, render};
 use crate::{
     error::ProjectError,
-    json_merge::{merged_project, merged_robot, merged_role, merged_webhook, read},
+    json_merge::{merged_project, merged_robot, merged_role, merged_webhook, read_member},
     plan::{ApplyOptions, PrunedKind, export},
     service::{PlanBuilder, ProjectService},
 };
@@ -18,6 +18,19 @@ use crate::{
 /// The usual and the largest size of a result page.
 const PAGE_ENTRIES: usize = 100;
 const PAGE_ENTRIES_MAX: usize = 1000;
+
+/// The actions of the audit log: each kind with its verbs.
+const AUDITED_ACTIONS: [(&str, &str); 9] = [
+    ("project", "create, update, delete, restore"),
+    ("member", "add, update, remove"),
+    ("robot", "create, update, disable, enable, rotate, retire, delete, restore"),
+    ("webhook", "add, update, remove"),
+    ("retention", "add, remove, reorder"),
+    ("immutableTags", "add, remove, reorder"),
+    ("pullPolicies", "add, remove, reorder"),
+    ("role", "create, update, delete, restore"),
+    ("backup", "restore"),
+];
 
 /// The body of a response; null if there is none.
 type ResponseBody = Result<Value, ProjectError>;
@@ -35,7 +48,8 @@ pub(super) async fn run(
         O::GetOverview => render::overview(&service.overview().await?),
         O::ListProjects => list_projects(service, input).await?,
         O::CreateProject => {
-            let (project, adopt) = (read(&input.body)?, input.flag("adopt")?);
+            let project = merged_project(&Project::default(), input.keys()?)?;
+            let adopt = input.flag("adopt")?;
             render::project(&service.create_project(project, adopt).await?)
         }
         O::GetProject => render::project(&service.project(first).await?),
@@ -50,7 +64,9 @@ pub(super) async fn run(
         }
         O::GetUsage => render::usage(&service.usage(first).await?),
         O::PreviewRetention => preview_retention(service, input).await?,
-        O::SetMember => render::project(&service.set_member(first, read(&input.body)?).await?),
+        O::SetMember => {
+            render::project(&service.set_member(first, read_member(&input.body)?).await?)
+        }
         O::RemoveMember => remove_member(service, input).await?,
         O::ListRobots
         | O::CreateRobot
@@ -105,7 +121,7 @@ async fn list_projects(service: &ProjectService, input: &OperationInput<'_>) -> 
 #[boxed]
 async fn preview_retention(service: &ProjectService, input: &OperationInput<'_>) -> ResponseBody {
     let proposed = match input.only_key("retention")? {
-        Some(_) => Some(read::<Project>(&input.body)?.retention),
+        Some(_) => Some(merged_project(&Project::default(), input.keys()?)?.retention),
         None => None,
     };
     let page = service.preview_retention(input.first, proposed.as_deref(), input.text("cursor"));
@@ -193,7 +209,9 @@ async fn roles(
 ) -> ResponseBody {
     let (name, keys) = (input.first, input.keys()?);
     let entry = match id {
-        OperationId::CreateRole => service.create_role(read(&input.body)?).await?,
+        OperationId::CreateRole => {
+            service.create_role(merged_role(&ProjectRole::default(), keys)?).await?
+        }
         OperationId::UpdateRole => {
             let edit = |it: &mut ProjectRole| merged_role(it, keys).map(|new| *it = new);
             service.update_role(name, input.revision, &edit).await?
@@ -245,7 +263,7 @@ fn audit_query(
     Ok(AuditQuery {
         project: project.map(str::to_owned),
         actor: text("actor"),
-        action: text("action"),
+        action: input.text("action").map(known_action).transpose()?,
         target: text("target"),
         since: input.parsed("since")?,
         until: input.parsed("until")?,
@@ -253,6 +271,22 @@ fn audit_query(
         cursor: input.parsed("cursor")?,
         limit: limit(input)?,
     })
+}
+
+/// A misspelled filter must not look like a log without such changes.
+fn known_action(action: &str) -> Result<String, ProjectError> {
+    let (kind, verb) =
+        action.split_once('.').map_or((action, None), |(kind, verb)| (kind, Some(verb)));
+    let Some((_, verbs)) = AUDITED_ACTIONS.iter().find(|(known, _)| *known == kind) else {
+        let kinds = AUDITED_ACTIONS.map(|(kind, _)| kind).join(", ");
+        return Err(invalid(&format!("parameter `action` must begin with one of {kinds}")));
+    };
+    if verb.is_some_and(|verb| verbs.split(", ").all(|known| known != verb)) {
+        return Err(invalid(&format!(
+            "parameter `action`: `{kind}.` continues with one of {verbs}"
+        )));
+    }
+    Ok(action.to_owned())
 }
 
 fn limit(input: &OperationInput<'_>) -> Result<usize, ProjectError> {

@@ -62,6 +62,13 @@ impl ChangePlan<'_> {
             return Err(ProjectError::Invalid(reason));
         }
         let (roles, projects) = (records(keys, "roles")?, records(keys, "projects")?);
+        for (kind, key) in [(PrunedKind::Projects, "projects"), (PrunedKind::Roles, "roles")] {
+            if options.prune.contains(&kind) && document[key].is_null() {
+                return Err(ProjectError::Invalid(format!(
+                    "pruning `{key}` needs that key in the file: to delete all of them, write `{key}: []`"
+                )));
+            }
+        }
         for (name, keys) in &roles {
             self.apply_role(name, keys, options)
                 .map_err(|it| it.within(&format!("role `{name}`")))?;
@@ -118,6 +125,7 @@ impl ChangePlan<'_> {
     ) -> Result<NamedRecords<'d>, ProjectError> {
         let (robots, mut settings) = (records(keys, "robots")?, keys.clone());
         settings.remove("robots");
+        refuse_empty_patterns(keys, "members")?;
         let snapshot = self.snapshot;
         if let Some(old) = snapshot.project(name) {
             self.rights(name)?.require_settings()?;
@@ -146,7 +154,9 @@ impl ChangePlan<'_> {
                 None => merged_robot(&RobotAccount::default(), keys)
                     .and_then(|new| self.create_robot(name, new)),
             };
-            applied.map_err(|error| error.within(&format!("robot `{robot}`")))?;
+            refuse_empty_patterns(keys, "scopes")
+                .and(applied)
+                .map_err(|error| error.within(&format!("robot `{robot}`")))?;
         }
         Ok(robots)
     }
@@ -198,6 +208,17 @@ impl ChangePlan<'_> {
             }
         }
         changes
+    }
+}
+
+/// A grant whose last pattern was removed from the file must not widen to the whole project.
+fn refuse_empty_patterns(keys: &JsonKeys, key: &str) -> Result<(), ProjectError> {
+    let mut grants = keys.get(key).and_then(Value::as_array).into_iter().flatten();
+    match grants.position(|grant| grant["repositories"].as_array().is_some_and(Vec::is_empty)) {
+        Some(index) => Err(ProjectError::Invalid(format!(
+            "{key}[{index}].repositories: has no entry: add one, or remove the key to grant the whole project"
+        ))),
+        None => Ok(()),
     }
 }
 

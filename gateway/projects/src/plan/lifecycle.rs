@@ -85,7 +85,14 @@ impl ChangePlan<'_> {
         }
         self.projects.insert(name.to_owned(), None);
         self.remove_robot_members(&|login| is_robot_of(login, name))?;
-        let detail = if keep_images { "keeps its images" } else { "" };
+        let robots: Vec<&str> = self.snapshot.robots_of(name).map(|it| &*it.robot.name).collect();
+        let mut detail = format!("members: {}", entry.project.members.len());
+        if !robots.is_empty() {
+            detail += &format!("; deletes its robots {}", robots.join(", "));
+        }
+        if keep_images {
+            detail += "; keeps its images";
+        }
         let audit = AuditEntry::new(name, "project.delete", name, detail);
         self.push(ProjectChange::DeleteProject(name.to_owned()), vec![audit])
     }

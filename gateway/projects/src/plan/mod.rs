@@ -178,6 +178,21 @@ fn require_same_name(old: &str, new: &str) -> Result<(), ProjectError> {
     Ok(())
 }
 
+/// Refuses a new pattern that begins with the project's name. It would match nothing that its author
+/// means, so a rule with it would protect nothing.
+fn refuse_full_names(project: &str, old: &[&String], new: &[&String]) -> Result<(), ProjectError> {
+    let prefix = format!("{project}/");
+    match new.iter().find(|pattern| pattern.starts_with(&prefix) && !old.contains(pattern)) {
+        Some(pattern) => {
+            let rest = &pattern[prefix.len()..];
+            Err(ProjectError::Invalid(format!(
+                "repositories: patterns omit the project's name: write `{rest}`, or `{{{project}}}/{rest}` if you mean `{prefix}{pattern}`"
+            )))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Fails if a list grows beyond the limit `key`. One that is too long already may still shrink.
 fn require_room(old: usize, new: usize, limit: u32, key: &str) -> Result<(), ProjectError> {
     if new > old && new > limit as usize {

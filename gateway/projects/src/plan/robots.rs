@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use zot_projects::{
-    AuditEntry, ProjectAction, ProjectActions, ProjectChange, RobotAccount, RobotEntry,
-    RobotSecret, robot_login,
+    AuditEntry, ProjectAction, ProjectActions, ProjectChange, ProjectRole, RobotAccount,
+    RobotEntry, RobotSecret, robot_login,
 };
 
 use super::{
     ChangePlan,
     describe::{missing_from, robot_changes},
-    require_revision, require_room, require_same_name,
+    refuse_full_names, require_revision, require_room, require_same_name,
 };
 use crate::{caller::CallerRights, error::ProjectError};
 
@@ -52,7 +52,7 @@ impl<'a> ChangePlan<'a> {
         let longest = self.limits().max_robot_lifetime.map(|lifetime| self.now.after(lifetime));
         let latest = longest.into_iter().chain(self.caller.expiry(self.snapshot)).min();
         new.expires_at = new.expires_at.or(latest);
-        self.check_robot(None, &new, &rights)?;
+        self.check_robot(project, None, &new, &rights)?;
         if new.secrets.is_empty() && new.subjects.is_empty() {
             self.planned.notes.push(format!(
                 "{login} has no secret yet: get one with `zot robot rotate {project} {}`",
@@ -80,7 +80,7 @@ impl<'a> ChangePlan<'a> {
         rights.require(ProjectAction::ManageRobots)?;
         let only_switches = RobotAccount { disabled: old.disabled, ..new.clone() } == *old;
         if !(only_switches && new.disabled) {
-            self.check_robot(Some(old), &new, &rights)?;
+            self.check_robot(project, Some(old), &new, &rights)?;
         }
         let (action, detail) = match (only_switches, new.disabled) {
             (true, true) => ("robot.disable", String::new()),
@@ -99,7 +99,7 @@ impl<'a> ChangePlan<'a> {
         grace: Duration,
     ) -> Result<(), ProjectError> {
         let mut robot = self.robot(project, name, None)?.robot.clone();
-        self.require_as_strong(&robot, &self.rights(project)?)?;
+        self.require_as_strong(project, &robot, &self.rights(project)?)?;
         let end = self.now.after(grace);
         robot.secrets.retain(|secret| end > self.now && secret.is_valid_at(self.now));
         let detail = match robot.secrets.as_mut_slice() {
@@ -150,6 +150,7 @@ impl<'a> ChangePlan<'a> {
 
     fn check_robot(
         &self,
+        project: &str,
         old: Option<&RobotAccount>,
         new: &RobotAccount,
         rights: &CallerRights<'_>,
@@ -176,7 +177,10 @@ impl<'a> ChangePlan<'a> {
         if old.is_none_or(|old| old.expires_at != new.expires_at) {
             self.check_expiry(new)?;
         }
-        self.require_as_strong(new, rights)
+        let [before, after] = [scopes, new.scopes.as_slice()]
+            .map(|scopes| scopes.iter().flat_map(|it| &it.repositories).collect::<Vec<_>>());
+        refuse_full_names(project, &before, &after)?;
+        self.require_as_strong(project, new, rights)
     }
 
     fn check_expiry(&self, robot: &RobotAccount) -> Result<(), ProjectError> {
@@ -191,8 +195,23 @@ impl<'a> ChangePlan<'a> {
         Err(ProjectError::Invalid(format!("expiresAt: {reason}")))
     }
 
+    /// Whether the caller has all that other projects and the file grant to a robot.
+    fn holds_outside_grants(&self, project: &str, login: &str) -> bool {
+        let mut others = self.snapshot.projects().filter(|other| other.name() != project);
+        (self.caller.may_administer || !self.file.names_user(&|user| user == login))
+            && others.all(|other| {
+                let rights = self.caller.rights(self.snapshot, other, self.file);
+                let members = other.project.members.iter();
+                members.filter(|it| it.user.as_deref() == Some(login)).all(|member| {
+                    let actions = self.role_actions(&member.role).unwrap_or_default();
+                    rights.require_held(actions.on_repositories(), &member.repositories, "").is_ok()
+                })
+            })
+    }
+
     fn require_as_strong(
         &self,
+        project: &str,
         robot: &RobotAccount,
         rights: &CallerRights<'_>,
     ) -> Result<(), ProjectError> {
@@ -201,6 +220,18 @@ impl<'a> ChangePlan<'a> {
         for scope in &robot.scopes {
             let actions = ProjectActions::of(&scope.actions).without(denied);
             rights.require_held(actions, &scope.repositories, &doing)?;
+        }
+        // A grant to a robot trusts the owners of its project, who must be able to replace a leaked
+        // secret. It does not trust everybody to whom they delegate.
+        let owner = self.role_actions(ProjectRole::OWNER).unwrap_or_default();
+        let login = robot_login(project, &robot.name);
+        if !rights.actions().contains_all(owner)
+            && self.caller.name() != login
+            && !self.holds_outside_grants(project, &login)
+        {
+            return Err(ProjectError::Denied(format!(
+                "you cannot {doing}, because it has permissions outside this project that you do not have: ask an owner of the project"
+            )));
         }
         match self.caller.expiry(self.snapshot) {
             Some(own) if robot.expires_at.is_none_or(|end| end > own) => Err(ProjectError::Denied(

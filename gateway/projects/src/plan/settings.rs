@@ -8,7 +8,7 @@ use zot_projects::{
 use super::{
     ChangePlan,
     describe::{member_name, missing_from, project_changes},
-    require_room, require_same_name, require_writable,
+    refuse_full_names, require_room, require_same_name, require_writable,
 };
 use crate::{caller::CallerRights, error::ProjectError, views::shown_webhooks};
 
@@ -79,7 +79,16 @@ impl ChangePlan<'_> {
         self.check_visibility(old, &new, rights)?;
         self.check_members(old, &new, rights)?;
         self.check_policies(old, &new)?;
-        let audit = project_changes(old, &new);
+        refuse_full_names(&new.name, &patterns(old), &patterns(&new))?;
+        let mut audit = project_changes(old, &new);
+        for entry in audit.iter_mut().filter(|entry| entry.action == "member.remove") {
+            let robots = self.snapshot.robots_of(&new.name);
+            let own = robots.filter(|robot| robot.info.created_by == entry.target);
+            let own: Vec<&str> = own.map(|robot| robot.robot.name.as_str()).collect();
+            if !own.is_empty() {
+                entry.detail += &format!("; created robots that keep working: {}", own.join(", "));
+            }
+        }
         Ok((new, audit))
     }
 
@@ -163,6 +172,17 @@ impl ChangePlan<'_> {
         }
         Ok(())
     }
+}
+
+/// All patterns of repositories in a project.
+fn patterns(project: &Project) -> Vec<&String> {
+    let members = project.members.iter().flat_map(|it| &it.repositories);
+    members
+        .chain(project.retention.iter().flat_map(|it| &it.repositories))
+        .chain(project.immutable_tags.iter().flat_map(|it| &it.repositories))
+        .chain(project.pull_policies.iter().flat_map(|it| &it.repositories))
+        .chain(project.webhooks.iter().flat_map(|it| &it.repositories))
+        .collect()
 }
 
 /// Robots get no management actions from a membership, so they do not count as owners.

@@ -115,12 +115,21 @@ impl RandomRequests {
             _ => {
                 let owner = json!({"user": "alice", "role": "owner"});
                 let members = json!([owner, self.member(), self.member(), self.member()]);
-                let robots = json!([{"name": robot, "scopes": self.scopes()}]);
+                let [members, scopes] = [members, self.scopes()].map(without_empty_patterns);
+                let robots = json!([{"name": robot, "scopes": scopes}]);
                 let listed = json!({"name": project, "members": members, "robots": robots});
                 ("POST /apply".to_owned(), json!({ "projects": [listed] }))
             }
         }
     }
+}
+
+/// A document has no empty list of patterns.
+fn without_empty_patterns(mut grants: Value) -> Value {
+    for grant in grants.as_array_mut().unwrap() {
+        grant.as_object_mut().unwrap().retain(|_, value| *value != json!([]));
+    }
+    grants
 }
 
 async fn registry() -> TestRegistry {

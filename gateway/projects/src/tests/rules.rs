@@ -202,10 +202,72 @@ async fn a_large_document_is_checked_as_a_whole_and_pruned_only_on_request() {
         (&json!("p10"), &json!("p39"))
     );
 
-    let small = json!({"projects": [{"name": "p00"}]});
+    let small = json!({"projects": [{"name": "p00"}], "roles": []});
     let kept = registry.ok("root", "POST /apply", small.clone()).await;
     assert_eq!((&kept["changes"], kept["notes"].as_array().unwrap().len()), (&json!([]), 3));
     registry.ok("root", all, small.clone()).await;
     let left = registry.ok("root", "GET /export", NONE).await;
     assert_eq!((&left["projects"], &left["roles"]), (&small["projects"], &json!([])));
+}
+
+#[tokio::test]
+async fn a_document_that_may_mean_something_else_is_refused() {
+    let registry = team(&[]).await;
+    let bob = |patterns: Value| json!([{"user": "bob", "role": "guest", "repositories": patterns}]);
+    let scopes = |patterns: Value| json!([{"name": "ci", "scopes": [{"actions": ["read"], "repositories": patterns}]}]);
+    for (key, value, reason) in [
+        ("immutableTags", json!([{"tags": [1.10]}]), "immutableTags[0].tags[0]: must be a string"),
+        ("immutableTags", json!({"Tags": 1}), "immutableTags.Tags: must be a string"),
+        ("members", json!([{"user": 123, "role": "guest"}]), "members[0].user: must be a string"),
+        ("members", bob(NONE), "members[0].repositories: has no entry"),
+        ("members", bob(json!([])), "members[0].repositories: has no entry"),
+        ("members", bob(json!([null])), "members[0].repositories[0]: is empty"),
+        ("members", bob(json!(["a/web/**"])), "write `web/**`, or `{a}/web/**`"),
+        ("retention", json!([{"repositories": null}]), "retention[0].repositories: has no entry"),
+        ("robots", scopes(json!([])), "scopes[0].repositories: has no entry"),
+        ("robots", scopes(NONE), "scopes: invalid type"),
+        ("robots", scopes(json!(["a/web"])), "write `web`"),
+    ] {
+        let document = json!({"projects": [{"name": "a", key: value}]});
+        registry.refuses("root", "POST /apply", document, reason).await;
+    }
+    registry.ok("root", "POST /projects/a/members", bob(json!(["{a}/web/**"]))[0].take()).await;
+    registry.refuses("root", "GET /audit?action=membr", NONE, "must begin with").await;
+    registry.refuses("root", "GET /audit?action=member.delete", NONE, "add, update, remove").await;
+
+    registry.ok("alice", "POST /projects/a/robots", robot("ci", &["read"])).await;
+    let without = json!({"projects": [{"name": "a", "members": []}]});
+    let plan = registry.ok("root", "POST /apply?dryRun", without).await;
+    assert_eq!(plan["changes"][0]["detail"], "owner; created robots that keep working: ci");
+    let prune = "POST /apply?dryRun&prune=projects";
+    registry.refuses("root", prune, json!({"roles": []}), "needs that key").await;
+    let plan = registry.ok("root", prune, json!({"projects": []})).await;
+    assert_eq!(plan["changes"][0]["detail"], "members: 3; deletes its robots ci");
+}
+
+#[tokio::test]
+async fn a_delegate_gains_nothing_outside_the_project_through_a_robot() {
+    let named = json!({"x/**": {"policies": [{"users": ["robot+a+named"], "actions": ["read"]}]}});
+    let registry = TestRegistry::new(&[("/http/accessControl/repositories", named)]);
+    let members =
+        json!([{"user": "alice", "role": "owner"}, {"user": "carol", "role": "mechanic"}]);
+    let robots = ["pull", "named", "plain"].map(|name| robot(name, &["read"]));
+    let document = json!({
+        "roles": [{"name": "mechanic", "actions": ["read", "manageRobots"]}],
+        "projects": [
+            {"name": "a", "members": members, "robots": robots},
+            {"name": "b", "members": [{"user": "robot+a+pull", "role": "maintainer"}]},
+        ],
+    });
+    registry.ok("root", "POST /apply?adopt", document).await;
+    let rotate = |name: &str| format!("POST /projects/a/robots/{name}/secrets");
+    for name in ["pull", "named"] {
+        registry.refuses("carol", &rotate(name), NONE, "outside this project").await;
+        registry.ok("alice", &rotate(name), NONE).await;
+    }
+    registry.ok("carol", &rotate("plain"), NONE).await;
+    registry
+        .ok("root", "POST /projects/b/members", json!({"user": "carol", "role": "owner"}))
+        .await;
+    registry.ok("carol", &rotate("pull"), NONE).await;
 }
