@@ -132,7 +132,8 @@ fn head(frame: &PageFrame, view: &RepositoryView) -> Markup {
         }
         @if !view.description.is_empty() { p { (beginning(&view.description)) } }
         p.quiet {
-            (format::size(view.size)) " · " (format::count(view.tags as u64, "tag", "tags"))
+            @if view.tags > 0 { (format::size(view.size)) " · " }
+            (format::count(view.tags as u64, "tag", "tags"))
             @if view.updated_unix_ms > 0 { " · changed " (format::ago(view.updated_unix_ms, frame.now_unix_ms)) }
             " · " (format::count(view.pulls, "pull", "pulls"))
             @if view.stars > 0 { " · " (view.stars) " ★" }

@@ -213,6 +213,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_badge_tells_unscanned_from_clean_and_names_its_platforms() {
+        let shown = |are_scanned, counts: Option<[usize; 5]>| {
+            let image = ImageView {
+                repository: "app".parse().unwrap(),
+                tag: String::new(),
+                tags: Vec::new(),
+                digest: zot_oci::Digest::sha256(b""),
+                kind: ArtifactKind::Image,
+                size: 0,
+                platforms: vec!["linux/amd64".to_owned(), "linux/arm64".to_owned()],
+                built_unix_ms: 0,
+                pushed_unix_ms: 0,
+                pushed_by: String::new(),
+                pulls: 0,
+                signatures: std::sync::Arc::default(),
+                vulnerabilities: counts.map(|counts| SeverityCounts { counts }),
+                deletable: Vec::new(),
+                was: None,
+                verdict: zot_search::PullVerdict::Allowed,
+            };
+            badge(&PageFrame { are_scanned, ..PageFrame::default() }, &image).0
+        };
+        assert_eq!(shown(false, None), "");
+        assert!(shown(true, None).contains("not scanned"));
+        assert!(shown(true, Some([0; 5])).contains("clean"));
+        assert!(shown(true, Some([0, 0, 0, 1, 11])).contains("11 critical in 2 platforms"));
+    }
+
+    #[test]
     fn the_filter_selects_by_text_severity_and_fix() {
         let found = |id: &str, severity| Vulnerability {
             id: id.to_owned(),

@@ -61,6 +61,8 @@ async fn pages_show_no_content_that_the_client_cannot_pull() {
             wait::until("bob sees the README", async || shows("bob", "secret").await).await;
             assert!(!shows("alice", "secret").await && !shows("bob", key).await, "{page}");
         }
+        let page = client.get(&format!("/image/{name}")).basic("bob", "secret").await.text();
+        assert!(page.find(README).unwrap() < page.find("id=\"tags\"").unwrap(), "{page}");
         client.get(&of_image).basic("alice", "secret").await.expect(status);
         client.get(&of_image).basic("bob", key).await.expect(404);
     }

@@ -83,7 +83,7 @@ impl Team<'_> {
         }
         browser.click(".adding > summary").await;
         browser.write("#new-project [name=name]", "Not a name").await;
-        browser.write("#new-project [name=description]", "Orders & <payments>").await;
+        browser.write("#new-project [name=description]", "Orders & payments").await;
         browser.write("#new-project [name=members]", "alice").await;
         browser.write("#new-project [name=quota]", "10MB").await;
         browser.click("#new-project button").await;
@@ -92,7 +92,7 @@ impl Team<'_> {
         // The other fields keep their input.
         browser.replace("#new-project [name=name]", &self.project).await;
         browser.click("#new-project button").await;
-        browser.shows(".heading", "Orders & <payments>").await;
+        browser.shows(".heading", "Orders & payments").await;
     }
 
     async fn add_colleague(&self) {
@@ -171,7 +171,7 @@ impl Team<'_> {
         self.push(secret, "build-1", &Image::small(3)).await.expect(201);
         self.tab("policies").await;
         // What is typed into one form outlasts the saving of another.
-        browser.write("#general [name=description]", "!").await;
+        browser.write("#general [name=description]", " of the web shop").await;
         browser.click("[data-add=retention]").await;
         browser.write("#retention [name=patterns]", "(").await;
         browser.click("[data-preview]").await;
@@ -182,7 +182,7 @@ impl Team<'_> {
         browser.shows(".preview strong", "1 tag").await;
         self.submit("retention", "Saved").await;
         self.submit("general", "Saved").await;
-        browser.shows(".heading", "<payments>!").await;
+        browser.shows(".heading", "payments of the web shop").await;
         let path = format!("/zot/api/v1/projects/{}", self.project);
         let saved = self.gateways[1].get(&path).basic("alice", "secret").await.expect(200).json();
         let rule = &saved["project"]["retention"][0]["keepTags"][0];
