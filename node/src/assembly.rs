@@ -113,7 +113,7 @@ impl StorageNode {
         let default = open(&config.storage.default).await?;
         let (registry, mut stores) = (serving(&default, &config.storage.default), vec![default]);
         let registry = registry.with_project_check(projects::write_check(config, ownership));
-        let projects = projects::open(config, &registry).await?;
+        let projects = projects::open(config, &registry, user).await?;
         let (mut routes, mut numbers) = (BTreeMap::new(), BTreeMap::new());
         for (route, store) in &config.storage.sub_paths {
             // Routes with the same place share one store.

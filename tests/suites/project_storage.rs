@@ -109,3 +109,34 @@ async fn a_node_that_would_not_enforce_a_project_refuses_to_store_it() {
     .await;
     client.get(&format!("{API}/projects/team")).basic("root", "secret").await.expect(404);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_registry_does_not_start_without_its_projects() {
+    let mut sandbox = with_projects(Sandbox::builder()).start().await;
+    let client = sandbox.client();
+    post(&client, "roles", &json!({"name": "reader", "actions": ["read"]})).await.expect(201);
+    let robots = [create(&client, "team").await];
+    let marker = sandbox.root().join("_zot/has-projects");
+    wait::until("the marker is written", async || marker.exists()).await;
+    let backups = tempfile::tempdir().unwrap();
+    run(&sandbox, "backup", backups.path());
+    assert!(sandbox.terminate().await.success());
+    let assert_refused = |sandbox: &Sandbox, advice: &str| {
+        let output = sandbox.run("serve");
+        let text = format!("{}{}", output.stdout, output.stderr);
+        assert!(output.code == Some(1) && text.contains(advice), "{output:?}");
+    };
+
+    sandbox.set("/projects", json!({"enable": false}));
+    assert_refused(&sandbox, "projects.ignoreStored");
+    sandbox.set("/projects", json!({"ignoreStored": true}));
+    sandbox.restart().await;
+    assert!(sandbox.terminate().await.success());
+
+    sandbox.set("/projects", json!({"enable": true}));
+    std::fs::remove_file(sandbox.root().join("_zot/metadata.redb")).unwrap();
+    assert_refused(&sandbox, "has-projects");
+    run(&sandbox, "restore", backups.path());
+    sandbox.restart().await;
+    assert_kept(&sandbox.client(), &robots).await;
+}

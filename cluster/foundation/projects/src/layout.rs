@@ -55,7 +55,7 @@ pub(crate) struct RobotUseRow {
 }
 
 /// The row of a project, a role or a robot.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RecordRow {
     pub(crate) info: RecordInfo,

@@ -38,7 +38,7 @@ pub use error::ProjectWriteError;
 pub use immutable_tags::ImmutableTagMatcher;
 pub use patterns::RelativePatterns;
 pub use plan::TRANSACTION_RECORDS_MAX;
-pub use restore::{RestoredProjects, has_stored_projects, restore_projects};
+pub use restore::{RestoredProjects, StoredProjects, restore_projects, stored_projects};
 pub use robot::{
     ROBOT_ENTRIES_MAX, ROBOT_PREFIX, ROBOT_SECRETS_MAX, RobotAccount, RobotScope, RobotSecret,
     RobotSubject, robot_login, split_robot_login,

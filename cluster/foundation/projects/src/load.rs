@@ -10,6 +10,7 @@ use zot_contract::Result;
 use zot_macros::boxed;
 
 use crate::{
+    entry::RecordSource,
     layout::{JournalPosition, JournalRow, RECORDS, RecordKey, decode, journal_key},
     rows::{StoredRows, range_of},
     snapshot::ProjectSnapshot,
@@ -32,6 +33,12 @@ pub(crate) async fn load(
         let page = rows.next_page(&mut range).await?;
         for row in &page.entries {
             let (change, info) = RecordKey::parse(&row.key)?.change(Some(&row.value))?;
+            if snapshot.info_before(&change).is_some_and(|it| it.source == RecordSource::File) {
+                tracing::warn!(
+                    record = row.key.as_str(),
+                    "the configuration file hides a stored project or role of the same name: its stored members and settings have no effect"
+                );
+            }
             snapshot.apply(change, info);
         }
         more = page.more;

@@ -1,12 +1,18 @@
 //! Restores projects, roles and robots from the rows of a backup.
 //!
-//! Like the restore of images, it adds what is missing and changes nothing else. A project that
-//! exists keeps its members and robots, so a restore undoes no revocation in it.
+//! Like the restore of images, it adds what is missing and changes nothing else. It undoes no
+//! revocation: a project that exists keeps its members and robots, and the robots of one that was
+//! deleted come back disabled.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
+use serde_json::Value;
+use zot_config::projects::below_project;
 use zot_contract::{
-    CallContext, PROJECT_WRITES_MAX, ProjectRow, ProjectRowWrite, Projects, Result,
+    CallContext, ProjectRow, ProjectRowRange, ProjectRowWrite, Projects, Result,
     project_rows_that_fit,
 };
 use zot_macros::boxed;
@@ -14,55 +20,76 @@ use zot_macros::boxed;
 use crate::{
     audit::audit_rows,
     change::{AuditEntry, ChangeAuthor},
-    layout::{HEAD, JOURNAL, JournalPosition, RECORDS, RecordKey, RecordRow, decode},
-    rows::{StoredRows, move_head, unavailable},
+    layout::{
+        HEAD, JOURNAL, JournalPosition, RECORDS, RecordKey, RecordRow, audit_prefix, decode, encode,
+    },
+    plan::TRANSACTION_RECORDS_MAX,
+    robot::split_robot_login,
+    rows::{StoredRows, move_head, range_of, unavailable},
 };
 
 /// How often a restore begins again, if other writers come first.
 const ATTEMPTS_MAX: usize = 20;
 
-/// The numbers of restored records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The result of a restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredProjects {
-    /// Projects.
-    pub projects: usize,
-    /// Roles.
-    pub roles: usize,
-    /// Robots.
-    pub robots: usize,
+    /// An audit entry for each restored record. A `detail` says how it differs from the backup.
+    pub entries: Vec<AuditEntry>,
+    /// The projects of the backup whose names now belong to other projects.
+    pub replaced: Vec<String>,
 }
 
 impl RestoredProjects {
-    fn count(&mut self, key: &RecordKey) {
-        match key {
-            RecordKey::Project(_) => self.projects += 1,
-            RecordKey::Role(_) => self.roles += 1,
-            RecordKey::Robot(..) => self.robots += 1,
-        }
+    /// The name of the replaced project to which a repository of the backup belonged.
+    pub fn replaced_project_of(&self, repository: &str) -> Option<&str> {
+        self.replaced.iter().map(String::as_str).find(|it| below_project(it, repository).is_some())
     }
 }
 
 impl std::fmt::Display for RestoredProjects {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let count = |number: usize, noun: &str| {
+        let count = |noun: &str| {
+            let number = self.entries.iter().filter(|it| it.action.starts_with(noun)).count();
             format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
         };
-        let (projects, roles) = (count(self.projects, "project"), count(self.roles, "role"));
-        write!(f, "{projects}, {roles} and {}", count(self.robots, "robot"))
+        write!(f, "{}, {} and {}", count("project"), count("role"), count("robot"))
     }
 }
 
-/// Whether a registry in this process has ever stored a project or a role.
+/// The projects that a registry in this process has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoredProjects {
+    /// Its metadata has never had a project or a role.
+    Never,
+    /// It has no project now.
+    Empty,
+    /// It has at least one project.
+    Present,
+}
+
+/// Finds out whether a registry in this process has stored projects.
 ///
 /// # Errors
 /// The rows cannot be read.
 #[boxed]
-pub async fn has_stored_projects(registry: Arc<dyn Projects>) -> Result<bool> {
+pub async fn stored_projects(registry: Arc<dyn Projects>) -> Result<StoredProjects> {
     let rows = StoredRows::new(registry, Arc::new(CallContext::internal));
-    Ok(rows.head().await?.revision > 0)
+    if rows.head().await?.revision == 0 {
+        return Ok(StoredProjects::Never);
+    }
+    let prefix = RecordKey::Project(String::new()).row();
+    let mut range = ProjectRowRange { rows_max: 1, ..range_of(prefix) };
+    let is_empty = rows.next_page(&mut range).await?.entries.is_empty();
+    Ok(if is_empty { StoredProjects::Empty } else { StoredProjects::Present })
 }
 
-/// Restores the rows of a backup into a registry in this process. It is safe to repeat.
+/// The records of a backup. Projects come last: an interrupted restore finds them missing again,
+/// and adds their robots.
+type BackedUpRecords = BTreeMap<RecordKey, RecordRow>;
+
+/// Restores the rows of a backup into a registry in this process: all projects, or those of some
+/// `repositories`. It is safe to repeat.
 ///
 /// # Errors
 /// The rows cannot be read or written.
@@ -70,32 +97,34 @@ pub async fn has_stored_projects(registry: Arc<dyn Projects>) -> Result<bool> {
 pub async fn restore_projects(
     registry: Arc<dyn Projects>,
     backup: &[ProjectRow],
+    repositories: Option<&[String]>,
     is_dry_run: bool,
 ) -> Result<RestoredProjects> {
     let rows = StoredRows::new(registry, Arc::new(CallContext::internal));
-    let (mut revision, mut records, mut others) = (0_u64, Vec::new(), Vec::new());
+    let (mut revision, mut records, mut others) = (0_u64, BackedUpRecords::new(), Vec::new());
     for row in backup.iter().filter(|row| !row.key.starts_with(JOURNAL)) {
         if row.key == HEAD {
             revision = revision.max(decode::<JournalPosition>(HEAD, &row.value)?.revision);
         } else if row.key.starts_with(RECORDS) {
-            // A backup of a database may have records that are newer than its head.
-            revision = revision.max(decode::<RecordRow>(&row.key, &row.value)?.info.revision);
-            let key = RecordKey::parse(&row.key)?;
+            let (key, record) =
+                (RecordKey::parse(&row.key)?, decode::<RecordRow>(&row.key, &row.value)?);
             key.clone().change(Some(&row.value))?;
-            records.push((key, row));
+            // A backup of a database may have records that are newer than its head.
+            revision = revision.max(record.info.revision);
+            records.insert(key, record);
         } else {
             others.push(row);
         }
     }
-    // Projects come last: an interrupted restore finds them missing again, and adds their robots.
-    records.sort_by(|(one, _), (other, _)| one.cmp(other));
     let mut restored = RestoredProjects::default();
     for _ in 0..ATTEMPTS_MAX {
         let mut head = rows.head().await?;
         let is_behind = head.revision < revision;
-        let missing = missing_records(&rows, &records, is_behind).await?;
+        let comparison = RecordComparison::read(&rows, &records, repositories, is_behind).await?;
+        restored.replaced = comparison.replaced();
+        let missing = comparison.missing(&rows).await?;
         if is_dry_run {
-            missing.iter().for_each(|(key, _)| restored.count(key));
+            restored.entries = missing.into_iter().map(|(_, entry)| entry).collect();
             return Ok(restored);
         }
         if is_behind {
@@ -108,31 +137,145 @@ pub async fn restore_projects(
     Err(unavailable("the projects change all the time"))
 }
 
-/// A record of the backup.
-type BackedUp<'a> = (RecordKey, &'a ProjectRow);
-
-/// The records to restore. The robots of a project that no row defines, which is one of the file,
-/// are restored only into a registry that `is_behind` the backup.
-async fn missing_records<'a>(
-    rows: &StoredRows,
-    records: &[BackedUp<'a>],
+/// The records of a backup beside those of the registry.
+struct RecordComparison<'a> {
+    backup: &'a BackedUpRecords,
+    /// The registry's records for the keys of the backup, and for the projects of its robots.
+    stored: BackedUpRecords,
+    repositories: Option<&'a [String]>,
+    /// Whether the registry's revision is lower than the backup's, as in a new database.
     is_behind: bool,
-) -> Result<Vec<BackedUp<'a>>> {
-    let owner = |key: &RecordKey| match key {
-        RecordKey::Robot(project, _) => RecordKey::Project(project.clone()).row(),
-        RecordKey::Project(_) | RecordKey::Role(_) => key.row(),
-    };
-    let in_backup: BTreeSet<String> = records.iter().map(|(key, _)| key.row()).collect();
-    let mut keys = in_backup.clone();
-    keys.extend(records.iter().map(|(key, _)| owner(key)));
-    let absent = absent_keys(rows, keys.into_iter().collect()).await?;
-    let is_missing = |key: &RecordKey| {
+}
+
+impl<'a> RecordComparison<'a> {
+    async fn read(
+        rows: &StoredRows,
+        backup: &'a BackedUpRecords,
+        repositories: Option<&'a [String]>,
+        is_behind: bool,
+    ) -> Result<Self> {
+        let mut keys: BTreeSet<RecordKey> = backup.keys().cloned().collect();
+        keys.extend(backup.keys().map(owner));
+        let names: Vec<String> = keys.iter().map(RecordKey::row).collect();
+        let values = rows.get_many(&names).await?;
+        let mut stored = BackedUpRecords::new();
+        for (key, value) in keys.into_iter().zip(values) {
+            if let Some(value) = value {
+                let record = decode(&key.row(), &value)?;
+                stored.insert(key, record);
+            }
+        }
+        Ok(Self { backup, stored, repositories, is_behind })
+    }
+
+    /// Whether the registry has the record of the backup, and not another of its name.
+    fn is_kept(&self, key: &RecordKey) -> bool {
+        let origin = |it: &RecordRow| (it.info.created_revision, it.info.created_at);
+        self.stored.get(key).is_some_and(|it| Some(origin(it)) == self.backup.get(key).map(origin))
+    }
+
+    fn replaced(&self) -> Vec<String> {
+        let mut replaced = Vec::new();
+        for key in self.backup.keys() {
+            if let RecordKey::Project(name) = key
+                && self.stored.contains_key(key)
+                && !self.is_kept(key)
+            {
+                replaced.push(name.clone());
+            }
+        }
+        replaced
+    }
+
+    /// Whether a record is restored. The robots of a project that no row defines, which is one of
+    /// the file, are restored only into a registry that is behind.
+    fn is_missing(&self, key: &RecordKey) -> bool {
         let owner = owner(key);
-        absent.contains(&key.row())
-            && absent.contains(&owner)
-            && (is_behind || in_backup.contains(&owner))
-    };
-    Ok(records.iter().filter(|(key, _)| is_missing(key)).cloned().collect())
+        let is_wanted = match (&owner, self.repositories) {
+            _ if !self.backup.contains_key(&owner) => self.is_behind,
+            (RecordKey::Project(name), Some(repositories)) => {
+                repositories.iter().any(|repository| below_project(name, repository).is_some())
+            }
+            _ => true,
+        };
+        is_wanted && !self.stored.contains_key(key) && !self.stored.contains_key(&owner)
+    }
+
+    /// The rows to write, each with its audit entry.
+    async fn missing(&self, rows: &StoredRows) -> Result<Vec<(ProjectRow, AuditEntry)>> {
+        let (mut missing, mut deleted) = (Vec::new(), BTreeMap::<&str, bool>::new());
+        for (key, record) in self.backup {
+            if !self.is_missing(key) {
+                continue;
+            }
+            let mut record = record.clone();
+            let entry = match key {
+                RecordKey::Role(name) => AuditEntry::new("", "role.restore", name, ""),
+                RecordKey::Project(name) => {
+                    let detail = self.remove_lost_robots(&mut record);
+                    AuditEntry::new(name, "project.restore", name, detail)
+                }
+                RecordKey::Robot(project, name) => {
+                    if !deleted.contains_key(project.as_str()) {
+                        let was_deleted = was_deleted(rows, project, self.is_behind).await?;
+                        deleted.insert(project, was_deleted);
+                    }
+                    let mut detail = "";
+                    if deleted.get(project.as_str()) == Some(&true) {
+                        record.spec["disabled"] = Value::Bool(true);
+                        detail = "disabled, because deleting its project revoked it";
+                    }
+                    AuditEntry::new(project, "robot.restore", name, detail)
+                }
+            };
+            missing.push((ProjectRow { key: key.row(), value: encode(&record)? }, entry));
+        }
+        Ok(missing)
+    }
+
+    /// Removes the members of a project that are robots which do not come back: somebody else could
+    /// create a robot of that name. Returns a text that names them.
+    fn remove_lost_robots(&self, project: &mut RecordRow) -> String {
+        let mut lost = Vec::new();
+        if let Some(members) = project.spec.get_mut("members").and_then(Value::as_array_mut) {
+            members.retain(|member| {
+                let login = member["user"].as_str().unwrap_or_default();
+                let Some((project, name)) = split_robot_login(login) else { return true };
+                let key = RecordKey::Robot(project.to_owned(), name.to_owned());
+                let stays =
+                    self.is_kept(&key) || (self.backup.contains_key(&key) && self.is_missing(&key));
+                if !stays {
+                    lost.push(login.to_owned());
+                }
+                stays
+            });
+        }
+        if lost.is_empty() {
+            return String::new();
+        }
+        format!("without the members {}, which were not restored", lost.join(", "))
+    }
+}
+
+/// The project of a robot, or the record itself.
+fn owner(key: &RecordKey) -> RecordKey {
+    match key {
+        RecordKey::Robot(project, _) => RecordKey::Project(project.clone()),
+        RecordKey::Project(_) | RecordKey::Role(_) => key.clone(),
+    }
+}
+
+/// Whether somebody has deleted a missing project. If the audit log no longer says, only a registry
+/// that is behind can have lost it.
+async fn was_deleted(rows: &StoredRows, project: &str, is_behind: bool) -> Result<bool> {
+    let mut range = ProjectRowRange { rows_max: 1, ..range_of(audit_prefix(Some(project))) };
+    let Some(last) = rows.next_page(&mut range).await?.entries.pop() else { return Ok(!is_behind) };
+    let entries: Vec<AuditEntry> = decode(&last.key, &last.value)?;
+    // The second is an entry of an interrupted restore that has found the deletion.
+    Ok(entries.iter().any(|entry| {
+        entry.action == "project.delete"
+            || (entry.action == "robot.restore" && !entry.detail.is_empty())
+    }))
 }
 
 async fn absent_keys(rows: &StoredRows, keys: Vec<String>) -> Result<BTreeSet<String>> {
@@ -140,10 +283,9 @@ async fn absent_keys(rows: &StoredRows, keys: Vec<String>) -> Result<BTreeSet<St
     Ok(keys.into_iter().zip(values).filter(|(_, it)| it.is_none()).map(|(key, _)| key).collect())
 }
 
-/// The writes for as many of the first rows as fit into a transaction, beside the head and an audit
-/// entry.
+/// The writes for as many of the first rows as fit into a transaction.
 fn first_writes(rows: &[&ProjectRow]) -> Vec<ProjectRowWrite> {
-    let sizes = rows.iter().take(PROJECT_WRITES_MAX - 2).map(|row| row.value.len());
+    let sizes = rows.iter().take(TRANSACTION_RECORDS_MAX).map(|row| row.value.len());
     let first = rows.iter().take(project_rows_that_fit(sizes));
     first.map(|row| ProjectRowWrite::put(row.key.clone(), row.value.clone())).collect()
 }
@@ -169,26 +311,25 @@ async fn add_records(
     rows: &StoredRows,
     head: &mut JournalPosition,
     revision: u64,
-    missing: &[BackedUp<'_>],
+    missing: &[(ProjectRow, AuditEntry)],
     restored: &mut RestoredProjects,
 ) -> Result<bool> {
     let author = ChangeAuthor { actor: "zot restore".to_owned(), request: String::new() };
-    let values: Vec<&ProjectRow> = missing.iter().map(|(_, row)| *row).collect();
+    let values: Vec<&ProjectRow> = missing.iter().map(|(row, _)| row).collect();
     let mut done = 0;
     while done < missing.len() || head.revision < revision {
-        let (mut writes, mut counted) = (first_writes(&values[done..]), *restored);
-        missing[done..done + writes.len()].iter().for_each(|(key, _)| counted.count(key));
+        let mut writes = first_writes(&values[done..]);
+        let entries: Vec<AuditEntry> =
+            missing[done..done + writes.len()].iter().map(|(_, entry)| entry.clone()).collect();
         done += writes.len();
         let next = JournalPosition::after(head.revision.max(revision));
         writes.push(move_head(head, &next)?);
-        if done == missing.len() {
-            let entry = AuditEntry::new("", "backup.restore", "", format!("restored {counted}"));
-            writes.extend(audit_rows(vec![entry], next.revision, &author)?);
-        }
+        writes.extend(audit_rows(entries.clone(), next.revision, &author)?);
         if !rows.write(&writes).await? {
             return Ok(false);
         }
-        (*head, *restored) = (next, counted);
+        restored.entries.extend(entries);
+        *head = next;
     }
     Ok(true)
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
-use zot_projects::restore_projects;
+use zot_projects::{RestoredProjects, restore_projects, robot_login};
 use zot_storage::backup::{
-    BackedUpRepository, BackupFiles, RestoreOptions, RestoredContent, find_backups, read_projects,
-    read_repository,
+    BackedUpRepository, BackupFiles, BackupRecord, RestoreOptions, RestoredContent, find_backups,
+    read_projects, read_repository,
 };
 use zot_storage::metadata::FORMAT;
 
@@ -84,10 +84,15 @@ impl ControlExecutor {
             answers.remark(remark).await?;
         }
         let changes = if request.is_dry_run { "would restore" } else { "restored" };
+        // First, so that no image is ever served without the rules of its project.
+        let projects = self.restore_projects(files.as_ref(), &backup, request, answers).await?;
         let all = backup.repositories.len();
         let restoring = stream::iter(backup.repositories.clone()).map(|repository| {
             let (executor, files, options) = (self.clone(), Arc::clone(&files), request.options());
-            async move { executor.restore_one(&files, &repository, options).await }.boxed()
+            let replaced = projects.replaced_project_of(repository.name.as_str());
+            let replaced = replaced.filter(|_| request.repositories.is_empty()).map(str::to_owned);
+            async move { executor.restore_one(&files, &repository, options, replaced).await }
+                .boxed()
         });
         let mut restoring =
             std::pin::pin!(restoring.buffer_unordered(REPOSITORIES_AT_A_TIME).enumerate());
@@ -106,17 +111,52 @@ impl ControlExecutor {
                 default.engine.restore_users(files.as_ref(), &backup, request.options()).await?;
             let noun = if users == 1 { "user" } else { "users" };
             answers.remark(format!("{changes} {users} {noun} of the backup {name}")).await?;
-            let rows = read_projects(files.as_ref(), &backup).await?;
-            if !rows.is_empty() {
-                if self.is_running && (self.format)() < FORMAT {
-                    return Err("cannot restore the projects: upgrade all members first".into());
-                }
-                let engine = Arc::new(default.engine.clone());
-                let restored = restore_projects(engine, &rows, request.is_dry_run).await?;
-                answers.remark(format!("{changes} {restored} of the backup {name}")).await?;
-            }
         }
         Ok(())
+    }
+
+    /// Restores the projects of the backup, or those of the requested repositories, and names them.
+    async fn restore_projects(
+        &self,
+        files: &dyn BackupFiles,
+        backup: &BackupRecord,
+        request: &RestoreRequest,
+        answers: &ControlResponseSender,
+    ) -> Result<RestoredProjects, BoxError> {
+        let rows = read_projects(files, backup).await?;
+        let Some(default) = self.node.stores().first().filter(|_| !rows.is_empty()) else {
+            return Ok(RestoredProjects::default());
+        };
+        if self.is_running && (self.format)() < FORMAT {
+            return Err("cannot restore the projects: upgrade all members first".into());
+        }
+        if !self.node.projects().is_enabled() {
+            let warning = "warning: the backup has projects, which protect nothing until you set `projects.enable`";
+            answers.remark(warning.to_owned()).await?;
+        }
+        let names: Vec<String> = backup.repositories.iter().map(|it| it.name.to_string()).collect();
+        let wanted = (!request.repositories.is_empty()).then_some(names.as_slice());
+        let engine = Arc::new(default.engine.clone());
+        let restored = restore_projects(engine, &rows, wanted, request.is_dry_run).await?;
+        let changes = if request.is_dry_run { "would restore" } else { "restored" };
+        for entry in &restored.entries {
+            let name = match entry.action.as_str() {
+                "project.restore" => format!("project {}", entry.target),
+                "role.restore" => format!("role {}", entry.target),
+                _ => robot_login(&entry.project, &entry.target),
+            };
+            let line = format!("{changes} {name} {}", entry.detail);
+            answers.remark(line.trim_end().to_owned()).await?;
+        }
+        for name in &restored.replaced {
+            answers.remark(format!("skipped project {name}: another project has its name")).await?;
+        }
+        answers.remark(format!("{changes} {restored}")).await?;
+        if !request.is_dry_run {
+            // Rules that cannot be read refuse the images later.
+            self.node.projects().refresh().await.ok();
+        }
+        Ok(restored)
     }
 
     /// The error for backups that the command can read and this process cannot.
@@ -137,10 +177,16 @@ impl ControlExecutor {
         files: &Arc<dyn BackupFiles>,
         repository: &BackedUpRepository,
         options: RestoreOptions,
+        replaced_project: Option<String>,
     ) -> Result<RestoredRepository, BoxError> {
         let name = &repository.name;
         let engine = &self.node.store_of(name).engine;
-        let restored = if engine.is_shared() || (self.owns)(name) {
+        let restored = if let Some(project) = replaced_project {
+            let reason = format!(
+                "the project `{project}` was created anew, and its members would get the images of the old one: to restore this repository anyway, name it"
+            );
+            failed(repository, &reason)
+        } else if engine.is_shared() || (self.owns)(name) {
             match read_repository(files.as_ref(), repository).await {
                 Ok(record) => match &record.private_upstream {
                     Some(host) if !self.node.private_copies().is_guarded_by(name, host) => failed(

@@ -52,6 +52,9 @@ section! {
     pub struct ProjectsConfig {
         /// Whether the registry has projects.
         "enable" => enable: bool = false;
+        /// Whether the registry starts with `enable` off although it has stored projects, whose
+        /// repositories `http.accessControl` then governs alone.
+        "ignoreStored" => ignore_stored: bool = false;
         /// The users who may create projects, in addition to administrators.
         "creators" => creators: UserSelection = UserSelection::default();
         /// The users who have the role `auditor` in every project, and read the whole audit log.
@@ -148,7 +151,8 @@ impl PersonalNamespaces {
 
 impl ProjectsConfig {
     pub(crate) fn check(&self, path: &KeyPath, report: &ConfigReport) {
-        if !self.enable && *self != Self::default() {
+        if !self.enable && *self != (Self { ignore_stored: self.ignore_stored, ..Self::default() })
+        {
             report.warning(path, "has no effect: set `enable` to true");
         }
         if let Some(prefix) = &self.personal.prefix

@@ -49,6 +49,17 @@ async fn the_audit_log_is_filtered_paged_and_bounded() {
     assert_eq!(targets(&directory, of_a()).await, "642");
 }
 
+async fn restore(into: &Arc<TestDatabase>, backup: &[ProjectRow]) -> RestoredProjects {
+    restore_projects(into.clone(), backup, None, false).await.unwrap()
+}
+
+/// The login names of the robots that can log in.
+async fn active(directory: &ProjectDirectory) -> Vec<String> {
+    let snapshot = directory.refresh().await.unwrap();
+    let active = snapshot.robots().filter(|it| !it.robot.disabled);
+    active.map(|it| it.login.to_string()).collect()
+}
+
 #[tokio::test]
 async fn a_restore_adds_what_is_missing_and_undoes_no_revocation() {
     let section = json!({"static": [{"name": "infra"}]});
@@ -57,21 +68,22 @@ async fn a_restore_adds_what_is_missing_and_undoes_no_revocation() {
     let robots = [robot("a", "ci"), robot("b", "ci"), robot("infra", "ci")];
     write(&directory, &[named("a"), named("b"), role("reader")]).await;
     write(&directory, &robots).await;
-    log(&directory, &[("a", "member.add", "bob")]).await;
+    log(&directory, &[("a", "member.add", "bob"), ("b", "member.add", "bob")]).await;
     let backup = database.dump().await;
 
     let empty = Arc::<TestDatabase>::default();
-    let everything = RestoredProjects { projects: 2, roles: 1, robots: 3 };
-    assert_eq!(restore_projects(empty.clone(), &backup, true).await.unwrap(), everything);
-    assert!(!has_stored_projects(empty.clone()).await.unwrap());
+    let planned = restore_projects(empty.clone(), &backup, None, true).await.unwrap();
+    assert_eq!(planned.to_string(), "2 projects, 1 role and 3 robots");
+    assert_eq!(stored_projects(empty.clone()).await.unwrap(), StoredProjects::Never);
     let running = empty.directory(section);
     running.refresh().await.unwrap();
-    assert_eq!(restore_projects(empty.clone(), &backup, false).await.unwrap(), everything);
-    assert_eq!(running.refresh().await.unwrap().robots().count(), 3);
+    restore_projects(empty.clone(), &backup, Some(&["a/app".to_owned()]), false).await.unwrap();
+    assert_eq!(names(&running.refresh().await.unwrap()), ["a", "infra"]);
+    assert_eq!(restore(&empty, &backup).await.to_string(), "1 project, 0 roles and 1 robot");
+    assert_eq!(active(&running).await.len(), 3);
     let of_a = AuditQuery { project: Some("a".into()), ..AuditQuery::default() };
-    assert_eq!(targets(&running, of_a).await, "bob");
-    let again = restore_projects(empty.clone(), &backup, false).await.unwrap();
-    assert_eq!(again, RestoredProjects::default());
+    assert_eq!(targets(&running, of_a).await, "acibob");
+    assert_eq!(restore(&empty, &backup).await, RestoredProjects::default());
 
     let revoke = |project: &str| ProjectChange::DeleteRobot {
         project: project.to_owned(),
@@ -79,8 +91,29 @@ async fn a_restore_adds_what_is_missing_and_undoes_no_revocation() {
     };
     let deletions = [revoke("a"), revoke("infra"), ProjectChange::DeleteProject("b".into())];
     write(&directory, &deletions).await;
-    let restored = restore_projects(database.clone(), &backup, false).await.unwrap();
-    assert_eq!(restored.to_string(), "1 project, 0 roles and 1 robot");
+    log(&directory, &[("b", "project.delete", "b")]).await;
+    assert_eq!(restore(&database, &backup).await.to_string(), "1 project, 0 roles and 1 robot");
+    assert!(active(&directory).await.is_empty());
+    assert!(directory.current().robot("robot+b+ci").is_some());
+}
+
+#[tokio::test]
+async fn a_restore_gives_nothing_to_a_new_project_of_an_old_name() {
+    let database = Arc::<TestDatabase>::default();
+    let directory = database.directory(json!({}));
+    let members = json!([{"user": "robot+gone+ci", "role": "guest"}]);
+    write(&directory, &[project(json!({"name": "team", "members": members}))]).await;
+    write(&directory, &[named("gone"), robot("gone", "ci")]).await;
+    let backup = database.dump().await;
+
+    let emptied = Arc::<TestDatabase>::default();
+    let directory = emptied.directory(json!({}));
+    write(&directory, &[named("gone")]).await;
+    let restored = restore(&emptied, &backup).await;
+    assert_eq!(restored.replaced_project_of("gone/app"), Some("gone"));
+    assert_eq!(restored.replaced_project_of("team/app"), None);
+    assert!(restored.entries[0].detail.contains("robot+gone+ci"), "{restored:?}");
     let snapshot = directory.refresh().await.unwrap();
-    assert_eq!(snapshot.robots().map(|robot| &*robot.login).collect::<Vec<_>>(), ["robot+b+ci"]);
+    assert!(snapshot.project("team").unwrap().project.members.is_empty());
+    assert_eq!(snapshot.robots().count(), 0);
 }
