@@ -13,7 +13,7 @@ use zot_runtime::{file_watch::RELOAD_POLL, tasks::BackgroundTasks};
 
 use crate::{
     accounts::{GroupRecorder, HtpasswdAccounts, UserRecordStore},
-    api_keys::{ApiKeyFilter, ApiKeys, PublicKeyLogins},
+    api_keys::{ApiKeyFilter, ApiKeys, DirectoryGroups, PublicKeyLogins},
     auth_dependencies::AuthDependencies,
     auth_open_error::AuthOpenError,
     auth_service::AuthService,
@@ -113,7 +113,8 @@ impl AuthService {
             UserRecordStore::new(Arc::clone(&surroundings.registry))
                 .asking_as(Arc::clone(&surroundings.internal)),
         );
-        let passwords = PasswordSources::open(http, &accounts, &surroundings.tasks)?;
+        let has_projects = surroundings.projects.is_enabled();
+        let passwords = PasswordSources::open(http, has_projects, &accounts, &surroundings.tasks)?;
         let policy = match &http.access_control {
             Some(written) => AccessPolicy::compile(written)
                 .map_err(|problems| AuthOpenError::Rules { problems })?,
@@ -183,6 +184,7 @@ impl PasswordSources {
     /// for a directory that does not respond.
     fn open(
         http: &HttpConfig,
+        has_projects: bool,
         accounts: &Arc<UserRecordStore>,
         tasks: &BackgroundTasks,
     ) -> Result<Self, AuthOpenError> {
@@ -203,6 +205,14 @@ impl PasswordSources {
                 LoginWay::Ldap(settings) => {
                     let ldap = LdapUsers::open(settings, RELOAD_POLL, tasks)?;
                     api_keys = api_keys.map(|keys| keys.spelled_by(Arc::<LdapUsers>::clone(&ldap)));
+                    let groups = has_projects.then(|| {
+                        DirectoryGroups::new(
+                            Arc::<LdapUsers>::clone(&ldap),
+                            auth.credential_cache,
+                            tasks,
+                        )
+                    });
+                    api_keys = api_keys.map(|keys| keys.confirmed_by(groups));
                     asked.push(noted(Box::new(ldap)));
                 }
                 LoginWay::Htpasswd(settings) => {
@@ -286,8 +296,9 @@ mod tests {
             accounts.find(&"alice".parse().unwrap()).await.unwrap().unwrap().groups.clone()
         };
 
-        let sources =
-            PasswordSources::open(&http, &accounts, &BackgroundTasks::new()).unwrap().sources;
+        let sources = PasswordSources::open(&http, false, &accounts, &BackgroundTasks::new())
+            .unwrap()
+            .sources;
         let logins = Authenticators { passwords: sources, ..Authenticators::default() };
         assert!(logins.by_password("alice", &Secret::new("wrong")).await.is_err());
         assert_eq!(groups().await, ["admins"]);

@@ -293,6 +293,8 @@ impl AuthService {
             identity.groups.extend(configured.iter().cloned());
             identity.groups.sort();
             identity.groups.dedup();
+            identity.stale_groups.ended.retain(|group| !configured.contains(group));
+            identity.stale_groups.unconfirmed.retain(|group| !configured.contains(group));
         }
         identity
     }

@@ -33,6 +33,6 @@ pub use auth_open_error::AuthOpenError;
 pub use auth_service::{AuthService, IdentifiedSender};
 pub use authn::{SharedKeys, robots};
 pub use challenge::{BearerChallenge, LoginChallenges, TokenError};
-pub use identity::{CredentialKind, CredentialRights, Identity};
+pub use identity::{CredentialKind, CredentialRights, Identity, StaleGroups, is_same_group};
 pub use now::now_unix_ms;
 pub use peer::{ClientPeer, PeerTls};

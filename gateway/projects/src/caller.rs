@@ -32,6 +32,8 @@ pub(crate) struct CallerRights<'a> {
     granted: Option<ProjectRights<'a>>,
     /// The actions of an administrator, or of the project's creator.
     extra: ProjectActions,
+    /// Whether the caller uses an API key whose groups cannot manage projects at the moment.
+    has_unconfirmed_groups: bool,
 }
 
 impl ProjectCaller {
@@ -53,11 +55,11 @@ impl ProjectCaller {
     /// Whether an entry names the caller, or one of the caller's groups.
     pub(crate) fn is_member(&self, member: &ProjectMember) -> bool {
         member.user.as_deref() == Some(self.name())
-            || member.group.as_deref().is_some_and(|group| self.identity.is_in_group(group))
+            || member.group.as_deref().is_some_and(|group| self.identity.is_in_project_group(group))
     }
 
     pub(crate) fn may_create_projects(&self, snapshot: &ProjectSnapshot) -> bool {
-        let is_in_group = |group: &str| self.identity.is_in_group(group);
+        let is_in_group = |group: &str| self.identity.is_in_confirmed_group(group);
         self.may_administer
             || self.person().is_some_and(|it| snapshot.config().creators.selects(it, &is_in_group))
     }
@@ -97,6 +99,7 @@ impl ProjectCaller {
         CallerRights {
             granted: Some(ProjectRights::of(snapshot, project, &self.identity)),
             extra: self.admin_actions(file),
+            has_unconfirmed_groups: !self.identity.stale_groups.unconfirmed.is_empty(),
         }
     }
 
@@ -133,7 +136,7 @@ impl ProjectCaller {
 impl CallerRights<'_> {
     /// The permissions in a project that the caller is creating.
     pub(crate) fn of_creator(actions: ProjectActions) -> Self {
-        Self { granted: None, extra: actions }
+        Self { granted: None, extra: actions, has_unconfirmed_groups: false }
     }
 
     /// The actions in the whole project.
@@ -159,8 +162,13 @@ impl CallerRights<'_> {
         if self.may(action) {
             return Ok(());
         }
+        let advice = if self.has_unconfirmed_groups {
+            "the groups of your API key are not confirmed, so log in again, or ask one of its owners"
+        } else {
+            "ask one of its owners"
+        };
         Err(ProjectError::Denied(format!(
-            "this needs the action `{}` in the project: ask one of its owners",
+            "this needs the action `{}` in the project: {advice}",
             action.as_str()
         )))
     }

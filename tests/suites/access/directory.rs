@@ -278,3 +278,64 @@ async fn a_group_that_is_gone_at_the_next_login_grants_nothing_not_even_to_a_key
     )
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_has_the_role_of_a_group_only_while_the_directory_confirms_it() {
+    let policy = json!({
+        "repositories": {"file/**": {"policies": [{"groups": [DEVELOPERS], "actions": ["read", "create"]}]}},
+        "adminPolicy": {"groups": [ADMINS], "actions": ["read", "create", "update", "delete"]},
+    });
+    in_each(
+        "a_key_has_the_role_of_a_group_only_while_the_directory_confirms_it",
+        |settings, _| {
+            let settings =
+                settings.set("/http/accessControl", policy.clone()).set("/http/auth/apikey", true);
+            settings.set("/http/auth/credentialCache", "0s").set("/projects/enable", true)
+        },
+        async |registry, directory| {
+            // Each gateway has its own last response of the directory.
+            let client = registry.gateways().remove(0);
+            let key_of = async |user: &str| {
+                let create = client.post("/zot/auth/apikey").basic(user, &format!("pw-{user}"));
+                create.body("{}").await.expect(201).json()["apiKey"].as_str().unwrap().to_owned()
+            };
+            let (alice, bob) = (key_of("alice").await, key_of("bob").await);
+            let post = async |user: &str, key: &str, path: &str, body: Value| {
+                let call = client.post(&format!("/zot/api/v1/{path}")).basic(user, key);
+                call.header("content-type", "application/json").body(body.to_string()).await
+            };
+            let add = async |user: &str, key: &str, member: &str| {
+                let member = json!({"user": member, "role": "owner"});
+                post(user, key, "projects/shop/members", member).await
+            };
+            let push = async |user: &str, key: &str, repository: &str| {
+                client.post(&format!("/v2/{repository}/blobs/uploads/")).basic(user, key).await
+            };
+            let owners =
+                json!({"group": "CN=Developers, OU=Groups, DC=example, DC=org", "role": "owner"});
+            let shop = json!({"name": "shop", "members": [owners]});
+            wait::until("projects can be created", async || {
+                post("alice", &alice, "projects", shop.clone()).await.status == 201
+            })
+            .await;
+            push("bob", "pw-bob", "shop/app").await.expect(202);
+            add("bob", &bob, "carl").await.expect(200);
+
+            // A former administrator is only an owner.
+            directory.set_member(ADMINS, &format!("uid=twin,{PEOPLE}"));
+            post("alice", &alice, "projects", json!({"name": "other"})).await.expect(403);
+            add("alice", &alice, "twin").await.expect(200);
+
+            directory.set_member(DEVELOPERS, &format!("uid=alice,{PEOPLE}"));
+            add("bob", &bob, "bob").await.expect(404);
+            push("bob", &bob, "shop/app").await.expect(403);
+            push("bob", &bob, "file/app").await.expect(202);
+
+            directory.kill();
+            push("bob", &bob, "shop/app").await.expect(403);
+            let refusal = add("alice", &alice, "alice").await.expect(403).text();
+            assert!(refusal.contains("not confirmed"), "{refusal}");
+        },
+    )
+    .await;
+}

@@ -46,6 +46,8 @@ impl Registry {
         let sandbox = Sandbox::builder()
             .set("/http/externalUrl", REGISTRY)
             .set("/http/auth", auth(&provider.issuer()));
+        let shop = json!({"name": "shop", "members": [{"group": "devs", "role": "owner"}]});
+        let sandbox = sandbox.set("/projects", json!({"enable": true, "static": [shop]}));
         let sandbox = sandbox.set("/http/accessControl", rules()).start().await;
         Self {
             _provider: provider,
@@ -189,6 +191,14 @@ in_each_shape!(a_group_that_is_gone_at_the_next_login_grants_nothing, |registry|
         .ask(&registry.one, "GET", "/v2/team/app/tags/list", true)
         .await
         .expect_error(404, "NAME_UNKNOWN");
+    if registry.sandbox.is_some() {
+        // The group owns a project, and so soon after the login it does for a key too.
+        let cookie = format!("session={}", browser.cookie("session").unwrap());
+        let create = registry.one.post("/zot/auth/apikey").header("cookie", &cookie);
+        let made = create.header("x-zot-api-client", "zot-ui").body("{}").await.expect(201).json();
+        let robots = registry.one.get("/zot/api/v1/projects/shop/robots");
+        robots.basic("alice@example.org", made["apiKey"].as_str().unwrap()).await.expect(200);
+    }
     browser.forget_provider();
     browser.log_in([&registry.one, &registry.other], "alice:ops").await;
     browser

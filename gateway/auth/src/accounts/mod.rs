@@ -3,6 +3,7 @@
 
 mod htpasswd_accounts;
 mod logins;
+pub(crate) mod provider_login;
 
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
@@ -163,22 +164,40 @@ impl UserRecordStore {
     /// Saves the groups of a user who logs in, if they changed. API keys of the user have the
     /// permissions of these groups until the next login. If they cannot be saved, the login
     /// succeeds all the same.
-    pub async fn remember_groups(&self, user: &str, mut groups: Vec<String>) {
+    pub async fn remember_groups(&self, user: &str, groups: Vec<String>) {
+        self.remember_login(user, groups, None).await;
+    }
+
+    /// Does the same for a login at an identity provider, which cannot be asked again later.
+    pub(crate) async fn remember_provider_groups(&self, user: &str, groups: Vec<String>) {
+        let time = (!groups.is_empty()).then(now_unix_ms);
+        self.remember_login(user, groups, time).await;
+    }
+
+    async fn remember_login(&self, user: &str, mut groups: Vec<String>, time: Option<u64>) {
         let Ok(user) = user.parse::<UserName>() else { return };
         groups.sort();
         groups.dedup();
-        if let Err(error) = self.note_groups(&user, &groups).await {
+        if let Err(error) = self.note_groups(&user, &groups, time).await {
             tracing::warn!(%user, error = %chain(&error), "could not save a user's groups: the user's API keys keep the previous ones");
         }
     }
 
-    async fn note_groups(&self, user: &UserName, groups: &[String]) -> Result<()> {
+    async fn note_groups(
+        &self,
+        user: &UserName,
+        groups: &[String],
+        time: Option<u64>,
+    ) -> Result<()> {
         let known = self.find(user).await?;
-        if known.as_ref().map_or(&[][..], |record| &record.groups) == groups {
+        if known.as_ref().map_or(&[][..], |record| &record.groups) == groups
+            && known.as_deref().and_then(provider_login::time) == time
+        {
             return Ok(());
         }
         let note = |record: &mut UserRecord| {
             groups.clone_into(&mut record.groups);
+            provider_login::set_time(record, time);
             Some(())
         };
         self.change(user, note).await.map(drop)

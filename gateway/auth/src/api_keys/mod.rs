@@ -5,6 +5,7 @@
 
 mod canonical_names;
 mod date;
+mod group_check;
 mod key_filter;
 mod key_owners;
 mod key_proof;
@@ -34,6 +35,7 @@ use crate::{
     now::now_unix_ms,
 };
 
+pub(crate) use group_check::DirectoryGroups;
 pub use key_filter::ApiKeyFilter;
 pub use key_proof::UnprovenKey;
 pub use key_request::{ApiKeyRequest, InvalidApiKeyRequest, KeyDescription};
@@ -67,6 +69,7 @@ pub struct ApiKeys {
     scopes: Arc<Mutex<HashMap<Uuid, Arc<[AccessScope]>>>>,
     htpasswd: Option<Arc<HtpasswdAccounts>>,
     spellings: Arc<CanonicalNameCache>,
+    directory_groups: Option<Arc<DirectoryGroups>>,
 }
 
 impl ApiKeys {
@@ -77,7 +80,14 @@ impl ApiKeys {
             "save-uses-of-api-keys",
             Arc::clone(&uses).keep_saving(Arc::clone(&accounts), tasks.stop()),
         );
-        Self { accounts, uses, scopes: Arc::default(), htpasswd: None, spellings: Arc::default() }
+        Self {
+            accounts,
+            uses,
+            scopes: Arc::default(),
+            htpasswd: None,
+            spellings: Arc::default(),
+            directory_groups: None,
+        }
     }
 
     /// Ends the keys of users who are removed from the htpasswd file.
@@ -91,6 +101,12 @@ impl ApiKeys {
     #[must_use]
     pub fn spelled_by(self, directory: Arc<dyn CanonicalNameLookup>) -> Self {
         Self { spellings: Arc::new(CanonicalNameCache::of(directory)), ..self }
+    }
+
+    /// Asks a directory whether the owners of keys are still in their groups.
+    #[must_use]
+    pub(crate) fn confirmed_by(self, directory_groups: Option<Arc<DirectoryGroups>>) -> Self {
+        Self { directory_groups, ..self }
     }
 
     /// The user that a name means: the one with exactly this name if that one has keys, or else the
@@ -224,9 +240,8 @@ impl ApiKeys {
     /// Whether the key belongs to the user with exactly this name.
     async fn check_exactly(&self, user: &UserName, hash: KeyHash) -> CredentialVerdict {
         match self.record(user, hash).await {
-            Ok(record) => record
-                .and_then(|record| self.proof(user, &record, hash))
-                .map_or(CredentialVerdict::Wrong, CredentialVerdict::Proved),
+            Ok(Some(record)) => self.verdict(user, &record, hash).await,
+            Ok(None) => CredentialVerdict::Wrong,
             Err(error) => {
                 CredentialVerdict::Unavailable { what: "user records", source: error.into() }
             }
@@ -245,17 +260,20 @@ impl ApiKeys {
         (is_owned && !key_request::is_expired(key, now_unix_ms())).then_some(key)
     }
 
-    fn proof(
+    async fn verdict(
         &self,
         user: &UserName,
         record: &UserRecord,
         hash: KeyHash,
-    ) -> Option<AuthenticatedUser> {
-        let key = self.valid_key(user, record, hash)?;
+    ) -> CredentialVerdict {
+        let Some(key) = self.valid_key(user, record, hash) else { return CredentialVerdict::Wrong };
+        let stale_groups =
+            group_check::stale_groups(self.directory_groups.as_ref(), user, record).await;
         self.uses.note(user, key, now_unix_ms());
         let groups = record.groups.iter().map(|group| group.as_str().into()).collect();
-        Some(AuthenticatedUser {
+        CredentialVerdict::Proved(AuthenticatedUser {
             groups,
+            stale_groups,
             rights: self.rights(key),
             ..AuthenticatedUser::of_user(user.as_str(), CredentialKind::ApiKey)
         })

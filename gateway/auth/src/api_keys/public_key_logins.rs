@@ -162,10 +162,8 @@ impl PublicKeyLogins {
             found = self.keys.accounts.find_since(&user, asked).await;
         }
         match found {
-            Ok(record) => record
-                .filter(|record| has_key(record))
-                .and_then(|record| self.keys.proof(&user, &record, hash))
-                .map_or(CredentialVerdict::Wrong, CredentialVerdict::Proved),
+            Ok(Some(record)) if has_key(&record) => self.keys.verdict(&user, &record, hash).await,
+            Ok(_) => CredentialVerdict::Wrong,
             Err(error) => {
                 CredentialVerdict::Unavailable { what: "user records", source: error.into() }
             }

@@ -215,11 +215,12 @@ impl NegativeVerdicts {
     fn take(&mut self, verdict: CredentialVerdict) -> Option<Identity> {
         match verdict {
             CredentialVerdict::Proved(proof) => {
-                let AuthenticatedUser { user, mut groups, method, rights, claims } = proof;
+                let AuthenticatedUser { user, mut groups, stale_groups, method, rights, claims } =
+                    proof;
                 groups.sort();
                 groups.dedup();
                 let subject = user.map_or(CallSubject::Anonymous, CallSubject::User);
-                Some(Identity { subject, groups, method, rights, claims })
+                Some(Identity { subject, groups, stale_groups, method, rights, claims })
             }
             CredentialVerdict::Wrong => None,
             CredentialVerdict::Unavailable { what, source } => {

@@ -22,13 +22,17 @@ pub struct ProjectRights<'a> {
 
 /// Whether `projects.auditors` selects a client. Robots and scoped credentials never are auditors.
 pub fn is_auditor(snapshot: &ProjectSnapshot, who: &Identity) -> bool {
-    matches!(who.rights, CredentialRights::OfUser) && is_named_auditor(snapshot, who)
+    matches!(who.rights, CredentialRights::OfUser)
+        && is_named_auditor(snapshot, who, &|group| who.is_in_confirmed_group(group))
 }
 
-fn is_named_auditor(snapshot: &ProjectSnapshot, who: &Identity) -> bool {
+fn is_named_auditor(
+    snapshot: &ProjectSnapshot,
+    who: &Identity,
+    is_in_group: &dyn Fn(&str) -> bool,
+) -> bool {
     let auditors = &snapshot.config().auditors;
-    !who.is_robot()
-        && who.user().is_some_and(|user| auditors.selects(user, &|group| who.is_in_group(group)))
+    !who.is_robot() && who.user().is_some_and(|user| auditors.selects(user, is_in_group))
 }
 
 impl<'a> ProjectRights<'a> {
@@ -83,13 +87,20 @@ impl<'a> ProjectRights<'a> {
     ///
     /// The visibility does not count: a grant would outlast a change to private.
     pub fn missing(&self, actions: ProjectActions, patterns: &[String]) -> ProjectActions {
-        let everywhere = self.granted(&RelativePatterns::is_whole_project).grantable();
+        // Nor do unconfirmed groups, for the same reason.
+        let confirmed = self.who.map(Identity::with_confirmed_groups);
+        let rights = ProjectRights {
+            snapshot: self.snapshot,
+            project: self.project,
+            who: confirmed.as_ref(),
+        };
+        let everywhere = rights.granted(&RelativePatterns::is_whole_project).grantable();
         if patterns.is_empty() {
             return actions.without(everywhere);
         }
         let wanted = actions.on_repositories().without(everywhere);
         patterns.iter().fold(ProjectActions::NONE, |missing, pattern| {
-            let held = self.granted(&|own| own.texts().iter().any(|own| includes(own, pattern)));
+            let held = rights.granted(&|own| own.texts().iter().any(|own| includes(own, pattern)));
             missing | wanted.without(held)
         })
     }
@@ -111,9 +122,10 @@ impl<'a> ProjectRights<'a> {
         let add = |all: ProjectActions, grant: ProjectGrant<'_>| {
             if applies(grant.repositories) { all | grant.actions } else { all }
         };
-        let is_in_group = |group: &str| who.is_in_group(group);
-        let as_member =
-            || snapshot.grants_of(project, user, &is_in_group).fold(ProjectActions::NONE, add);
+        let is_confirmed = |group: &str| who.is_in_confirmed_group(group);
+        let as_member = |is_in_group: &dyn Fn(&str) -> bool| {
+            snapshot.grants_of(project, user, is_in_group).fold(ProjectActions::NONE, add)
+        };
         if who.is_robot() {
             return match snapshot.robot(user) {
                 Some(entry) if !entry.robot.is_active_at(UtcTime::now()) => ProjectActions::NONE,
@@ -122,12 +134,20 @@ impl<'a> ProjectRights<'a> {
                     entry.grants().fold(ProjectActions::NONE, add)
                 }
                 // Its own project decides who has its secret, and must not manage this one.
-                Some(_) => as_member().on_repositories(),
+                Some(_) => as_member(&is_confirmed).on_repositories(),
                 None => ProjectActions::NONE,
             };
         }
-        let auditor = is_named_auditor(snapshot, who).then(|| snapshot.role(AUDITOR)).flatten();
-        as_member() | auditor.map_or(ProjectActions::NONE, |role| role.actions)
+        let as_user = |is_in_group: &dyn Fn(&str) -> bool| {
+            let is_auditor = is_named_auditor(snapshot, who, is_in_group);
+            let auditor = is_auditor.then(|| snapshot.role(AUDITOR)).flatten();
+            as_member(is_in_group) | auditor.map_or(ProjectActions::NONE, |role| role.actions)
+        };
+        if who.stale_groups.unconfirmed.is_empty() {
+            return as_user(&is_confirmed);
+        }
+        as_user(&is_confirmed)
+            | as_user(&|group: &str| who.is_in_project_group(group)).on_repositories()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The authenticated sender of a request, and the types that authentication and authorization
 //! share. Nothing here knows an authentication method.
 
+mod group_name;
 mod htpasswd_roster;
 mod request;
 mod scope;
@@ -15,7 +16,9 @@ use zot_contract::CallSubject;
 pub(crate) use self::htpasswd_roster::{
     HtpasswdRoster, PasswordFingerprint, PasswordFingerprints, RosterEntry,
 };
+pub(crate) use self::user_directory::GroupLookup;
 pub use self::{
+    group_name::is_same_group,
     request::AuthRequestParts,
     scope::{AccessScope, ActionSet, ScopeTarget},
     source::{AuthenticatedUser, CredentialVerdict, PasswordSource, TokenSource},
@@ -29,12 +32,24 @@ pub struct Identity {
     pub subject: CallSubject,
     /// The user's groups, of the configuration and of the login. Sorted, without repetition.
     pub groups: Vec<Arc<str>>,
+    /// The groups that count less in projects.
+    pub stale_groups: StaleGroups,
     /// The kind of the credentials.
     pub method: CredentialKind,
     /// The permissions that the credentials give.
     pub rights: CredentialRights,
     /// The claims of an identity token, for conditions of the policy.
     pub claims: Option<Arc<Value>>,
+}
+
+/// The groups that an API key has only from its owner's last login. They count in
+/// `http.accessControl` like all others.
+#[derive(Debug, Clone, Default)]
+pub struct StaleGroups {
+    /// The directory no longer lists these. They give nothing in projects.
+    pub ended: Vec<Arc<str>>,
+    /// Nobody confirms these at the moment. They give only actions on repositories.
+    pub unconfirmed: Vec<Arc<str>>,
 }
 
 /// A kind of credentials.
@@ -89,6 +104,7 @@ impl Identity {
         Self {
             subject: CallSubject::Anonymous,
             groups: Vec::new(),
+            stale_groups: StaleGroups::default(),
             method: CredentialKind::Anonymous,
             rights: CredentialRights::OfUser,
             claims: None,
@@ -109,6 +125,28 @@ impl Identity {
     /// Whether the client is in a group.
     pub fn is_in_group(&self, group: &str) -> bool {
         self.groups.iter().any(|own| **own == *group)
+    }
+
+    /// Whether the client is in a group that a project names, as far as is known.
+    pub fn is_in_project_group(&self, group: &str) -> bool {
+        let has_ended = |own| self.stale_groups.ended.contains(own);
+        self.groups.iter().any(|own| is_same_group(own, group) && !has_ended(own))
+    }
+
+    /// Whether the client is in such a group for certain, which management needs.
+    pub fn is_in_confirmed_group(&self, group: &str) -> bool {
+        self.groups.iter().any(|own| is_same_group(own, group) && self.is_confirmed(own))
+    }
+
+    /// The same client without its stale groups.
+    #[must_use]
+    pub fn with_confirmed_groups(&self) -> Self {
+        let groups = self.groups.iter().filter(|own| self.is_confirmed(own)).cloned().collect();
+        Self { groups, ..self.clone() }
+    }
+
+    fn is_confirmed(&self, own: &Arc<str>) -> bool {
+        !self.stale_groups.ended.contains(own) && !self.stale_groups.unconfirmed.contains(own)
     }
 
     /// The user's name, if there is one.

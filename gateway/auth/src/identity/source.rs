@@ -6,7 +6,7 @@ use serde_json::Value;
 use zot_config::Secret;
 use zot_contract::BoxError;
 
-use super::{CredentialKind, CredentialRights};
+use super::{CredentialKind, CredentialRights, StaleGroups};
 
 /// Checks passwords, or API keys in their place.
 #[async_trait::async_trait]
@@ -50,6 +50,8 @@ pub struct AuthenticatedUser {
     pub user: Option<Arc<str>>,
     /// The user's groups, as the source knows them.
     pub groups: Vec<Arc<str>>,
+    /// The groups that count less in projects.
+    pub stale_groups: StaleGroups,
     /// The kind of the credentials.
     pub method: CredentialKind,
     /// The permissions that the credentials give.
@@ -64,6 +66,7 @@ impl AuthenticatedUser {
         Self {
             user: Some(user.into()),
             groups: Vec::new(),
+            stale_groups: StaleGroups::default(),
             method,
             rights: CredentialRights::OfUser,
             claims: None,

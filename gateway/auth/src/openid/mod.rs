@@ -140,7 +140,7 @@ impl ProviderLogins {
         };
         let user = provider.user(answer).await.map_err(|failure| failure.at(&name))?;
         if let Some(accounts) = &self.accounts {
-            accounts.remember_groups(&user.name, user.groups.clone()).await;
+            accounts.remember_provider_groups(&user.name, user.groups.clone()).await;
         }
         let session = Session::new(&user.name, user.groups, LoginMethod::OpenId, Some(&name))
             .with_id_token(user.id_token);

@@ -263,6 +263,7 @@ impl BrowserSessions {
         Ok(Some(Identity {
             subject: CallSubject::User(session.user.into()),
             groups: session.groups.into_iter().map(Arc::from).collect(),
+            stale_groups: crate::StaleGroups::default(),
             method: CredentialKind::Session,
             rights: CredentialRights::OfUser,
             claims: None,

@@ -163,5 +163,8 @@ impl ProjectService {
 }
 
 fn is_same(one: &ProjectMember, other: &ProjectMember) -> bool {
-    one.user == other.user && one.group == other.group
+    match (&one.group, &other.group) {
+        (Some(one), Some(other)) => zot_auth::is_same_group(one, other),
+        _ => one.user == other.user && one.group == other.group,
+    }
 }

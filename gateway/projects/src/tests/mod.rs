@@ -44,6 +44,7 @@ fn caller(name: &str) -> ProjectCaller {
     let identity = Identity {
         subject: CallSubject::User(user.into()),
         groups: ["dave", "erin"].contains(&user).then(|| Arc::from("devs")).into_iter().collect(),
+        stale_groups: zot_auth::StaleGroups::default(),
         method: if user.starts_with("robot+") {
             CredentialKind::Robot
         } else {

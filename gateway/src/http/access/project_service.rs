@@ -30,6 +30,8 @@ pub(crate) fn project_service(
             },
         })
     };
+    // An administrator can grant permanent access too, so a stale group of a key makes none.
+    let (policy, confirmed) = (permit.access.policy(), permit.who.with_confirmed_groups());
     ProjectService {
         directory: permit.access.projects().clone(),
         registry: Arc::clone(registry),
@@ -37,8 +39,8 @@ pub(crate) fn project_service(
         file: file.clone(),
         caller: ProjectCaller {
             identity: permit.who.clone(),
-            is_admin: permit.is_admin(),
-            may_administer: permit.may_administer(),
+            is_admin: policy.is_admin(&confirmed, &permit.asked),
+            may_administer: policy.may_administer(&confirmed, &permit.asked),
             request: cx.request.to_string(),
         },
     }

@@ -143,6 +143,7 @@ fn proof(claims: &TokenClaims) -> AuthenticatedUser {
     AuthenticatedUser {
         user,
         groups: Vec::new(),
+        stale_groups: crate::StaleGroups::default(),
         method: CredentialKind::RegistryToken,
         rights,
         claims: None,

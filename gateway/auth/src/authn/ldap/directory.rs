@@ -96,6 +96,13 @@ impl LdapDirectory {
         Ok(Some(found))
     }
 
+    /// All groups of the user of this name.
+    pub(super) async fn groups(&self, name: &str) -> Result<Vec<String>, DirectoryError> {
+        let Some(mut found) = self.find(name).await? else { return Ok(Vec::new()) };
+        self.find_further_groups(&mut found).await?;
+        Ok(found.groups)
+    }
+
     /// The user of this name, with the groups that fit into one response.
     pub(super) async fn find(&self, name: &str) -> Result<Option<LdapUser>, DirectoryError> {
         let Some(filter) = self.query.filter(name) else { return Ok(None) };

@@ -23,7 +23,8 @@ use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chai
 use self::{connector::LdapConnector, directory::LdapDirectory, query::LdapUserQuery};
 use super::{check_limit::PasswordCheckLimit, foreign_logins::is_docker_hub_token};
 use crate::identity::{
-    AuthenticatedUser, CanonicalNameLookup, CredentialKind, CredentialVerdict, PasswordSource,
+    AuthenticatedUser, CanonicalNameLookup, CredentialKind, CredentialVerdict, GroupLookup,
+    PasswordSource,
 };
 
 pub use self::query::InvalidQuery;
@@ -205,6 +206,14 @@ impl CanonicalNameLookup for LdapUsers {
         tokio::time::timeout(LOGIN_TIMEOUT, self.find_name(name))
             .await
             .map_err(|_| LdapLoginTimeout)?
+    }
+}
+
+#[async_trait::async_trait]
+impl GroupLookup for LdapUsers {
+    async fn groups_of(&self, name: &str) -> Result<Vec<String>, BoxError> {
+        let _turn = self.turns.take().await?;
+        Ok(self.directory.load_full().groups(name).await?)
     }
 }
 

@@ -162,6 +162,7 @@ impl RobotLogins {
         Ok(Identity {
             subject: CallSubject::User(Arc::clone(login)),
             groups: self.groups.clone(),
+            stale_groups: crate::StaleGroups::default(),
             method: CredentialKind::Robot,
             rights: CredentialRights::OfUser,
             claims,

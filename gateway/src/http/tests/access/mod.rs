@@ -112,6 +112,7 @@ impl TokenSource for Known {
                 CredentialVerdict::Proved(AuthenticatedUser {
                     user: None,
                     groups: Vec::new(),
+                    stale_groups: zot_auth::StaleGroups::default(),
                     method: CredentialKind::RegistryToken,
                     rights: CredentialRights::Granted(scopes),
                     claims: None,
