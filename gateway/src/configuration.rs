@@ -72,8 +72,7 @@ impl GatewayOptions {
             management: management(http),
             pages: PageSettings::configured(config),
             file: FileSettings::of(config),
-            has_events: !config.extensions.event_sinks().is_empty()
-                || !config.projects.limits.webhook_hosts.is_empty(),
+            has_events: !config.extensions.event_sinks().is_empty() || config.projects.enable,
             namespaces: config
                 .extensions
                 .sync

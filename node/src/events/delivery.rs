@@ -31,7 +31,7 @@ use zot_runtime::{schedule::BoxError, telemetry::chain};
 use zot_storage::{ContentStore, Event, EventPlace};
 use zot_timing::ExponentialBackoff;
 
-use super::receiver::EventReceiver;
+use super::{pause::wait_until_ready, receiver::EventReceiver};
 
 /// The pauses after failed rounds.
 const BACKOFF: ExponentialBackoff =
@@ -100,7 +100,7 @@ impl EventDelivery {
         let poll = if self.receiver.project.is_some() { Duration::MAX } else { POLL_EVERY };
         let mut backoff = BACKOFF;
         loop {
-            self.receiver.ready().await;
+            wait_until_ready(&self.receiver, &self.content, &mut written).await;
             written.mark_unchanged();
             let (sent, outcome) = self.round().await;
             if sent > 0 {

@@ -133,7 +133,8 @@ impl EventHub {
             EventReceiver::new(entry.id, PROJECT_KIND, place(project, entry), format, sink);
         receiver.history = Arc::clone(&self.history);
         let (name, retries) = (project.name().to_owned(), Arc::clone(&self.retries));
-        receiver.project = Some(ReceivingProject { name, retries });
+        receiver.project =
+            Some(ReceivingProject { name, retries, records: self.stores.first().cloned() });
         Arc::new(receiver)
     }
 

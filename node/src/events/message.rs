@@ -11,6 +11,9 @@ use zot_sync::date;
 /// The default start of event types, as zot's.
 const TYPE_PREFIX: &str = "zotregistry";
 
+/// The type of a test event, without the prefix.
+pub(super) const TEST_TYPE: &str = "webhook.test";
+
 /// The names by which receivers tell this registry's events from those of others.
 #[derive(Debug, Clone, Default)]
 pub(super) struct EventNaming {
@@ -117,7 +120,7 @@ pub(super) fn type_name(event: &Event) -> &'static str {
         EventKind::ImageWaits(..) => SinkEventType::ImageWaiting,
         EventKind::ImageRefused(..) => SinkEventType::ImageLintFailed,
         EventKind::RobotExpiring(..) => SinkEventType::RobotExpiring,
-        EventKind::Test => return "webhook.test",
+        EventKind::Test => return TEST_TYPE,
     };
     kind.as_str()
 }

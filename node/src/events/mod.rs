@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `hub.rs` | the open sinks, and the test of one |
 //! | `routing.rs` | the filters, which stores apply when they write an event |
-//! | `delivery.rs`, `receiver.rs` | the order and the retries for one sink or webhook |
+//! | `delivery.rs`, `receiver.rs`, `pause.rs` | the order and the retries for one sink or webhook |
 //! | `webhooks.rs` | the tasks of projects' webhooks |
 //! | `format.rs`, `message.rs` | the payloads |
 //! | `history.rs`, `limits.rs` | the recent deliveries, and the limits of queues |
@@ -17,6 +17,7 @@ mod history;
 mod hub;
 mod limits;
 mod message;
+mod pause;
 mod receiver;
 mod robots;
 mod routing;

@@ -2,12 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use serde_json::json;
+use tokio::{sync::Semaphore, time::sleep};
 use zot_config::{Config, extensions::SinkFormat};
 use zot_contract::{
     DeliveryOutcome, Registry, WEBHOOK_DELIVERIES_MAX, WebhookDelivery,
     suite::{SuiteClient, content::ManifestBuilder},
 };
+use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_oci::Digest;
 use zot_projects::{Project, ProjectDirectory, ProjectSnapshot, ProjectWebhook};
 use zot_runtime::tasks::BackgroundTasks;
@@ -17,7 +20,15 @@ use zot_storage::{
     layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
 };
 
-use super::{format::EventFormat, hub::EventHub, limits::KnownQueues, webhooks::WebhookDispatcher};
+use super::{
+    delivery::EventDelivery,
+    format::EventFormat,
+    history::now_unix_ms,
+    hub::EventHub,
+    limits::KnownQueues,
+    receiver::{EventReceiver, ReceivingProject},
+    webhooks::WebhookDispatcher,
+};
 
 async fn engine() -> Engine {
     let stores = SharedStores {
@@ -34,9 +45,13 @@ async fn engine() -> Engine {
 
 /// The projects `p0`, `p1` and so on, each with a webhook `ci` at one of the ports.
 fn hub(engine: &Engine, ports: &[u16]) -> Arc<EventHub> {
+    hub_with_hosts(engine, ports, &["127.0.0.1"])
+}
+
+fn hub_with_hosts(engine: &Engine, ports: &[u16], hosts: &[&str]) -> Arc<EventHub> {
     let mut config = Config::default();
     config.projects.enable = true;
-    config.projects.limits.webhook_hosts = ["127.0.0.1".parse().unwrap()].into_iter().collect();
+    config.projects.limits.webhook_hosts = hosts.iter().map(|it| it.parse().unwrap()).collect();
     for (number, port) in ports.iter().enumerate() {
         let url = format!("http://127.0.0.1:{port}/p{number}");
         let webhooks = vec![ProjectWebhook { name: "ci".to_owned(), url, ..Default::default() }];
@@ -80,6 +95,72 @@ async fn hanging_webhooks_delay_no_other_and_idle_ones_have_no_task() {
     assert_eq!(tasks.running().len(), 101);
     dispatching.abort();
     wait::until("the tasks end", async || tasks.running().is_empty()).await;
+}
+
+#[tokio::test]
+async fn events_stay_queued_while_no_host_is_allowed() {
+    let (engine, hook) = (engine().await, Webhook::start(port::free()));
+    let send = async |hub: Arc<EventHub>| {
+        let snapshot = hub.projects.current();
+        let (project, hosts) =
+            (snapshot.project("p0").unwrap(), &snapshot.config().limits.webhook_hosts);
+        let receiver = hub.open_webhook(project, project.webhooks().next().unwrap(), hosts);
+        EventDelivery::new(engine.content.clone(), receiver).round().await
+    };
+    let denying = hub_with_hosts(&engine, &[hook.port()], &[]);
+    push(&engine, "p0/app", &["v1"]).await;
+    assert!(matches!(send(denying).await, (0, Err(_))));
+    assert!(hook.received().is_empty());
+    assert!(matches!(send(hub(&engine, &[hook.port()])).await, (2, Ok(()))));
+}
+
+/// A receiver that responds with 410 once, and counts its requests.
+#[derive(Debug, Default)]
+struct GoneOnce(Mutex<usize>);
+
+#[async_trait::async_trait]
+impl CloudEventSink for GoneOnce {
+    async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
+        let mut requests = self.0.lock();
+        *requests += 1;
+        if *requests == 1 { Err(SendError::Gone("410 Gone".into())) } else { Ok("200 OK".into()) }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_webhook_shows_its_backlog_and_resumes_after_a_test() {
+    let (engine, sink) = (Engine::in_memory().with_events(vec![1]), Arc::<GoneOnce>::default());
+    let content = engine.content.clone();
+    let mut receiver =
+        EventReceiver::new(1, "project", String::new(), Default::default(), sink.clone());
+    let (retries, records) = (Arc::new(Semaphore::new(1)), Some(content.clone()));
+    receiver.project = Some(ReceivingProject { name: "p0".to_owned(), retries, records });
+    let history = Arc::clone(&receiver.history);
+    let story = async {
+        push(&engine, "p0/app", &["v1"]).await;
+        sleep(Duration::from_secs(60)).await;
+        push(&engine, "p0/app", &["v2"]).await;
+        sleep(Duration::from_secs(60)).await;
+        let [failed] = &content.recent_deliveries(1).await.unwrap()[..] else { panic!("not one") };
+        assert!(failed.response.starts_with("410 Gone; paused until 2"), "{failed:?}");
+        assert!(failed.response.ends_with("Z; events waiting: 3"), "{failed:?}");
+        assert_eq!((failed.attempts, *sink.0.lock()), (1, 1));
+        let test = WebhookDelivery {
+            unix_ms: now_unix_ms().max(failed.unix_ms),
+            event_id: "test".to_owned(),
+            event_type: "webhook.test".to_owned(),
+            outcome: DeliveryOutcome::Delivered,
+            ..failed.clone()
+        };
+        content.record_deliveries(1, &[test]).await.unwrap();
+        sleep(Duration::from_secs(60)).await;
+    };
+    tokio::select! {
+        () = EventDelivery::new(content.clone(), Arc::new(receiver)).run() => {}
+        () = history.keep_saving(&content) => {}
+        () = story => {}
+    }
+    assert_eq!(*sink.0.lock(), 4);
 }
 
 #[tokio::test]

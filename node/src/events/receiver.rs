@@ -17,7 +17,8 @@ use tokio::{
 };
 use zot_contract::{DeliveryOutcome, WebhookDelivery};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
-use zot_storage::{Event, EventKind};
+use zot_projects::UtcTime;
+use zot_storage::{ContentStore, Event, EventKind};
 
 use super::{
     format::EventFormat,
@@ -27,6 +28,9 @@ use super::{
 
 /// The longest wait for the response to a test, whatever the sink's timeout is.
 const TEST_WITHIN: Duration = Duration::from_secs(10);
+
+/// The pause of a project's webhook that wants no more events.
+const GONE_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// A sink, which all stores share, or the webhook of a project.
 #[derive(Debug)]
@@ -46,6 +50,8 @@ pub(super) struct EventReceiver {
     pub(super) is_failing: AtomicBool,
     /// The end of the pause that it asked for.
     paused_until: Mutex<Option<Instant>>,
+    /// The attempt that began the pause.
+    pause_cause: Mutex<Option<WebhookDelivery>>,
     /// Whether it wants no more events.
     is_gone: AtomicBool,
 }
@@ -56,6 +62,8 @@ pub(super) struct ReceivingProject {
     pub(super) name: String,
     /// The connections that all failing webhooks share.
     pub(super) retries: Arc<Semaphore>,
+    /// The store with the recent deliveries.
+    pub(super) records: Option<ContentStore>,
 }
 
 impl EventReceiver {
@@ -77,6 +85,7 @@ impl EventReceiver {
             sink,
             is_failing,
             paused_until: Mutex::default(),
+            pause_cause: Mutex::default(),
             is_gone,
         }
     }
@@ -95,14 +104,12 @@ impl EventReceiver {
             Err(_) => DeliveryOutcome::Failed,
         };
         let response = sent.as_ref().map_or_else(SendError::summary, String::clone);
-        self.history.add(self.id, delivery(event, started, outcome, response));
+        let mut attempt = delivery(event, started, outcome, response);
         match &sent {
-            Err(SendError::Busy { pause, .. }) => {
-                let mut until = self.paused_until.lock();
-                *until = (*until).max(Instant::now().checked_add(*pause));
+            Err(SendError::Busy { pause, .. }) => self.begin_pause(*pause, &mut attempt),
+            Err(SendError::Gone(_)) if self.project.is_some() => {
+                self.begin_pause(GONE_FOR, &mut attempt);
             }
-            // Its owner sees that in the recent deliveries.
-            Err(SendError::Gone(_)) if self.project.is_some() => self.is_gone.store(true, Relaxed),
             Err(SendError::Gone(reason)) if !self.is_gone.swap(true, Relaxed) => {
                 tracing::error!(
                     sink = self.place,
@@ -112,7 +119,28 @@ impl EventReceiver {
             }
             _ => {}
         }
+        if self.is_gone() {
+            attempt.response.push_str("; disabled until the registry restarts or its sinks change");
+        }
+        self.history.add(self.id, attempt);
         sent.map(drop)
+    }
+
+    fn begin_pause(&self, pause: Duration, attempt: &mut WebhookDelivery) {
+        let mut until = self.paused_until.lock();
+        *until = (*until).max(Instant::now().checked_add(pause));
+        attempt.response += &format!("; paused until {}", UtcTime::now().after(pause));
+        *self.pause_cause.lock() = Some(attempt.clone());
+    }
+
+    /// Returns the attempt that began the last pause, once.
+    pub(super) fn take_pause_cause(&self) -> Option<WebhookDelivery> {
+        self.pause_cause.lock().take()
+    }
+
+    /// Ends the pause.
+    pub(super) fn resume(&self) {
+        *self.paused_until.lock() = None;
     }
 
     /// Sends a test event. The response changes nothing for other events.

@@ -43,9 +43,7 @@ impl EventRouter for FilteringRouter {
                 add(&mut queues, sink.id, sink.types.clone());
             }
         }
-        let has_hosts =
-            |it: &&ProjectDirectory| !it.current().config().limits.webhook_hosts.is_empty();
-        let Some(projects) = self.projects.as_ref().filter(has_hosts) else { return Ok(queues) };
+        let Some(projects) = &self.projects else { return Ok(queues) };
         let snapshot = projects.fresh().await?;
         let Some((project, relative)) = snapshot.project_of(name) else { return Ok(queues) };
         for entry in project.webhooks() {
