@@ -36,6 +36,7 @@ async fn mistakes_are_refused_with_their_reason() {
         (patch, json!({"visibilty": null}), "visibilty: unknown key"),
         (patch, json!({"name": "other"}), "cannot be renamed"),
         (patch, json!([]), "must be a JSON object"),
+        (patch, json!({"immutableTags": [{"tags": ["v.*"]}]}), "write `v*`"),
         (patch, json!({"immutableTags": [{"tags": ["{"]}]}), "immutableTags[0].tags[0]"),
         ("POST /projects", json!({"name": "Team"}), "lower-case"),
         ("POST /projects/org%2Fteam/members", json!({"user": "bob", "role": "dev"}), "developer"),

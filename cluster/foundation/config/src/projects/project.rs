@@ -161,7 +161,7 @@ impl Project {
         for (rule, path) in entries(&self.immutable_tags, &path.key("immutableTags"), report) {
             let lists = [&rule.repositories, &rule.tags, &rule.except];
             if lists.iter().all(|patterns| are_cheap(patterns, &path, report)) {
-                rule.check(&path, report);
+                rule.check_in_project(&path, report);
             }
         }
         for (policy, path) in entries(&self.pull_policies, &path.key("pullPolicies"), report) {

@@ -9,6 +9,7 @@ mod distribution;
 mod environment;
 mod examples;
 mod hostile;
+mod immutable_tags;
 mod passwords;
 mod pull_rules;
 mod reading;
