@@ -56,6 +56,7 @@ in_both_shapes!(
         let error = &refused.json()["errors"][0];
         let message = error["message"].as_str().unwrap();
         assert!(message.contains("team/**") && message.contains("of 100 kB are used"), "{message}");
+        assert!(message.contains("this blob needs at least"), "{message}");
         assert_eq!(error["detail"]["limitBytes"], "100000");
         // Whatever the quota has costs nothing more, and other repositories have room.
         push(&client, "team/b", 0).await.expect(201);

@@ -161,6 +161,8 @@ pub enum RegistryError {
         limit: u64,
         /// The used bytes.
         used: u64,
+        /// The bytes of the content, as far as it has arrived; zero from an older node.
+        needed: u64,
     },
     /// The content has a BLAKE3 digest, which another member of the cluster cannot read. An operator
     /// must upgrade that member first.

@@ -99,9 +99,12 @@ fn kind(error: &RegistryError) -> Kind {
             let (repository, limit) = (repository.to_string(), *limit);
             Kind::TooManyRepositories(v1::TooManyRepositories { repository, limit })
         }
-        E::QuotaExceeded { quota, limit, used } => {
-            Kind::QuotaExceeded(v1::QuotaExceeded { quota: cut(quota), limit: *limit, used: *used })
-        }
+        E::QuotaExceeded { quota, limit, used, needed } => Kind::QuotaExceeded(v1::QuotaExceeded {
+            quota: cut(quota),
+            limit: *limit,
+            used: *used,
+            needed: *needed,
+        }),
         E::OlderMember { member } => Kind::OlderMember(v1::OlderMember { member: cut(member) }),
         E::DigestMismatch { expected, found } => texts!(DigestMismatch { expected, found }),
         E::UploadUnknown { upload } => texts!(UploadUnknown { upload }),
@@ -185,9 +188,12 @@ fn refused(kind: Kind) -> Result<RegistryError, MalformedMessage> {
             repository: parse("repository", &it.repository)?,
             limit: it.limit,
         },
-        Kind::QuotaExceeded(it) => {
-            RegistryError::QuotaExceeded { quota: it.quota, limit: it.limit, used: it.used }
-        }
+        Kind::QuotaExceeded(it) => RegistryError::QuotaExceeded {
+            quota: it.quota,
+            limit: it.limit,
+            used: it.used,
+            needed: it.needed,
+        },
         Kind::OlderMember(it) => RegistryError::OlderMember { member: it.member },
         Kind::DigestMismatch(it) => parsed!(DigestMismatch { expected, found } of it),
         Kind::UploadUnknown(it) => parsed!(UploadUnknown { upload } of it),

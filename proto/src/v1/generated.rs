@@ -4196,6 +4196,8 @@ pub struct QuotaExceeded {
     pub limit: u64,
     #[prost(uint64, tag = "3")]
     pub used: u64,
+    #[prost(uint64, tag = "4")]
+    pub needed: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OlderMember {

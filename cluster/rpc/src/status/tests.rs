@@ -102,9 +102,12 @@ fn after(error: &RegistryError) -> Option<RegistryError> {
         RegistryError::ManifestTagged { .. } => {
             RegistryError::TooManyRepositories { repository, limit: 3 }
         }
-        RegistryError::TooManyRepositories { .. } => {
-            RegistryError::QuotaExceeded { quota: "team-a/**".to_owned(), limit: u64::MAX, used: 7 }
-        }
+        RegistryError::TooManyRepositories { .. } => RegistryError::QuotaExceeded {
+            quota: "team-a/**".to_owned(),
+            limit: u64::MAX,
+            used: 7,
+            needed: 8,
+        },
         RegistryError::QuotaExceeded { .. } => {
             RegistryError::OlderMember { member: "node2".to_owned() }
         }

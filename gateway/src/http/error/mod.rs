@@ -160,8 +160,12 @@ impl From<RegistryError> for HttpRefusal {
         match error {
             RegistryError::NameUnknown { repository } => Self::new(S::NOT_FOUND, C::NameUnknown).detail("name", repository),
             RegistryError::BlobUnknown { digest, .. } => Self::new(S::NOT_FOUND, C::BlobUnknown).detail("digest", digest),
-            RegistryError::BlobReferenced { digest, manifest, .. } => still_needed(digest).detail("manifest", manifest),
-            RegistryError::ManifestReferenced { digest, index, .. } => still_needed(digest).detail("index", index),
+            RegistryError::BlobReferenced { digest, manifest, .. } => still_needed(digest)
+                .detail("manifest", manifest)
+                .detail("reason", format_args!("manifest {manifest} needs this blob, so it cannot be deleted before that manifest")),
+            RegistryError::ManifestReferenced { digest, index, .. } => still_needed(digest)
+                .detail("index", index)
+                .detail("reason", format_args!("index {index} lists this manifest, so it cannot be deleted before that index")),
             RegistryError::ManifestUnknown { reference, .. } => Self::new(S::NOT_FOUND, C::ManifestUnknown).detail("reference", reference),
             RegistryError::ImageTooNew { reference, until_unix_ms, .. } => too_new(&reference, until_unix_ms),
             RegistryError::ManifestInvalid { reason } => Self::new(S::BAD_REQUEST, C::ManifestInvalid).detail("reason", reason),
@@ -198,8 +202,8 @@ impl From<RegistryError> for HttpRefusal {
             RegistryError::TooManyRepositories { repository, limit } => Self::new(S::TOO_MANY_REQUESTS, C::TooManyRequests)
                 .detail("reason", format_args!("cannot create {repository}: this registry has {limit} repositories, which is its limit"))
                 .detail("limit", limit),
-            RegistryError::QuotaExceeded { quota, limit, used } => Self::new(S::FORBIDDEN, C::Denied)
-                .detail("reason", quota::reason(&quota, limit, used))
+            RegistryError::QuotaExceeded { quota, limit, used, needed } => Self::new(S::FORBIDDEN, C::Denied)
+                .detail("reason", quota::reason(&quota, limit, used, needed))
                 .detail("quota", quota)
                 .detail("limitBytes", limit)
                 .detail("usedBytes", used),

@@ -4,11 +4,16 @@
 const UNITS: [(&str, u64); 4] =
     [("TB", 1_000_000_000_000), ("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)];
 
-/// Names the quota, its size and its use, and says what helps.
-pub(super) fn reason(quota: &str, limit: u64, used: u64) -> String {
+/// Names the quota, its size, its use and the bytes that are `needed`, and says what helps.
+pub(super) fn reason(quota: &str, limit: u64, used: u64, needed: u64) -> String {
+    let advice = if needed > limit { "" } else { "delete images, or " };
+    let needed = match needed {
+        0 => String::new(),
+        bytes => format!(", and this blob needs at least {}", size(bytes)),
+    };
     let (used, limit) = (size(used), size(limit));
     format!(
-        "no room in the quota of {quota}: {used} of {limit} are used by images and open uploads; delete images, or ask for a larger quota"
+        "no room in the quota of {quota}: {used} of {limit} are used by images and open uploads{needed}; {advice}ask for a larger quota"
     )
 }
 
@@ -26,6 +31,13 @@ fn size(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_reason_names_the_size_and_advises_only_what_helps() {
+        assert!(reason("a", 1000, 0, 2000).ends_with("at least 2 kB; ask for a larger quota"));
+        assert!(reason("a", 1000, 900, 200).contains("at least 200 bytes; delete images"));
+        assert!(reason("a", 1000, 900, 0).contains("open uploads; delete images"));
+    }
 
     #[test]
     fn sizes_are_short() {

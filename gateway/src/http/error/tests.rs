@@ -76,7 +76,12 @@ fn every_error() -> Vec<(RegistryError, u16, &'static str)> {
             "TOOMANYREQUESTS",
         ),
         (
-            RegistryError::QuotaExceeded { quota: "team-a/**".to_owned(), limit: 10, used: 9 },
+            RegistryError::QuotaExceeded {
+                quota: "team-a/**".to_owned(),
+                limit: 10,
+                used: 9,
+                needed: 2,
+            },
             403,
             "DENIED",
         ),

@@ -64,7 +64,7 @@ impl QuotaShortage {
     pub(crate) fn refuse(self, repository: &RepositoryName, bytes: u64) -> RegistryError {
         let Self { quota, limit, used, .. } = self;
         tracing::info!(%repository, quota, limit, used, bytes, "content does not fit into its quota, rejecting it");
-        RegistryError::QuotaExceeded { quota, limit, used }
+        RegistryError::QuotaExceeded { quota, limit, used, needed: bytes }
     }
 }
 

@@ -76,7 +76,7 @@ async fn nothing_is_refused_before_the_first_count() {
 pub(crate) fn is_over(refused: zot_contract::Result<impl Sized>, used_now: u64) -> bool {
     match refused {
         Ok(_) => false,
-        Err(RegistryError::QuotaExceeded { quota, limit, used }) => {
+        Err(RegistryError::QuotaExceeded { quota, limit, used, .. }) => {
             assert_eq!((quota.as_str(), limit, used), ("a/*", LIMIT, used_now));
             true
         }

@@ -129,7 +129,7 @@ async fn each_repository_has_its_own_limit() {
     let engine = with_repository_limit(&stores);
     let (x, y) = (client(&engine, "x"), client(&engine, "y"));
     let used = |refused: Option<RegistryError>| match refused {
-        Some(RegistryError::QuotaExceeded { quota, limit: 100_000, used }) => (quota, used),
+        Some(RegistryError::QuotaExceeded { quota, limit: 100_000, used, .. }) => (quota, used),
         other => panic!("{other:?}"),
     };
     assert_eq!(used(hold(&x, 50_000).await.err()), ("x".to_owned(), 60_000));
