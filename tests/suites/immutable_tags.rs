@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Client, Image, Registry, Sandbox, digest_of, in_each_shape,
+    Client, Image, Manifest, Registry, Sandbox, digest_of, in_each_shape, media_type,
     shapes::{Settings, Shape},
     wait,
 };
@@ -46,6 +46,7 @@ async fn nothing_moves(shape: Shape) {
     }
     client.put_manifest("app", "B1", &new.manifest).await.expect_error(403, "DENIED");
 
+    the_media_type_stays(&client).await;
     the_cache_does_not_follow(&registry, &other, &old, &new).await;
     commands_do_not_replace(&registry, &other, &new).await;
     assert_eq!(resolve(&client, "app", "v1").await, old.digest());
@@ -55,6 +56,48 @@ async fn nothing_moves(shape: Shape) {
     registry.reconfigure(&excepted, &["immutable tag rules"]).await;
     client.push_image("app", "v1", &new).await;
     assert_eq!(delete(&client, "app", "latest").await, 403);
+}
+
+/// Also without a rule: none matches this repository.
+async fn the_media_type_stays(client: &Client) {
+    let image = Image::small(3);
+    client.push_image("chart", "typed", &image).await;
+    let mut document = client.get_manifest("chart", "typed").await.expect(200).json();
+    document.as_object_mut().unwrap().remove("mediaType");
+    let (bytes, oci, docker) =
+        (document.to_string(), media_type::MANIFEST, media_type::DOCKER_MANIFEST);
+    let digest = digest_of(bytes.as_bytes());
+    let put = async |reference: &str, kind: &str| {
+        let manifest = Manifest { media_type: kind.into(), ..Manifest::new(&document) };
+        client.put_manifest("chart", reference, &manifest).await.expect(201)
+    };
+    let served = async || {
+        client.get_manifest("chart", "v1").await.expect(200).header("content-type").to_owned()
+    };
+    put("v1", oci).await;
+    for reference in ["v1", &digest, "other"] {
+        assert!(put(reference, docker).await.header("warning").contains(oci));
+        assert_eq!(served().await, oci, "{reference}");
+    }
+    // The type can be corrected once the last tag is deleted, or the manifest.
+    for (deleted, pushed, expected) in [
+        (&["v1"][..], docker, oci),
+        (&["v1", "other"], docker, docker),
+        (&[digest.as_str()], oci, oci),
+    ] {
+        for reference in deleted {
+            assert_eq!(delete(client, "chart", reference).await, 202);
+        }
+        put("v1", pushed).await;
+        assert_eq!(served().await, expected, "{deleted:?}");
+    }
+
+    let child = json!({"mediaType": oci, "digest": digest, "size": bytes.len()});
+    let index = json!({"schemaVersion": 2, "mediaType": media_type::INDEX, "manifests": [child]});
+    let index = Manifest::new(&index);
+    client.put_manifest("chart", "index", &index).await.expect(201);
+    let refused = client.delete(&format!("/v2/chart/manifests/{digest}")).await.expect(405).json();
+    assert!(refused["errors"][0]["message"].as_str().unwrap().contains(&index.digest()));
 }
 
 async fn the_cache_does_not_follow(registry: &Registry, other: &Sandbox, old: &Image, new: &Image) {

@@ -278,9 +278,47 @@ fn minute_of_day() -> u16 {
 
 #[cfg(test)]
 mod tests {
-    use zot_config::Config;
+    use zot_config::{Config, projects::ProjectsConfig};
+    use zot_contract::{Registry, suite::SuiteClient};
+    use zot_storage::{LocalEngine, LocalOptions, WallClock};
 
     use super::*;
+
+    #[tokio::test]
+    async fn nothing_is_removed_while_the_projects_cannot_be_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let retention = serde_json::json!({ "policies": [{ "repositories": ["**"], "keepTags": [{ "patterns": ["kept"] }] }] });
+        let written =
+            serde_json::json!({ "storage": { "rootDirectory": "/", "retention": retention } });
+        let config = Config::parse("c.json".as_ref(), &written.to_string()).unwrap().config;
+        let settings = GarbageSettings::of(&config.storage.default).unwrap().unwrap();
+        let options =
+            LocalOptions { root: directory.path().to_owned(), durable: false, dedupe: true };
+        let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
+        let now = Arc::new(Mutex::new(SystemTime::now()));
+        let clock = Arc::clone(&now);
+        let engine = local.engine.clone().with_wall_clock(WallClock::of(move || *clock.lock()));
+        let engine = engine.with_collection(SWEEP_EVERY);
+        let collector = engine.collector();
+        let registry: Arc<dyn Registry> = Arc::new(engine.clone());
+        let client = SuiteClient::new(&registry, "team/app");
+        client.push_image(1, &["kept", "old"]).await;
+
+        // It is connected to no registry.
+        let unreadable =
+            ProjectDirectory::new(&ProjectsConfig { enable: true, ..ProjectsConfig::default() });
+        for (projects, tags) in
+            [(unreadable, &["kept", "old"][..]), (ProjectDirectory::off(), &["kept"])]
+        {
+            // The first run may only announce what the second removes.
+            for _ in 0..2 {
+                *now.lock() += 30 * SWEEP_EVERY;
+                let run = settings.collect(&collector, &projects, &|_| true, &|_, _| {}).await;
+                assert_eq!(run.is_err(), projects.is_enabled(), "{run:?}");
+            }
+            assert_eq!(client.tags().await, tags);
+        }
+    }
 
     /// The minutes of ten days at which runs begin, after a start at 15:00.
     fn runs(interval: &str, window: &str) -> Vec<u64> {

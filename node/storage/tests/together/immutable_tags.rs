@@ -1,19 +1,22 @@
 //! Immutable tags, also while other processes change them.
 
-use std::sync::Arc;
+use std::{fs, path::Path, sync::Arc, time::SystemTime};
 
 use futures::FutureExt;
 use zot_contract::{
-    ManifestPush, RegistryError, TagProtection, TagPush, TagRule,
+    CallContext, ManifestPush, RegistryError, TagProtection, TagPush, TagRule,
     suite::{SuiteClient, content},
 };
 use zot_oci::{Digest, RepositoryName, Tag};
-use zot_storage::{ComparedTag, Engine, Error, ImmutableTagRules, Result};
+use zot_storage::{
+    ComparedTag, Engine, Error, ImmutableTagRules, LocalEngine, LocalOptions, Result,
+    adoption::{AdoptionContext, DistributionAdoption, DistributionDirectory, REPOSITORIES},
+};
 
 use crate::{
     Stores,
     faults::{Event, EventfulMetadata},
-    retention::{RECENT, Scene, client},
+    retention::{HOUR, RECENT, Scene, client},
 };
 
 /// Protects tags by the beginning of their names. Knows nothing about `unknown`.
@@ -134,7 +137,13 @@ async fn signatures_are_exempt_by_their_content() {
     client.put(signature_at(&tag)).await.unwrap();
     client.delete(&tag).await.unwrap();
 
+    // Nobody can block the signing of an image.
+    let blocking = push(&client, 3, &[&tag]).await;
+    assert!(matches!(blocking, Err(RegistryError::ManifestInvalid { .. })), "{blocking:?}");
+    assert_eq!(client.resolve(&tag).await, None);
+
     // An ordinary image under such a name is protected, and so is a signature under another name.
+    let tag = tag.replace(".sig", "");
     let mirrored = client.push_image(3, &[&tag]).await.digest;
     assert_immutable(client.put(signature_at(&tag)).await.map(drop), mirrored);
     assert_immutable(client.delete(&tag).await, mirrored);
@@ -185,4 +194,65 @@ async fn a_conflict_is_on_record_until_its_site_agrees() {
     assert_eq!(compare("north", Some(here)).await, (vec![], east(Some(theirs))));
     assert_eq!(compare("east", None).await, (vec![true], east(None)));
     assert_eq!(compare("east", Some(here)).await, (vec![], None));
+}
+
+#[tokio::test]
+async fn a_full_cache_keeps_an_undeletable_tag_and_evicts_newer_ones_instead() {
+    let scene = Scene::new(usize::MAX).await;
+    // Room for two of these images.
+    let engine = enforcing(scene.engine().with_size_of_copies(Some(3000)));
+    let copies = SuiteClient { cx: CallContext::internal(), ..client(&engine) };
+    for (seed, tag) in [(1, "undeletable"), (2, "unmovable"), (3, "free")] {
+        copies.push_image(seed, &[tag]).await;
+        scene.pass(2);
+    }
+    assert_eq!(engine.collector().trim_copies().await.unwrap().tags, 1);
+    assert_eq!(copies.tags().await, ["free", "undeletable"]);
+}
+
+/// Stores an empty index with tags as Distribution did some hours ago.
+fn distribute(root: &Path, repository: &RepositoryName, tags: &[&str], hours: u32) -> Digest {
+    let index =
+        content::ManifestBuilder::index(&[]).annotation("age", &hours.to_string()).push(&[]);
+    let write = |path: String, bytes: &[u8]| {
+        let path = root.join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, bytes).unwrap();
+        fs::File::open(path).unwrap().set_modified(SystemTime::now() - HOUR * hours).unwrap();
+    };
+    let (hex, link) = (index.digest.hex(), index.digest.to_string());
+    let manifests = format!("{REPOSITORIES}/{repository}/_manifests");
+    write(format!("docker/registry/v2/blobs/sha256/{}/{hex}/data", &hex[..2]), &index.bytes);
+    write(format!("{manifests}/revisions/sha256/{hex}/link"), link.as_bytes());
+    for tag in tags {
+        write(format!("{manifests}/tags/{tag}/current/link"), link.as_bytes());
+    }
+    index.digest
+}
+
+#[tokio::test]
+async fn adoption_neither_moves_nor_deletes_an_immutable_tag() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path();
+    let options = LocalOptions { root: root.to_owned(), durable: false, dedupe: true };
+    let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
+    let engine = enforcing(local.engine.clone());
+    let client = client(&engine);
+    let name = &client.repository;
+    let tree = Arc::new(DistributionDirectory::new(root.to_owned(), root.to_owned()));
+    let adoption = DistributionAdoption::open(engine.clone(), tree, None).await.unwrap();
+    let cx = AdoptionContext { serves: &|_| true, progress: &|_, _, _| {} };
+    let old = distribute(root, name, &["free", "gone", "undeletable", "unmovable"], 48);
+    assert_eq!(adoption.migrate(cx).await.unwrap().unwrap().added_tags, 4);
+
+    let new = distribute(root, name, &["free", "unmovable"], 24);
+    for tag in ["gone", "undeletable"] {
+        fs::remove_dir_all(root.join(format!("{REPOSITORIES}/{name}/_manifests/tags/{tag}")))
+            .unwrap();
+    }
+    let report = adoption.migrate(cx).await.unwrap().unwrap();
+    assert!(format!("{report:?}").contains("it is immutable"), "{report:?}");
+    assert_eq!(client.tags().await, ["free", "undeletable", "unmovable"]);
+    assert_eq!(client.resolve("free").await, Some(new));
+    assert_eq!(client.resolve("unmovable").await, Some(old));
 }

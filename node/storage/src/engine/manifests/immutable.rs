@@ -4,13 +4,14 @@
 //! of the transaction that writes the tag. So of concurrent pushes of different manifests, exactly
 //! one creates the tag, and the others start over and are refused.
 
-use zot_contract::{ManifestPush, RegistryError, Result};
-use zot_oci::{Digest, Manifest, RepositoryName, Tag};
+use zot_contract::{ManifestOrigin, ManifestPush, RegistryError, Result};
+use zot_oci::{Digest, InvalidManifest, Manifest, RepositoryName, Tag};
 
 use super::{PushRows, rows::FoundRows};
 use crate::{
     engine::Engine,
     metadata::{RowChange, RowKey, rows::TagRow},
+    replication::ChangeSource,
 };
 
 /// The tags of a push that cannot move.
@@ -65,6 +66,11 @@ impl Engine {
                 if let Some(before) = before.filter(|before| *before != push.digest) {
                     return Err(unmovable(repository, tag, &before));
                 }
+                if push.origin == ManifestOrigin::Client
+                    && matches!(self.content.source, ChangeSource::Here)
+                {
+                    check_signature_tag(manifest, tag)?;
+                }
                 fixed.created.push((tag.clone(), tombstone));
                 continue;
             };
@@ -78,6 +84,19 @@ impl Engine {
         }
         Ok(fixed)
     }
+}
+
+/// Fails if an ordinary image would take a tag that cosign needs. The tag could never change again,
+/// so nobody could sign the image that it names.
+fn check_signature_tag(manifest: &Manifest, tag: &Tag) -> Result<()> {
+    let is_of_cosign = matches!(tag.as_str().rsplit_once('.'), Some((_, "sig" | "att")));
+    if !is_of_cosign || tag.digest_in_name().is_none() || manifest.is_attachment() {
+        return Ok(());
+    }
+    let reason = format!(
+        "tag {tag} is reserved for a signature or attestation, and an ordinary image there would be immutable: use another tag"
+    );
+    Err(RegistryError::ManifestInvalid { reason: InvalidManifest::Schema { reason } })
 }
 
 fn unmovable(repository: &RepositoryName, tag: &Tag, digest: &Digest) -> RegistryError {

@@ -6,6 +6,7 @@ mod delete;
 mod history;
 mod immutable;
 mod lost_tags;
+mod media_type;
 mod push;
 mod received;
 mod referrer;
@@ -156,10 +157,11 @@ impl Engine {
             }
         }
         self.content.wake();
-        Ok(PushedManifest {
-            subject: manifest.subject.map(|subject| subject.digest),
-            warning: None,
-        })
+        let warning = (push.media_type.as_str() != row.media_type).then(|| {
+            let kept = &push.media_type;
+            format!("this manifest keeps the media type {kept} of its first push; to change that, delete it by digest and push it again")
+        });
+        Ok(PushedManifest { subject: manifest.subject.map(|subject| subject.digest), warning })
     }
 
     async fn delete_by(

@@ -96,9 +96,12 @@ impl Engine {
         }
         let key = RowKey::Manifest(repository.clone(), push.digest);
         let before = found.get(&key).and_then(|row| row.read::<ManifestRow>(&key).ok());
+        let as_stored = self.settle_media_type(repository, push, row, before.as_ref()).await?;
+        let manifest = as_stored.as_ref().unwrap_or(manifest);
         // Clients still pin the image when it gets a tag, and when it loses that again.
         let is_pinned = row.is_pinned || before.is_some_and(|before| before.is_pinned);
-        let row = &ManifestRow { is_pinned, ..row.clone() };
+        let row =
+            &ManifestRow { is_pinned, media_type: push.media_type.to_string(), ..row.clone() };
         let mut rows = PushRows::new(repository, manifest, push, row)?;
         rows.expect_new(&found);
         fixed.add_conditions(&mut rows, &found);

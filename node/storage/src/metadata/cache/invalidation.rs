@@ -45,8 +45,8 @@ impl CacheInvalidation {
                 found.revoked.entry(name.clone()).or_default().push(key.clone());
                 continue;
             }
-            // A push may give the same bytes another media type. Other writes of a manifest or a link
-            // only keep it from garbage collection.
+            // A push may give a manifest without tags another media type. Other writes of a manifest or
+            // a link only keep it from garbage collection.
             if matches!(key, RowKey::Manifest(..)) && *expect == RowCondition::Anything {
                 found.revoked.entry(name.clone()).or_default();
             }
