@@ -20,7 +20,7 @@ const PAGE_ENTRIES: usize = 100;
 const PAGE_ENTRIES_MAX: usize = 1000;
 
 /// The actions of the audit log: each kind with its verbs.
-const AUDITED_ACTIONS: [(&str, &str); 9] = [
+const AUDITED_ACTIONS: [(&str, &str); 8] = [
     ("project", "create, update, delete, restore"),
     ("member", "add, update, remove"),
     ("robot", "create, update, disable, enable, rotate, retire, delete, restore"),
@@ -29,7 +29,6 @@ const AUDITED_ACTIONS: [(&str, &str); 9] = [
     ("immutableTags", "add, remove, reorder"),
     ("pullPolicies", "add, remove, reorder"),
     ("role", "create, update, delete, restore"),
-    ("backup", "restore"),
 ];
 
 /// The body of a response; null if there is none.
