@@ -5,7 +5,7 @@ use std::fs;
 use futures::future::join_all;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use zot_config::{Secret, postgresql::PostgresConfig};
-use zot_postgresql::{PostgresMetadata, PostgresOptions};
+use zot_postgresql::PostgresMetadata;
 use zot_services::{
     PgBouncer, Postgres,
     postgres::{CAREFUL_USER, PASSWORD},
@@ -179,9 +179,7 @@ async fn a_refused_login_is_no_outage() {
         format!("postgresql://{CAREFUL_USER}@127.0.0.1:{closed},127.0.0.1:{port}/postgres"),
     ] {
         let config = PostgresConfig { password: Some(Secret::new("wrong")), ..config(&url) };
-        let options =
-            PostgresOptions { call_timeout: std::time::Duration::from_secs(4), ..patient() };
-        let refused = PostgresMetadata::check(&config, options).await.unwrap_err();
+        let refused = PostgresMetadata::check(&config, patient()).await.unwrap_err();
         assert!(matches!(refused, Error::Remote { .. }), "{url}: {}", error_chain(&refused));
     }
 }
