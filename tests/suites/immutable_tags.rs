@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Client, Image, Manifest, Registry, Sandbox, digest_of, in_each_shape, media_type,
+    Client, Image, Manifest, Registry, Sandbox,
+    content::media_type,
+    digest_of, in_each_shape,
     shapes::{Settings, Shape},
     wait,
 };

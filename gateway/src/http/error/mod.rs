@@ -160,12 +160,8 @@ impl From<RegistryError> for HttpRefusal {
         match error {
             RegistryError::NameUnknown { repository } => Self::new(S::NOT_FOUND, C::NameUnknown).detail("name", repository),
             RegistryError::BlobUnknown { digest, .. } => Self::new(S::NOT_FOUND, C::BlobUnknown).detail("digest", digest),
-            RegistryError::BlobReferenced { digest, manifest, .. } => still_needed(digest)
-                .detail("manifest", manifest)
-                .detail("reason", format_args!("manifest {manifest} needs this blob, so it cannot be deleted before that manifest")),
-            RegistryError::ManifestReferenced { digest, index, .. } => still_needed(digest)
-                .detail("index", index)
-                .detail("reason", format_args!("index {index} lists this manifest, so it cannot be deleted before that index")),
+            RegistryError::BlobReferenced { digest, manifest, .. } => still_needed(digest, "manifest", manifest),
+            RegistryError::ManifestReferenced { digest, index, .. } => still_needed(digest, "index", index),
             RegistryError::ManifestUnknown { reference, .. } => Self::new(S::NOT_FOUND, C::ManifestUnknown).detail("reference", reference),
             RegistryError::ImageTooNew { reference, until_unix_ms, .. } => too_new(&reference, until_unix_ms),
             RegistryError::ManifestInvalid { reason } => Self::new(S::BAD_REQUEST, C::ManifestInvalid).detail("reason", reason),
@@ -273,9 +269,16 @@ fn too_new(reference: &ManifestReference, until_unix_ms: Option<u64>) -> HttpRef
 }
 
 /// zot returns 405, the status that the specification has for deletion that is not possible.
-fn still_needed(digest: Digest) -> HttpRefusal {
+fn still_needed(digest: Digest, kind: &'static str, holder: Digest) -> HttpRefusal {
     HttpRefusal::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Denied)
         .detail("digest", digest)
+        .detail(kind, holder)
+        .detail(
+            "reason",
+            format_args!(
+                "{kind} {holder} needs this content, so it cannot be deleted before that {kind}"
+            ),
+        )
         .header(header::ALLOW, HeaderValue::from_static("GET, HEAD"))
 }
 
