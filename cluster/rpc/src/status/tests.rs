@@ -147,7 +147,7 @@ fn assert_survives(given: &RegistryError) {
 fn every_error_comes_back_as_it_went_in() {
     let first = RegistryError::NameUnknown { repository: "a/b".parse().unwrap() };
     let all: Vec<RegistryError> = std::iter::successors(Some(first), after).collect();
-    assert_eq!(all.len(), 25);
+    assert_eq!(all.len(), 26);
     all.iter().for_each(assert_survives);
     invalid_manifests()
         .into_iter()
