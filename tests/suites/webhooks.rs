@@ -25,6 +25,15 @@ async fn api(call: Call<'_>, body: Value) -> Reply {
     if body.is_null() { call.await } else { call.body(body.to_string()).await }
 }
 
+/// Creates a project. A new cluster refuses that until it knows the release of each member.
+async fn create_project(client: &Client, project: Value) {
+    let is_created = async || {
+        let reply = api(client.post(&format!("{API}/projects")), project.clone()).await;
+        reply.status != 503 && reply.expect(201).status.is_success()
+    };
+    wait::until("the project is created", is_created).await;
+}
+
 async fn push(client: &Client, name: &str, tag: &str) -> String {
     let image = Image::small(1);
     for blob in image.blobs() {
@@ -179,7 +188,7 @@ async fn story(shape: Shape, settings: Settings) {
         {"name": "off", "url": url("off"), "enable": false},
     ]);
     let project = json!({"name": "team", "webhooks": webhooks});
-    api(client.post(&format!("{API}/projects")), project).await.expect(201);
+    create_project(&client, project).await;
     assert_eq!(test(&client, "projects/team/webhooks/harbor").await, "delivered: 200 OK");
     assert_eq!(test(&client, "sinks/0").await, "delivered: 200 OK");
     assert_eq!(received(&hook, "/sink")[0].headers["ce-type"], "zotregistry.webhook.test");
