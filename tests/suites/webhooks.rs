@@ -25,13 +25,8 @@ async fn api(call: Call<'_>, body: Value) -> Reply {
     if body.is_null() { call.await } else { call.body(body.to_string()).await }
 }
 
-/// Creates a project. A new cluster refuses that until it knows the release of each member.
 async fn create_project(client: &Client, project: Value) {
-    let is_created = async || {
-        let reply = api(client.post(&format!("{API}/projects")), project.clone()).await;
-        reply.status != 503 && reply.expect(201).status.is_success()
-    };
-    wait::until("the project is created", is_created).await;
+    api(client.post(&format!("{API}/projects")), project).await.expect(201);
 }
 
 async fn push(client: &Client, name: &str, tag: &str) -> String {

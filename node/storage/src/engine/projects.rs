@@ -1,18 +1,26 @@
 //! The rows of projects, roles and robots, which only `zot-projects` interprets.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tokio::time::{Instant, sleep};
 use zot_contract::{
     CallContext, ListPage, PROJECT_READS_MAX, ProjectRow, ProjectRowCondition, ProjectRowRange,
     ProjectRowWrite, Projects, Result, UserName, project_rows_that_fit,
 };
+use zot_timing::ExponentialBackoff;
 
 use super::Engine;
 use crate::metadata::{
     CommitOutcome, RowCondition, RowKey, RowRange, Transaction,
     format::{FormatNeed, raise_format},
 };
+
+/// How long a write waits for a check that cannot decide yet. A new cluster needs a moment to learn
+/// the releases of its members.
+const DECIDED_WITHIN: Duration = Duration::from_secs(3);
+const PAUSES: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(20), Duration::from_millis(250));
 
 /// Fails while a process that serves the registry would not enforce the rules of projects.
 #[derive(Clone)]
@@ -22,6 +30,17 @@ impl ProjectWriteCheck {
     /// Wraps the function that checks.
     pub fn new(check: impl Fn() -> crate::Result<()> + Send + Sync + 'static) -> Self {
         Self(Arc::new(check))
+    }
+
+    async fn pass(&self) -> crate::Result<()> {
+        let (give_up, mut pauses) = (Instant::now() + DECIDED_WITHIN, PAUSES);
+        loop {
+            match self.0() {
+                Err(crate::Error::Unavailable { .. }) if Instant::now() < give_up => {}
+                decided => return decided,
+            }
+            sleep(pauses.next_pause()).await;
+        }
     }
 }
 
@@ -80,8 +99,8 @@ impl Projects for Engine {
         _keeper: &UserName,
         writes: &[ProjectRowWrite],
     ) -> Result<bool> {
-        if let Some(ProjectWriteCheck(check)) = &self.project_check {
-            check()?;
+        if let Some(check) = &self.project_check {
+            check.pass().await?;
         }
         if self.is_shared() {
             // An earlier release must not start on this database: it would enforce no rule.
@@ -105,5 +124,22 @@ impl Projects for Engine {
         }
         Ok(transaction.is_empty()
             || self.content.metadata.commit(transaction).await? == CommitOutcome::Committed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_waits_briefly_for_a_check_that_cannot_decide() {
+        for (known_after, passes) in [(DECIDED_WITHIN / 2, true), (DECIDED_WITHIN * 2, false)] {
+            let known = Instant::now() + known_after;
+            let check = ProjectWriteCheck::new(move || {
+                let unknown = crate::Error::unavailable("members", Duration::ZERO, "not known");
+                if Instant::now() < known { Err(unknown) } else { Ok(()) }
+            });
+            assert_eq!(check.pass().await.is_ok(), passes);
+        }
     }
 }
