@@ -5,8 +5,10 @@ use std::{
     env,
     fs::File,
     io::{self, Read as _, Seek as _, Write as _},
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
 };
+
+use tokio::net::TcpSocket;
 
 /// The first port, and the number of ports. All of them, and the ports that lie [`PLANE`] above,
 /// are below 32768, where Linux begins with outgoing connections.
@@ -21,14 +23,20 @@ const PLANE: u16 = 10_000;
 pub fn free() -> u16 {
     for _ in 0..COUNT {
         let port = FIRST + next().expect("the file that counts the ports");
-        if [port, port + PLANE]
-            .into_iter()
-            .all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
-        {
+        if [port, port + PLANE].into_iter().all(|port| probe(port).is_ok()) {
             return port;
         }
     }
     panic!("no free port on this machine");
+}
+
+/// Fails if a server listens on the port. The probe itself must not listen: a child that another
+/// thread is starting has a copy of it for a moment, which would keep the port from its server.
+fn probe(port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
 }
 
 /// Returns the number of the next port, from 0. All test processes of a user count in one file: a
@@ -50,4 +58,19 @@ fn next() -> io::Result<u16> {
     // The numbers have the same length, so each replaces the last one.
     write!(file, "{number:05}")?;
     Ok(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_finds_servers_and_keeps_none_from_its_port() {
+        let port = free();
+        let _copy_in_a_child = probe(port).unwrap();
+        let _server = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        assert!(probe(port).is_err());
+    }
 }
