@@ -15,6 +15,8 @@ x-member: &member
   # More than `http.limits.drainTimeout`, so that requests in progress can finish.
   stop_grace_period: 75s
   read_only: true
+  # The image declares a volume there, which a cluster does not use and `down` would leave behind.
+  tmpfs: ["/var/lib/registry:ro"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   mem_limit: 1g
@@ -24,7 +26,7 @@ x-gateway: &gateway
   command: ["zot-gateway", "serve", "/etc/zot/config.json"]
   volumes: ["./config.json:/etc/zot/config.json:ro"]
   # Gateways are stateless. Without this, each would get a volume that `down` leaves behind.
-  tmpfs: ["/var/lib/zot"]
+  tmpfs: ["/var/lib/registry:ro", "/var/lib/zot"]
   networks: [front, back]
   depends_on:
     node1: {condition: service_healthy}
