@@ -142,7 +142,7 @@ impl AuthService {
         self
     }
 
-    /// Whether a login is meant for a robot. It is then never one for another registry or for a
+    /// Whether a login is meant for a robot. Such a login is never sent to an upstream or to a
     /// token service.
     pub fn is_for_robot(&self, login: &PasswordLogin) -> bool {
         self.authenticators.is_for_robot(&login.user, &login.password)

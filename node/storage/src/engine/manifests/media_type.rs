@@ -43,7 +43,7 @@ impl Engine {
         manifest.map(Some).map_err(|reason| RegistryError::ManifestInvalid { reason })
     }
 
-    /// Whether a push brings back a deleted tag of a manifest that has no other tag and is in no
+    /// Whether a push restores a deleted tag of a manifest that has no other tag and is in no
     /// index. To the user, such a manifest is deleted.
     #[boxed]
     async fn replaces_deleted(

@@ -66,7 +66,7 @@ impl PullThrough {
         Ok(cache)
     }
 
-    /// A cache of one registry, also of one that is only mirrored by scheduled sync. It is for
+    /// A pull-through cache of one upstream, even if only scheduled sync mirrors it. It is for
     /// reading signatures, and lists no tags.
     pub(crate) fn of_one(images: &Arc<UpstreamImages>, upstream: &Arc<UpstreamRegistry>) -> Self {
         Self::of(images, UpstreamSet::of_one(upstream), &BackgroundTasks::new())
