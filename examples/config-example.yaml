@@ -4,7 +4,7 @@ storage:
   rootDirectory: /tmp/zot
   # Equal content is kept once.
   dedupe: true
-  # An answer waits until the content is on stable storage.
+  # A response waits until the content is on stable storage.
   commit: true
   # Content that nothing needs any more is removed an hour later.
   gc: true
@@ -15,7 +15,7 @@ storage:
 http:
   address: 127.0.0.1
   port: 8080
-  # Limits on a single wait, not on a whole request or answer.
+  # Limits on a single wait, not on a whole request or response.
   readTimeout: 60s
   writeTimeout: 5m
   compat:

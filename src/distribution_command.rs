@@ -35,7 +35,7 @@ enum RegistryCommand {
     },
     /// Do nothing: the running registry collects garbage itself.
     GarbageCollect(CollectArguments),
-    /// A configuration file or another program, as the entry point of Distribution's image takes
+    /// A configuration file or another command, as the entry point of Distribution's image takes
     /// them.
     #[command(external_subcommand)]
     Other(Vec<OsString>),
@@ -108,7 +108,7 @@ fn run_other(words: &[OsString]) -> ExitCode {
     }
     let error = Command::new(first).args(rest).exec();
     output::print_stderr(format_args!(
-        "`{}` is neither `serve`, `garbage-collect`, a YAML file nor a program that can run: {error}",
+        "`{}` is neither `serve`, `garbage-collect`, a YAML file nor an executable command: {error}",
         first.display()
     ));
     ExitCode::FAILURE

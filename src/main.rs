@@ -25,7 +25,7 @@ use clap::{CommandFactory, Parser};
 use command::{ZotArguments, ZotCommand};
 use zot_config::Config;
 use zot_macros::commit;
-use zot_process::{AnsweringServices, ConfigFindings, ServerProgram, output};
+use zot_process::{ConfigFindings, ReachableServices, ServerProgram, output};
 use zot_runtime::version;
 
 /// mimalloc needs less memory than the system's allocator for the many small objects of a registry.
@@ -100,7 +100,7 @@ fn print_schema() -> ExitCode {
 }
 
 /// Checks a configuration by the rules of the gateway and of the node.
-async fn check(config: &Config, answering: &AnsweringServices) -> ConfigFindings {
+async fn check(config: &Config, answering: &ReachableServices) -> ConfigFindings {
     ConfigFindings::from(zot_gateway::check(config))
         .and(zot_gateway::check_logins(config, answering).await.into())
         .and(zot_node::check(config))

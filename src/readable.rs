@@ -2,8 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The last time that can be shown: the end of the year 9999.
-pub(crate) const SHOWN_MAX_MS: u64 = 253_402_300_799_999;
+use zot_timing::printable_time;
 
 const UNITS: [&str; 4] = ["KB", "MB", "GB", "TB"];
 
@@ -38,10 +37,7 @@ pub(crate) fn ago(unix_ms: u64, now: SystemTime) -> String {
 
 /// A time to the minute, like `2026-12-25 17:00 UTC`.
 pub(crate) fn date(unix_ms: u64) -> String {
-    let text = humantime::format_rfc3339_seconds(
-        UNIX_EPOCH + Duration::from_millis(unix_ms.min(SHOWN_MAX_MS)),
-    )
-    .to_string();
+    let text = humantime::format_rfc3339_seconds(printable_time(unix_ms)).to_string();
     text.get(..16).unwrap_or_default().replace('T', " ") + " UTC"
 }
 

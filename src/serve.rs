@@ -72,7 +72,7 @@ async fn serve_clients(
 ) -> anyhow::Result<()> {
     let described = Arc::clone(node);
     let served = ServedRegistry {
-        registry: node.registry(),
+        registry: node.registry_for_others(),
         changes: Box::new(node.changes()),
         lacks: Box::new(|| None),
         overlook: Arc::new(move || {

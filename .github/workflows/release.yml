@@ -35,7 +35,7 @@ jobs:
     needs: key
     runs-on: ubuntu-24.04
     timeout-minutes: 180
-    # The programs need the C library of this Debian, or a newer one. tests/release needs the privileges, for namespaces and containers.
+    # The binaries need the C library of this Debian, or a newer one. tests/release needs the privileges, for namespaces and containers.
     container:
       image: rust:1.95-bookworm
       options: --privileged

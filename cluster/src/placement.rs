@@ -17,9 +17,6 @@ use crate::{ClusterView, Member, MemberStorage, NodeId};
 /// memory. With 1,000, shares differ by a few percent.
 const POINTS: usize = 1000;
 
-/// How many names are placed to measure the members' shares.
-const SHARE_SAMPLES: u64 = 20_000;
-
 /// The key that repositories are hashed with (`cluster.hashKey`), the same on all processes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct HashKey([u8; 16]);
@@ -40,6 +37,7 @@ impl fmt::Debug for HashKey {
 /// Which member of a view owns each repository.
 pub struct RepositoryPlacement {
     view: ClusterView,
+    key: HashKey,
     ring: StaticHashRing<'static, RingNode, (), KeyedHash>,
 }
 
@@ -92,7 +90,7 @@ impl RepositoryPlacement {
     pub fn new(view: ClusterView, key: HashKey) -> Self {
         let nodes = view.owners().map(|member| Node::new(RingNode(member.id)).quantity(POINTS));
         let ring = StaticHashRing::new(KeyedHash(key), nodes.collect::<Vec<_>>().into_iter());
-        Self { view, ring }
+        Self { view, key, ring }
     }
 
     /// Returns the view that the placement belongs to.
@@ -137,14 +135,21 @@ impl RepositoryPlacement {
             .collect()
     }
 
-    /// Returns the share of all repositories that each owner has, in 1/1000, measured with sample
-    /// names.
+    /// Returns the share of all repositories that each owner has, in 1/1000: its part of the ring.
     pub fn shares(&self) -> BTreeMap<NodeId, u64> {
-        let owners = (0..SHARE_SAMPLES)
-            .filter_map(|sample| self.ring.calc_candidates(&RingItem(&sample.to_string())).next());
-        let mut owned = BTreeMap::<NodeId, u64>::new();
-        owners.for_each(|node| *owned.entry(node.key.0).or_default() += 1);
-        owned.into_iter().map(|(node, count)| (node, count * 1000 / SHARE_SAMPLES)).collect()
+        let (hash, mut points) = (KeyedHash(self.key), Vec::new());
+        for Node { key, .. } in self.ring.nodes() {
+            points.extend((0..POINTS).map(|point| (hash.hash_vnode(key, point), key.0)));
+        }
+        points.sort_unstable();
+        // A point has the arc that ends at it.
+        let mut before = points.last().map_or(0, |(at, _)| *at);
+        let mut arcs = BTreeMap::<NodeId, u128>::new();
+        for (at, node) in points {
+            *arcs.entry(node).or_default() += u128::from(at.wrapping_sub(before));
+            before = at;
+        }
+        arcs.into_iter().map(|(node, length)| (node, ((length * 1000) >> 64) as u64)).collect()
     }
 }
 
@@ -199,6 +204,19 @@ mod tests {
                 shares.values().all(|share| share.abs_diff(1000 / nodes) < 100 / nodes),
                 "{nodes} nodes: {shares:?}"
             );
+        }
+    }
+
+    #[test]
+    fn shares_are_those_of_real_names() {
+        assert!(placement(up(0)).shares().is_empty());
+        assert_eq!(placement(up(1)).shares()[&NodeId(1)], 1000);
+        let placement = placement(up(3));
+        let owners = owners(&placement);
+        for (node, share) in placement.shares() {
+            let owned = owners.iter().filter(|owner| **owner == node).count();
+            let measured = (owned * 1000 / REPOSITORIES) as u64;
+            assert!(share.abs_diff(measured) <= 10, "{node:?}: {share}, not {measured}");
         }
     }
 

@@ -58,15 +58,25 @@ distribution_files() {
   for name in grep nc wget; do ln -s busybox "$root/bin/$name"; done
 }
 
-# Prints the descriptor of the layer $1, with the digest of its tar file as `diffId`. The tags share layers, so each is compressed once.
+sha256_of() { sha256sum <"$1" | cut -d' ' -f1; }
+
+# Adds the layer $1 to the layout, and prints its descriptor with the digest of its tar file as `diffId`. The tags share layers, so each is compressed
+# and hashed once.
 layer() {
-  if [ ! -f "$1.tar.gz" ]; then
+  local digest diff_id
+  if [ ! -f "$1.sums" ]; then
     stable_tar -C "$1" -cf "$1.tar" .
     # Its gzip files are 3% smaller than those of gzip. Docker before 23 cannot read zstd.
     libdeflate-gzip -c "-$level" "$1.tar" >"$1.tar.gz"
+    digest=$(sha256_of "$1.tar.gz")
+    diff_id=$(sha256_of "$1.tar")
+    echo "$digest $diff_id" >"$1.sums"
   fi
-  oras blob push --oci-layout --descriptor --media-type application/vnd.oci.image.layer.v1.tar+gzip "$layout" "$1.tar.gz" |
-    jq --arg id "sha256:$(sha256sum <"$1.tar" | cut -d' ' -f1)" '.diffId = $id'
+  read -r digest diff_id <"$1.sums"
+  mkdir -p "$layout/blobs/sha256"
+  ln -f "$1.tar.gz" "$layout/blobs/sha256/$digest"
+  printf '{"mediaType":"application/vnd.oci.image.layer.v1.tar+gzip","digest":"sha256:%s","size":%d,"diffId":"sha256:%s"}\n' \
+    "$digest" "$(stat --format=%s "$1.tar.gz")" "$diff_id"
 }
 
 labels() {
@@ -78,7 +88,7 @@ labels() {
 
 # Prints the configuration of the image for the architecture $1, with the layers in the file $2. `Healthcheck` is Docker's addition to the format.
 image_config() {
-  jq -cs --arg architecture "$1" --arg created "$created" --argjson labels "$(labels)" \
+  jq -cs --arg architecture "$1" --arg created "$created" --argjson labels "$labels" \
     --arg user "$(dockerfile USER)" --arg directory "$(dockerfile WORKDIR)" --arg volumes "$(dockerfile VOLUME)" --arg ports "$(dockerfile EXPOSE)" \
     --argjson entrypoint "$(dockerfile ENTRYPOINT)" --argjson command "$(dockerfile CMD)" --arg check "$(dockerfile HEALTHCHECK)" '
     def nanoseconds(option): $check | capture("--" + option + "=(?<count>[0-9]+)(?<unit>[smh]) ") | (.count | tonumber) * {s: 1, m: 60, h: 3600}[.unit] * 1e9;
@@ -106,7 +116,7 @@ image_manifest() {
   for name; do layer "$work/$processor/$name"; done >"$work/layers.json"
   image_config "$architecture" "$work/layers.json" >"$work/config.json"
   config=$(oras blob push --oci-layout --descriptor --media-type application/vnd.oci.image.config.v1+json "$layout" "$work/config.json")
-  jq -cs --argjson config "$config" --argjson labels "$(labels)" \
+  jq -cs --argjson config "$config" --argjson labels "$labels" \
     '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", config: $config, layers: map(del(.diffId)), annotations: $labels}' \
     "$work/layers.json" >"$work/manifest.json"
   oras manifest push --oci-layout --descriptor "$layout" "$work/manifest.json" |
@@ -115,10 +125,11 @@ image_manifest() {
 
 # Writes the OCI layout with the tag $1 as a tar file. $2: its layers, $3: its processors.
 image() {
-  local tag=$1 layout="$work/layout-$1" processor
+  local tag=$1 layout="$work/layout-$1" processor labels
+  labels=$(labels)
   # shellcheck disable=SC2086
   for processor in $3; do image_manifest "$processor" $2; done >"$work/manifests.json"
-  jq -cs --argjson labels "$(labels)" '{schemaVersion: 2, mediaType: "application/vnd.oci.image.index.v1+json", manifests: ., annotations: $labels}' \
+  jq -cs --argjson labels "$labels" '{schemaVersion: 2, mediaType: "application/vnd.oci.image.index.v1+json", manifests: ., annotations: $labels}' \
     "$work/manifests.json" >"$work/index.json"
   oras manifest push --oci-layout "$layout:$tag" "$work/index.json" >/dev/null
   # oras also lists the untagged manifests, in any order. skopeo and podman would then ask which one is meant.
@@ -133,11 +144,11 @@ sbom() {
   mkdir "$content"
   for name in $3; do cp -al "$work/$2/$name/." "$content"; done
   # Cargo.lock also has the crates of tests and of other systems.
-  cargo tree --quiet --locked --manifest-path "$source/Cargo.toml" --target "$2-unknown-linux-gnu" --package=zot \
-    --edges normal,no-proc-macro --prefix none >"$work/crates"
+  [ -f "$work/crates-$2" ] || cargo tree --quiet --locked --manifest-path "$source/Cargo.toml" --target "$2-unknown-linux-gnu" --package=zot \
+    --edges normal,no-proc-macro --prefix none >"$work/crates-$2"
   awk 'NR == FNR { used["name = \"" $1 "\" version = \"" substr($2, 2) "\""]; next }
     FNR == 1 { print "version = 4\n" }
-    ($2 " " $3) in used && $4 ~ /^source/ { print $0 "\n" }' "$work/crates" RS= FS='\n' "$source/Cargo.lock" >"$content/Cargo.lock"
+    ($2 " " $3) in used && $4 ~ /^source/ { print $0 "\n" }' "$work/crates-$2" RS= FS='\n' "$source/Cargo.lock" >"$content/Cargo.lock"
   SYFT_CHECK_FOR_APP_UPDATE=false SYFT_FILE_METADATA_SELECTION=none syft scan "dir:$content" --quiet --source-name zot --source-version "$version+$commit" \
     --override-default-catalogers dpkg-db-cataloger,rust-cargo-lock-cataloger,go-module-binary-cataloger --output cyclonedx-json |
     jq --arg created "$created" 'del(.serialNumber) | .metadata.timestamp = $created

@@ -64,9 +64,9 @@ start() {
 
 # Prints "VERSION COMMIT" as the binary $1 reports them. Everything else takes them from here, so no label can differ from its binary.
 version_of() {
-  local told
-  told=$(start "$1" --version)
-  [[ $told =~ \"version\":\"([^\"]+)\".*\"commit\":\"([^\"]+)\" ]] || fail "$1 --version reports no version and commit: $told"
+  local reported
+  reported=$(start "$1" --version)
+  [[ $reported =~ \"version\":\"([^\"]+)\".*\"commit\":\"([^\"]+)\" ]] || fail "$1 --version reports no version and commit: $reported"
   echo "${BASH_REMATCH[1]} ${BASH_REMATCH[2]}"
 }
 

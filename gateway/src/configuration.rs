@@ -8,7 +8,7 @@ use zot_config::{
     extensions::{InvalidPrefix, UpstreamNamespaces},
     http::HttpConfig,
 };
-use zot_process::AnsweringServices;
+use zot_process::ReachableServices;
 use zot_project_service::FileSettings;
 use zot_runtime::telemetry::chain;
 use zot_trust::{SigstoreRoots, TrustedRootError};
@@ -126,8 +126,8 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
 }
 
 /// Finds the services of a gateway that refuse its password.
-pub async fn check_logins(config: &Config, answering: &AnsweringServices) -> Vec<ConfigProblem> {
-    zot_auth::check_logins(config, &|section| answering.may_ask(section)).await
+pub async fn check_logins(config: &Config, answering: &ReachableServices) -> Vec<ConfigProblem> {
+    zot_auth::check_logins(config, &|section| answering.may_connect(section)).await
 }
 
 fn limit(timeout: PeerTimeout) -> Duration {

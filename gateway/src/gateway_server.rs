@@ -377,13 +377,14 @@ fn signatures(
 
 fn accounts(registry: &Arc<dyn Registry>, claims: Option<Arc<ClaimSealer>>) -> UserRecordStore {
     UserRecordStore::new(Arc::clone(registry))
-        .asking_as(Arc::new(move || internal(claims.as_deref())))
+        .with_internal_context(Arc::new(move || internal(claims.as_deref())))
 }
 
 /// Signs the claims that state what this gateway has authorized, so that nodes can trust them.
 fn sealer(process: &ServerProcess) -> anyhow::Result<Option<Arc<ClaimSealer>>> {
     let keys = process.config.cluster.is_some().then(|| process.claim_keys()).transpose()?;
-    Ok(keys.map(|keys| Arc::new(ClaimSealer::new(keys))))
+    let knows_projects = !process.config.projects.expects_none();
+    Ok(keys.map(|keys| Arc::new(ClaimSealer::new(keys).knowing_projects(knows_projects))))
 }
 
 /// The limits on clients' requests. A cluster with Redis counts them there, for all gateways

@@ -1,39 +1,68 @@
-//! Checks for `verify` whether the nodes in a configuration still lead to their cluster.
+//! Checks for `verify` whether the nodes in a configuration still lead to their cluster, and would
+//! serve this gateway.
 
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use tokio::time::{Instant, sleep};
-use zot_cluster::HashKey;
-use zot_config::{Config, cluster::ClusterConfig};
-use zot_contract::Registry;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+use zot_cluster::{ClaimSealer, GrantedRights, HashKey};
+use zot_config::{Config, ConfigProblem, KeyPath, cluster::ClusterConfig};
+use zot_contract::{Catalog as _, PageRequest, Registry, RegistryError};
 use zot_macros::boxed;
 use zot_process::{ConfigFindings, claim_keys, plane_tls_files};
-use zot_rpc::{LostNodes, NodeDialer};
+use zot_projects::WITHOUT_PROJECTS;
+use zot_rpc::{LostNodes, NodeDialer, RemoteRegistry};
 use zot_runtime::{tasks::BackgroundTasks, tls::TlsSource};
 
 use crate::{
     cluster_registry::{ClusterOptions, ClusterRegistry},
     gateway_server::memory,
+    internal_context::internal_for,
 };
 
 /// How long a command waits for a node, and how often it checks whether one has responded.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Warns if few of the configured nodes belong to the cluster. Asks the nodes, and Redis if none of
-/// them responds, unless `offline` forbids it.
+/// How long `verify` waits for a node to refuse a gateway without projects.
+const REFUSED_WITHIN: Duration = Duration::from_secs(2);
+
+/// Warns if few of the configured nodes belong to the cluster, and fails if they have projects that
+/// the file has off. Asks the nodes, and Redis if none of them responds, unless `offline` forbids it.
 #[boxed]
 pub async fn check_nodes(config: &Config, offline: bool) -> ConfigFindings {
     let Some(cluster) = config.cluster.as_ref().filter(|_| !offline) else {
         return ConfigFindings::default();
     };
-    // Other checks report files that cannot be read.
-    match lost_nodes(cluster).await {
+    let is_refused =
+        async { config.projects.expects_none() && have_projects(cluster).await.unwrap_or(false) };
+    let (lost, is_refused) = tokio::join!(lost_nodes(cluster), is_refused);
+    let mut findings: ConfigFindings = match lost {
         Ok(Some(LostNodes { lost, members })) => cluster.warn_of_lost(&lost, &members).into(),
         // Other checks report files that cannot be read.
         Ok(None) | Err(_) => ConfigFindings::default(),
+    };
+    if is_refused {
+        let message = "is off, but the cluster has projects, so its nodes refuse this gateway their repositories and the catalog: copy the `projects` section of the nodes";
+        let path = KeyPath::of("projects.enable");
+        findings.problems.push(ConfigProblem { path, message: message.to_owned() });
     }
+    findings
+}
+
+/// Whether a node refuses the catalog to a gateway that does not apply the projects.
+#[boxed]
+async fn have_projects(cluster: &ClusterConfig) -> anyhow::Result<bool> {
+    let sealer = ClaimSealer::new(claim_keys(cluster)?).knowing_projects(false);
+    let (dialer, cx) = (&dialer(cluster)?, &internal_for(Some(&sealer), || GrantedRights::Catalog));
+    let asked = cluster.node_addresses().into_iter().map(|address| async move {
+        let Ok(node) = RemoteRegistry::dial(dialer, &address) else { return false };
+        let page = PageRequest::first(1);
+        let listed = timeout(REFUSED_WITHIN, node.list_repositories(cx, &page)).await;
+        matches!(listed, Ok(Err(RegistryError::Unavailable { what: WITHOUT_PROJECTS, .. })))
+    });
+    Ok(join_all(asked).await.contains(&true))
 }
 
 async fn lost_nodes(cluster: &ClusterConfig) -> anyhow::Result<Option<LostNodes>> {

@@ -23,29 +23,31 @@ pub async fn ready(http: &HttpConfig) -> anyhow::Result<()> {
     let address = http.local_address();
     let socket =
         TcpStream::connect(&address).await.with_context(|| format!("connect to {address}"))?;
-    let answer = match http_tls_files(http) {
-        None => ask(socket).await,
+    let response = match http_tls_files(http) {
+        None => request_readiness(socket).await,
         Some(files) => {
-            ask(connect_to_itself(&files, socket)
-                .await
-                .with_context(|| format!("complete the tls handshake with {address}"))?)
+            request_readiness(
+                connect_to_itself(&files, socket)
+                    .await
+                    .with_context(|| format!("complete the tls handshake with {address}"))?,
+            )
             .await
         }
     };
-    let answer = answer.with_context(|| format!("send a request to {address}"))?;
-    let status = answer.split(' ').nth(1).unwrap_or_default();
+    let response = response.with_context(|| format!("send a request to {address}"))?;
+    let status = response.split(' ').nth(1).unwrap_or_default();
     if status != "200" {
         bail!("{address} returned {status} for /readyz");
     }
     Ok(())
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<String> {
+async fn request_readiness(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<String> {
     stream
         .write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
         .await?;
     stream.flush().await?;
-    let mut answer = Vec::new();
-    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let mut response = Vec::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }

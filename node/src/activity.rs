@@ -1,10 +1,6 @@
 //! Reports the background work of this process to administrators.
 
-use std::{
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -18,6 +14,7 @@ use zot_oci::RepositoryName;
 use zot_runtime::{schedule::JobRuns, telemetry::chain};
 use zot_storage::QuotaUsage;
 use zot_sync::{RegistryCopier, TrafficTotals};
+use zot_timing::{milliseconds, unix_ms};
 
 use crate::StorageNode;
 
@@ -179,13 +176,4 @@ fn upstream(copying: &RegistryCopier) -> UpstreamActivity {
         next_unix_ms: states.iter().map(|state| unix_ms(state.next_at)).min(),
         requests_left: copying.allowance().map(|allowance| allowance.left),
     }
-}
-
-/// Returns a time in milliseconds since the Unix epoch.
-pub(crate) fn unix_ms(time: SystemTime) -> u64 {
-    milliseconds(time.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO))
-}
-
-fn milliseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::{
-    StreamExt as _,
+    FutureExt as _, StreamExt as _,
     stream::{self, BoxStream, FuturesUnordered},
 };
 use tokio::sync::watch;
@@ -62,6 +62,8 @@ pub struct StorageNode {
     routes: BTreeMap<String, usize>,
     /// The projects, roles and robots.
     projects: ProjectDirectory,
+    /// Whether projects are off, and the file does not accept that stored ones are ignored.
+    pub(crate) expects_no_projects: bool,
     /// The immutable tag rules that the stores enforce.
     tag_rules: Arc<NodeTagRules>,
     /// The upstreams. There may be none, until the configuration changes.
@@ -113,7 +115,7 @@ impl StorageNode {
         let default = open(&config.storage.default).await?;
         let (registry, mut stores) = (serving(&default, &config.storage.default), vec![default]);
         let registry = registry.with_project_check(projects::write_check(config, ownership));
-        let projects = projects::open(config, &registry, user).await?;
+        let projects = projects::open(config, &stores[0], &registry, user).await?;
         let (mut routes, mut numbers) = (BTreeMap::new(), BTreeMap::new());
         for (route, store) in &config.storage.sub_paths {
             // Routes with the same place share one store.
@@ -169,6 +171,7 @@ impl StorageNode {
             stores,
             routes: numbers,
             projects,
+            expects_no_projects: config.projects.expects_none(),
             pull_through,
             private_copies,
             replicator,
@@ -216,14 +219,18 @@ impl StorageNode {
     }
 
     /// Returns once this process has to end, because it turned out to run on a copy of the database
-    /// or the bucket of an upstream.
+    /// or the bucket of an upstream, or because it would not enforce the projects in its database.
     #[boxed]
     pub async fn refused(&self) -> OpenStoreError {
         let refusals = self.stores.iter().filter_map(|store| {
             let guard = store.writer_guard.as_ref()?;
-            Some(async move { OpenStoreError::new(store.place(), guard.refused().await) })
+            Some(async move { OpenStoreError::new(store.place(), guard.refused().await) }.boxed())
         });
         let mut refusals: FuturesUnordered<_> = refusals.collect();
+        let shared = self.stores.first().filter(|default| default.writer_guard.is_some());
+        if let Some(default) = shared.filter(|_| self.expects_no_projects) {
+            refusals.push(projects::wait_for_refusal(default).boxed());
+        }
         match refusals.next().await {
             Some(refusal) => refusal,
             None => std::future::pending().await,
@@ -329,9 +336,9 @@ impl StorageNode {
         Arc::clone(&self.registry)
     }
 
-    /// All stores as one registry for callers with their own configuration: gateways of a cluster, and
-    /// commands.
-    pub(crate) fn registry_for_others(&self) -> Arc<dyn Registry> {
+    /// All stores as one registry for callers with their own configuration: commands, and gateways.
+    /// Even a gateway in this process applies a reload by itself, and may fail to.
+    pub fn registry_for_others(&self) -> Arc<dyn Registry> {
         Arc::new(PrivateReads {
             registry: self.registry(),
             copies: Arc::clone(&self.private_copies),

@@ -3,9 +3,9 @@
 //!
 //! Every method of the contract passes here, and the table of calls states the permission that it
 //! needs. Gateways decide the finer points, such as which tags a push may move and which
-//! repositories a list shows.
+//! repositories a list shows. So a gateway that does not apply the projects gets nothing of them.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use zot_cluster::{Claim, ClaimKeys, ClaimOpener, GrantedActions, GrantedRights, UntrustedCaller};
 use zot_contract::{
@@ -13,7 +13,11 @@ use zot_contract::{
     RegistryMethod, Result,
 };
 use zot_oci::{Digest, RepositoryName};
+use zot_projects::{ProjectDirectory, WITHOUT_PROJECTS};
 use zot_storage::WallClock;
+
+/// When a client of a gateway without projects may try again. It may reach another gateway then.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A registry that serves only calls with a valid signed claim.
 #[derive(Debug)]
@@ -21,6 +25,8 @@ pub struct AuthorizedRegistry {
     registry: Arc<dyn Registry>,
     claims: ClaimOpener,
     wall: WallClock,
+    /// Absent if projects are off.
+    projects: Option<ProjectDirectory>,
 }
 
 /// Why a call is refused. No client sees this text.
@@ -48,7 +54,14 @@ impl From<ClaimRefusal> for RegistryError {
 impl AuthorizedRegistry {
     /// Wraps `registry` for callers with claims that are sealed under one of `keys`.
     pub fn new(registry: Arc<dyn Registry>, keys: impl Into<ClaimKeys>) -> Self {
-        Self { registry, claims: ClaimOpener::new(keys), wall: WallClock::default() }
+        let claims = ClaimOpener::new(keys);
+        Self { registry, claims, wall: WallClock::default(), projects: None }
+    }
+
+    /// Keeps the repositories of these projects from gateways that do not apply them.
+    #[must_use]
+    pub fn with_projects(self, projects: &ProjectDirectory) -> Self {
+        Self { projects: projects.is_enabled().then(|| projects.clone()), ..self }
     }
 
     /// The same, with another clock for the time of day.
@@ -66,6 +79,19 @@ impl AuthorizedRegistry {
         Ok(claim)
     }
 
+    /// Whether the sender of a claim ignores the project of a repository, or without one, any.
+    fn ignores_project(&self, claim: &Claim, repository: Option<&RepositoryName>) -> Result<bool> {
+        let is_exempt = claim.knows_projects || claim.grants == GrantedRights::Users;
+        let Some(projects) = self.projects.as_ref().filter(|_| !is_exempt) else {
+            return Ok(false);
+        };
+        let projects = projects.usable()?;
+        Ok(match repository {
+            Some(name) => projects.project_of(name.as_str()).is_some(),
+            None => projects.projects().next().is_some(),
+        })
+    }
+
     /// Checks that the claim of a call grants the `needed` permission on `scope`.
     fn authorize(
         &self,
@@ -73,9 +99,14 @@ impl AuthorizedRegistry {
         method: RegistryMethod,
         needed: CallPermission,
         scope: CallScope<'_>,
-    ) -> Result<()> {
+    ) -> Result<Arc<Claim>> {
         let refused = match self.claim(cx) {
-            Ok(claim) if grants(&claim, needed, scope) => return Ok(()),
+            Ok(claim) if grants(&claim, needed, scope) => {
+                if self.ignores_project(&claim, scope.repository())? {
+                    return Err(without_projects(method, scope));
+                }
+                return Ok(claim);
+            }
             Ok(_) => ClaimRefusal::Permission { needed },
             Err(refused) => refused,
         };
@@ -90,7 +121,7 @@ impl RegistryGate for AuthorizedRegistry {
         Ok(&*self.registry)
     }
 
-    /// A mount also reads its source repository.
+    /// A mount also reads its source, which may be any repository if it names none.
     async fn mount_blob(
         &self,
         cx: &CallContext,
@@ -102,8 +133,26 @@ impl RegistryGate for AuthorizedRegistry {
         if let Some(from) = from {
             self.authorize(cx, method, CallPermission::Read, CallScope::Repository(from))?;
         }
-        let call = RegistryCall { method, scope: CallScope::Repository(repository) };
-        self.admit(cx, call)?.mount_blob(cx, repository, digest, from).await
+        let scope = CallScope::Repository(repository);
+        let claim = self.authorize(cx, method, method.permission(), scope)?;
+        if from.is_none() && self.ignores_project(&claim, None)? {
+            return Ok(false);
+        }
+        self.registry.mount_blob(cx, repository, digest, from).await
+    }
+}
+
+/// The refusal of a gateway that does not apply the projects.
+fn without_projects(method: RegistryMethod, scope: CallScope<'_>) -> RegistryError {
+    // The search index would keep its images after any other error.
+    if let (RegistryMethod::ListImages, Some(name)) = (method, scope.repository()) {
+        return RegistryError::NameUnknown { repository: name.clone() };
+    }
+    let reason = "the cluster has projects: upgrade this gateway, give it the `projects` section of the nodes, and restart it";
+    RegistryError::Unavailable {
+        what: WITHOUT_PROJECTS,
+        retry_after: RETRY_AFTER,
+        source: reason.into(),
     }
 }
 
@@ -123,8 +172,9 @@ fn grants(claim: &Claim, needed: CallPermission, scope: CallScope<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use zot_cluster::ClaimKey;
-    use zot_contract::{CallSubject, MemoryRegistry, RequestId, SealedClaim};
+    use zot_contract::{CallSubject, MemoryRegistry, PageRequest, RequestId, SealedClaim};
     use zot_oci::DigestAlgorithm;
+    use zot_projects::{Project, ProjectSnapshot, ProjectsConfig};
 
     use super::*;
 
@@ -181,6 +231,41 @@ mod tests {
             .await,
             "another key"
         );
+    }
+
+    #[tokio::test]
+    async fn a_gateway_that_ignores_projects_gets_nothing_of_them() {
+        let fixed = vec![Project::named("team")];
+        let config = ProjectsConfig { enable: true, fixed, ..ProjectsConfig::default() };
+        let projects = ProjectDirectory::fixed(ProjectSnapshot::of_file(&config));
+        let registry = registry().with_projects(&projects);
+        let acts = GrantedActions { create: true, ..GrantedActions::default() };
+        // As release 2919b011 writes it.
+        let of_older_gateway = |claim: Claim| {
+            let mut claim = serde_json::to_value(claim).unwrap();
+            claim.as_object_mut().unwrap().remove("knows_projects").unwrap();
+            cx("alice", Some(serde_json::from_value(claim).unwrap()))
+        };
+        let is_refused = |error: Option<RegistryError>| {
+            matches!(error, Some(RegistryError::Unavailable { what: WITHOUT_PROJECTS, .. }))
+        };
+        for (name, refused) in [("team/app", true), ("team", true), ("teams/app", false)] {
+            let (claim, name) = (on("alice", name, acts).unwrap(), name.parse().unwrap());
+            let (older, current) = (of_older_gateway(claim.clone()), cx("alice", Some(claim)));
+            let opened = registry.open_upload(&older, &name, DigestAlgorithm::default()).await;
+            assert_eq!(is_refused(opened.err()), refused, "{name}");
+            registry.open_upload(&current, &name, DigestAlgorithm::default()).await.unwrap();
+        }
+        let listing = of_older_gateway(Claim::new("alice", GrantedRights::Catalog));
+        assert!(is_refused(
+            registry.list_repositories(&listing, &PageRequest::first(1)).await.err()
+        ));
+
+        let (name, from) = ("app".to_owned(), Some("team/app".to_owned()));
+        let mounting = Claim::new("alice", GrantedRights::Repository { name, acts, from });
+        let (app, source) = ("app".parse().unwrap(), "team/app".parse().unwrap());
+        let (cx, digest) = (of_older_gateway(mounting), Digest::sha256(b""));
+        assert!(is_refused(registry.mount_blob(&cx, &app, &digest, Some(&source)).await.err()));
     }
 
     #[tokio::test]

@@ -111,3 +111,24 @@ impl ImmutableTagRules for NodeTagRules {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_rules_wait_until_all_members_are_known_to_enforce_them() {
+        let config = |rules: &str| {
+            let text =
+                format!(r#"{{"storage": {{"rootDirectory": "/d", "immutableTags": {rules}}}}}"#);
+            Config::parse("c.json".as_ref(), &text).unwrap().config
+        };
+        let (without, with) = (config("[]"), config(r#"[{"tags": ["v*"]}]"#));
+        for (members, is_applied) in [(Some(RepositoryOwnership::default()), false), (None, true)] {
+            let rules =
+                NodeTagRules::enforce(&without, &ProjectDirectory::off(), members.as_ref(), &[]);
+            assert_eq!([rules.configure(&with).is_ok(), rules.has_file_rules()], [is_applied; 2]);
+            rules.configure(&without).unwrap();
+        }
+    }
+}

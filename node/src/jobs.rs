@@ -68,7 +68,7 @@ pub(crate) fn start(
             });
         }
     }
-    projects::start(node.projects(), config, configurations.clone(), tasks);
+    projects::start(node.projects(), node.stores().first(), configurations.clone(), tasks);
     let every = JobTiming { period: upload_expiry / REAPS_PER_EXPIRY, run_max: REAP_MAX };
     let scheduler = Scheduler::new(tasks.clone(), roles, config.scheduler.jobs_max())
         .writing(node.journal().clone());

@@ -36,6 +36,7 @@ mod scrub;
 mod sizes;
 mod stores;
 mod traced_registry;
+mod unenforced_projects;
 mod upstreams;
 
 pub use assembly::{StorageNode, pair};

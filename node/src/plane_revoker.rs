@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use zot_cluster::{ClaimKeys, ClaimSealer, GrantedActions, GrantedRights};
-use zot_contract::{Administration as _, CallContext, LeaseRevocation, SealedClaim};
+use zot_contract::{CallContext, LeaseRevocation, RegistryAdministration as _, SealedClaim};
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};
 use zot_storage::metadata::LeaseRevoker;

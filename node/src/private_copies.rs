@@ -11,10 +11,9 @@ use zot_contract::{
 };
 use zot_oci::RepositoryName;
 
-use crate::{OpenStoreError, routed_registry::RoutedRegistry};
-
-/// The most repositories that a refusal names.
-const NAMED_MAX: usize = 20;
+use crate::{
+    OpenStoreError, routed_registry::RoutedRegistry, stores::private_marks::refusal_to_expose,
+};
 
 /// A registry that marks a repository of a private upstream before it stores content there.
 #[derive(Debug)]
@@ -68,26 +67,11 @@ impl PrivateCopies {
                 if !self.is_guarded_by(&name, &host)
                     && !content.unmark_private_if_empty(&name).await?
                 {
-                    exposed.push(format!("`{name}` from {host}"));
+                    exposed.push((name, host));
                 }
             }
         }
-        if exposed.is_empty() {
-            return Ok(());
-        }
-        // Routes may share a store.
-        exposed.sort();
-        exposed.dedup();
-        let count = exposed.len();
-        exposed.truncate(NAMED_MAX);
-        let message = format!(
-            "cached private images would become readable without the upstream's permission, because \
-             no `clientCredentials` entry for their upstream covers their repositories ({count} in \
-             all): {}. Restore the entry. Before you remove it again, delete the images, and wait \
-             until garbage collection has removed their blobs",
-            exposed.join(", ")
-        );
-        Err(message.into())
+        refusal_to_expose(exposed).map_or(Ok(()), |message| Err(message.into()))
     }
 }
 

@@ -1,85 +1,63 @@
 //! The projects of a node. The default store has their rows.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{sync::Arc, time::Duration};
 
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
-use zot_contract::{BoxError, CallContext, Catalog as _, PageRequest};
+use zot_contract::{BoxError, CallContext};
 use zot_macros::boxed;
-use zot_projects::{ProjectDirectory, StoredProjects, stored_projects};
-use zot_runtime::tasks::BackgroundTasks;
+use zot_projects::{ProjectDirectory, StoredProjects, stored_projects, wait_for_projects};
+use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{Engine, Error, ProjectWriteCheck, metadata::FORMAT};
 
-use crate::{OpenStoreError, RepositoryOwnership, stores::StoreUser};
+use crate::{
+    OpenStoreError, RepositoryOwnership,
+    stores::{OpenedStore, StoreUser},
+    unenforced_projects::UnenforcedProjects,
+};
 
-/// Reads the projects from the default store. In a cluster with local storage, one node has them,
-/// and the directory is connected when this node joins.
+/// The pause after the marker could not be written.
+const MARK_AGAIN_AFTER: Duration = Duration::from_secs(30);
+
+/// Reads the projects from the default store, which `engine` serves. In a cluster with local
+/// storage, one node has them, and the directory is connected when this node joins.
 #[boxed]
 pub(crate) async fn open(
     config: &Config,
-    default: &Engine,
+    default: &OpenedStore,
+    engine: &Engine,
     user: StoreUser,
 ) -> Result<ProjectDirectory, OpenStoreError> {
     let projects = ProjectDirectory::new(&config.projects);
     let enforced = expect_enforced(config, default, user).await;
     enforced.map_err(|error| OpenStoreError::new("projects", error))?;
-    if has_own_rows(config) {
-        projects.connect(Arc::new(default.clone()), Arc::new(CallContext::internal));
+    if config.cluster.is_none() || config.storage.is_shared() {
+        projects.connect(Arc::new(engine.clone()), Arc::new(CallContext::internal));
         projects.refresh().await.map_err(|error| OpenStoreError::new("projects", error))?;
     }
     Ok(projects)
 }
 
-fn has_own_rows(config: &Config) -> bool {
-    config.cluster.is_none() || config.storage.is_shared()
-}
-
-/// The file that says that the metadata of a store on the local disk has had projects.
-fn marker(config: &Config) -> Option<PathBuf> {
-    let store = &config.storage.default;
-    (config.cluster.is_none() && store.storage_driver.is_none())
-        .then(|| store.root_directory.join("_zot").join("has-projects"))
-}
-
 /// Fails if repositories would lose the protection of their projects, which are off or lost.
 async fn expect_enforced(
     config: &Config,
-    default: &Engine,
+    default: &OpenedStore,
     user: StoreUser,
 ) -> Result<(), BoxError> {
-    const OPEN: &str = "`http.accessControl` alone would decide who may use their repositories";
-    if !config.projects.enable && config.projects.ignore_stored {
-        return Ok(());
+    let stored = stored_projects(Arc::new(default.engine.clone())).await?;
+    match default.project_marker.unenforced(&config.projects, stored).await? {
+        // A command may be the restore.
+        Some(UnenforcedProjects::Lost(_)) if user != StoreUser::Server => Ok(()),
+        Some(why) => Err(why.into()),
+        None => Ok(()),
     }
-    let stored = stored_projects(Arc::new(default.clone())).await?;
-    if stored == StoredProjects::Present && !config.projects.enable {
-        return Err(format!(
-            "the metadata has projects, but they are off, so {OPEN}, and their immutable tags would \
-             end: set `projects.enable`, or accept that with `projects.ignoreStored`"
-        )
-        .into());
-    }
-    // A command may be the restore.
-    if stored != StoredProjects::Never || user != StoreUser::Server {
-        return Ok(());
-    }
-    if let Some(marker) = marker(config).filter(|marker| marker.exists()) {
-        return Err(format!(
-            "the projects were lost with the metadata, so {OPEN}: run `zot restore` before you \
-             start the registry, or accept that by deleting {}",
-            marker.display()
-        )
-        .into());
-    }
-    if config.projects.enable && has_own_rows(config) {
-        let (cx, page) = (CallContext::internal(), PageRequest::first(1));
-        if !default.list_repositories(&cx, &page).await?.entries.is_empty() {
-            tracing::warn!(
-                "the metadata has repositories and no projects: if it was lost, `http.accessControl` alone now decides who may use the repositories of its projects; run `zot restore` at once"
-            );
-        }
-    }
-    Ok(())
+}
+
+/// Returns once another process has stored a project in the database of `default`. For a node that
+/// has them off, which must then end.
+pub(crate) async fn wait_for_refusal(default: &OpenedStore) -> OpenStoreError {
+    wait_for_projects(Arc::new(default.engine.clone()), Arc::new(CallContext::internal)).await;
+    OpenStoreError::new("projects", UnenforcedProjects::Off)
 }
 
 /// Refuses changes of projects that this node or another member would not enforce.
@@ -98,22 +76,30 @@ pub(crate) fn write_check(
     })
 }
 
-/// Follows the projects among `tasks`, and writes the marker once there are any.
+/// Follows the projects among `tasks`, and writes the marker once the default store has any.
 pub(crate) fn start(
     projects: &ProjectDirectory,
-    config: &Config,
+    default: Option<&OpenedStore>,
     configurations: watch::Receiver<Arc<Config>>,
     tasks: &BackgroundTasks,
 ) {
-    if !projects.is_enabled() {
-        return;
-    }
-    let (mut changes, marker, stop) = (projects.changes(), marker(config), tasks.stop());
+    let Some(default) = default.filter(|_| projects.is_enabled()) else { return };
+    let (engine, marker) = (Arc::new(default.engine.clone()), default.project_marker.clone());
+    let (mut changes, stop) = (projects.changes(), tasks.stop());
     let marking = async move {
-        let Some(marker) = marker else { return };
-        let is_stored = changes.wait_for(|snapshot| snapshot.revision() > 0).await.is_ok();
-        if is_stored && let Err(error) = tokio::fs::write(&marker, "").await {
-            tracing::warn!(%error, path = %marker.display(), "could not note that the store has projects: their loss would not stop the start");
+        if changes.wait_for(|snapshot| snapshot.revision() > 0).await.is_err() {
+            return;
+        }
+        loop {
+            let marked = match stored_projects(engine.clone()).await {
+                // In a cluster with local storage, another node has the rows.
+                Ok(StoredProjects::Never) => Ok(()),
+                Ok(StoredProjects::Empty | StoredProjects::Present) => marker.write().await,
+                Err(error) => Err(error.into()),
+            };
+            let Err(error) = marked else { return };
+            tracing::warn!(error = %chain(&*error), "could not note that the store has projects, retrying; until then, their loss would not stop the start");
+            sleep(MARK_AGAIN_AFTER).await;
         }
     };
     let following = futures::future::join(projects.clone().follow(configurations), marking);

@@ -166,11 +166,11 @@ impl Job for CountQuotas {
             counted += usize::from(store.engine.content.recount_quotas(every).await?);
         }
         self.is_due.store(false, Ordering::Relaxed);
-        if counted == 0 {
-            Ok(JobReport::nothing())
-        } else {
-            Ok(JobReport::did(format!("counted the content of {counted} stores")))
-        }
+        Ok(match counted {
+            0 => JobReport::nothing(),
+            1 => JobReport::did("counted the content of 1 store"),
+            _ => JobReport::did(format!("counted the content of {counted} stores")),
+        })
     }
 }
 

@@ -69,17 +69,17 @@ impl NewestStatus {
         let hash_key = HashKey::new(
             cluster.hash_key_bytes().context("`cluster.hashKey` must have 16 characters")?,
         );
-        let mut answers = StatusResponses::default();
-        answers.gather(&dialers, &configured).await?;
-        if answers.reported.is_empty() && arguments.asked.is_none() {
-            answers.gather(&dialers, &zot_gateway::remembered_nodes(&cluster).await?).await?;
+        let mut responses = StatusResponses::default();
+        responses.gather(&dialers, &configured).await?;
+        if responses.reported.is_empty() && arguments.asked.is_none() {
+            responses.gather(&dialers, &zot_gateway::remembered_nodes(&cluster).await?).await?;
         }
         if arguments.asked.is_none() {
             // Nodes that joined later are not in the file.
-            let joined = answers.members_besides(&configured);
-            answers.gather(&dialers, &joined).await?;
+            let joined = responses.members_besides(&configured);
+            responses.gather(&dialers, &joined).await?;
         }
-        answers.choose(hash_key, &arguments.config)
+        responses.choose(hash_key, &arguments.config)
     }
 
     /// Does the same, and also returns the member with this name, ID or address, and the name that
@@ -177,8 +177,10 @@ impl StatusResponses {
                 }
                 _ => LEADER_WITHIN,
             };
-            let Ok(Some(answer)) = timeout(within, asking.join_next()).await else { return Ok(()) };
-            match answer? {
+            let Ok(Some(response)) = timeout(within, asking.join_next()).await else {
+                return Ok(());
+            };
+            match response? {
                 (_, Ok(reported)) => self.reported.push(reported),
                 (address, Err(error)) => self.failed.push((address, error)),
             }

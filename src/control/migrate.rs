@@ -25,7 +25,8 @@ use zot_process::output;
 use zot_runtime::telemetry::LogGuard;
 
 use super::{
-    ControlArguments, ask, audit, import::lines, print, registry::with_archive_access, watch,
+    ControlArguments, audit, import::lines, print, registry::with_archive_access, run_request,
+    watch,
 };
 use crate::readable::{count, size};
 
@@ -145,7 +146,7 @@ fn adopt(
         create_stores(config)?;
     }
     let mut report = MigrationReport::default();
-    for part in ask(config, &ControlRequest::Migrate, logs)? {
+    for part in run_request(config, &ControlRequest::Migrate, logs)? {
         report.merge(serde_json::from_value(part)?);
     }
     Ok(report)

@@ -61,7 +61,7 @@ fn run_judged<T: DeserializeOwned>(
     let Some((config, logs)) = output::begin_to_print(&arguments.config) else {
         return ExitCode::FAILURE;
     };
-    print(arguments.json, ask(&config, request, logs.as_ref()), draw, is_good)
+    print(arguments.json, run_request(&config, request, logs.as_ref()), draw, is_good)
 }
 
 /// Prints a result, or the reason why there is none. Fails if it is not good.
@@ -129,7 +129,7 @@ fn audit(config: &Config, logs: &LogGuard) -> anyhow::Result<Option<AuditLog>> {
 }
 
 /// Has a request executed, and returns the parts of its result.
-fn ask(
+fn run_request(
     config: &Config,
     request: &ControlRequest,
     logs: Option<&LogGuard>,

@@ -29,9 +29,9 @@ pub(super) fn with_archive_access<T>(
     let keys = config.cluster.as_ref().map(zot_process::claim_keys).transpose()?;
     let working = async |take: &mut (dyn FnMut(ControlResponse) + Send)| {
         let take = Mutex::new(take);
-        let mut on_response = |answer| {
+        let mut on_response = |response| {
             if let Ok(mut take) = take.lock() {
-                take(answer);
+                take(response);
             }
         };
         let progress = move |doing: &'static str, done, all| {

@@ -10,7 +10,7 @@ use zot_node::control::{
 use zot_oci::RepositoryName;
 use zot_process::{output, table::align};
 
-use super::{ControlArguments, ask, backup::place, print, watch};
+use super::{ControlArguments, backup::place, print, run_request, watch};
 use crate::readable::{count, size};
 
 /// The arguments of the command.
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: RestoreArguments) -> ExitCode {
             registry: Some(registry.map_err(anyhow::Error::from_boxed)?),
             ..RestoreRequest::new(&place)
         };
-        ask(&config, &ControlRequest::Restore(request), logs.as_ref())
+        run_request(&config, &ControlRequest::Restore(request), logs.as_ref())
     });
     let is_complete = |restored: &[Value]| {
         restored.iter().all(|restored| restored["failures"].as_array().is_none_or(Vec::is_empty))

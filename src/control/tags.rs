@@ -1,15 +1,13 @@
 //! `zot tags`: shows earlier values of tags, and restores them.
 
-use std::{
-    process::ExitCode,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
 use serde_json::Value;
 use zot_node::control::{ControlRequest, EarlierTag, RestoredTag, RestoredTagCounts, TextValue};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_process::{output, table::align};
+use zot_timing::unix_ms;
 
 use super::ControlArguments;
 use crate::readable::{ago, count, date};
@@ -85,10 +83,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
             ExitCode::FAILURE
         }
         TagsCommand::Restore { control, of, removed_since, .. } => {
-            let since = removed_since.map(|at| {
-                u64::try_from(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
-                    .unwrap_or(u64::MAX)
-            });
+            let since = removed_since.map(unix_ms);
             let request = ControlRequest::RestoreTags {
                 repository: of.map(|(name, _)| TextValue(name)),
                 removed_since_unix_ms: since,
@@ -176,7 +171,7 @@ pub(super) fn time(text: &str) -> Result<SystemTime, String> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
 

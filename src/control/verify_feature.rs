@@ -3,7 +3,7 @@
 use std::{
     path::PathBuf,
     process::ExitCode,
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, ensure};
@@ -12,8 +12,7 @@ use zot_config::Config;
 use zot_node::control::{ControlRequest, ControlResponse, DecidedTag};
 use zot_process::output;
 use zot_runtime::shutdown::ShutdownSignals;
-
-use crate::readable::SHOWN_MAX_MS;
+use zot_timing::printable_time;
 
 /// The features.
 #[derive(Debug, Subcommand)]
@@ -67,7 +66,7 @@ async fn verify(config: &Config, interval: Duration, timeout: Duration) -> anyho
         (Instant::now(), if interval.is_zero() { Duration::MAX } else { interval });
     let deciding = async {
         loop {
-            let mut take = |answer| match answer {
+            let mut take = |response| match response {
                 ControlResponse::Item(item) => match serde_json::from_value(item) {
                     Ok(decided) => log(&decided),
                     Err(error) => {
@@ -101,12 +100,7 @@ fn log(decided: &DecidedTag) {
     let DecidedTag {
         repository, tag, digest, keeps, reason, pushed_unix_ms, pulled_unix_ms, ..
     } = decided;
-    let time = |unix_ms: u64| {
-        humantime::format_rfc3339_millis(
-            UNIX_EPOCH + Duration::from_millis(unix_ms.min(SHOWN_MAX_MS)),
-        )
-        .to_string()
-    };
+    let time = |unix_ms: u64| humantime::format_rfc3339_millis(printable_time(unix_ms)).to_string();
     let (pushed, pulled) = (time(*pushed_unix_ms), pulled_unix_ms.map(time));
     let decision = if *keeps { "keep" } else { "delete" };
     let message = if tag.is_some() { "applied policy" } else { "applied untagged policy" };

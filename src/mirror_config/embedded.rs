@@ -17,10 +17,13 @@ fn endpoints(registry: &MirroredRegistry, cache: &str) -> String {
 
 /// `registries.yaml` of k3s or RKE2.
 pub(super) fn rancher(mirrored: &[MirroredRegistry], cache: &str, product: &str) -> MirrorSettings {
+    // Unlike containerd, they append `/v2` only to an endpoint without a path.
+    let has_path = cache.matches('/').count() > 2 && !cache.ends_with("/v2");
+    let cache = format!("{cache}{}", if has_path { "/v2" } else { "" });
     let mut text = "mirrors:\n".to_owned();
     for registry in by_host(mirrored) {
         text +=
-            &format!("  \"{}\":\n    endpoint: {}\n", registry.host, endpoints(registry, cache));
+            &format!("  \"{}\":\n    endpoint: {}\n", registry.host, endpoints(registry, &cache));
     }
     let path = format!("/etc/rancher/{product}/registries.yaml");
     (

@@ -348,6 +348,14 @@ mod tests {
     }
 
     #[test]
+    fn k3s_gets_the_whole_path_of_a_cache_behind_a_prefix() {
+        for url in ["https://proxy/cache", "https://proxy/cache/v2"] {
+            let text = &embedded::rancher(&mirrored(), url, "k3s").0[0].text;
+            assert!(text.contains("endpoint: [\"https://proxy/cache/v2\"]"), "{text}");
+        }
+    }
+
+    #[test]
     fn the_others_replace_the_beginning_of_a_name() {
         let text = registries_conf(&mirrored(), "http://cache:8080").text;
         let expected = r#"[[registry]]

@@ -68,6 +68,9 @@ struct Options {
     /// Size of the model in the scenario `model`, in MiB
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 24))]
     model_mib: Option<u64>,
+    /// Numbers of images in the stores of the scenarios `gc` and `adoption`
+    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
+    images: Vec<u64>,
     /// Runs one of the two servers only
     #[arg(long)]
     only: Option<ComparedSide>,
@@ -115,6 +118,10 @@ impl Options {
         let seconds = self.seconds.map(|seconds| Duration::from_secs_f64(seconds.max(0.01)));
         plan.window = seconds.unwrap_or(plan.window);
         plan.model_bytes = self.model_mib.map_or(plan.model_bytes, |mib| mib << 20);
+        if !self.images.is_empty() {
+            plan.stores.clone_from(&self.images);
+            plan.stores.sort_unstable();
+        }
         (name, plan)
     }
 

@@ -30,7 +30,8 @@ pub(crate) struct Plan {
     pub(crate) sessions: u64,
     pub(crate) repositories: u64,
     pub(crate) layer_repositories: u64,
-    /// The numbers of images in the stores whose garbage is collected, and of those deleted there.
+    /// The numbers of images in the stores that are adopted or whose garbage is collected, in
+    /// ascending order, and the number of those deleted there.
     pub(crate) stores: Vec<u64>,
     pub(crate) deleted: u64,
     /// The number of machines that pull one image at the same moment, and the size of its layers.

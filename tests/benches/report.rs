@@ -5,6 +5,7 @@ use std::{
     io::{self, Write as _},
     path::Path,
     thread,
+    time::Instant,
 };
 
 use anyhow::Context as _;
@@ -220,6 +221,11 @@ impl Report {
     /// Tells why something is not measured.
     pub(crate) fn skip(&self, reason: &str) -> anyhow::Result<()> {
         Ok(writeln!(io::stdout(), "skip: {} ({reason})", self.scenario)?)
+    }
+
+    /// Reports a step of a long preparation.
+    pub(crate) fn progress(&self, step: &str, begun: Instant) -> io::Result<()> {
+        writeln!(io::stderr(), "{}: {step} after {:.1?}", self.scenario, begun.elapsed())
     }
 
     /// Prints a row, below a heading if its figures are others than those before.

@@ -25,11 +25,13 @@ pub(crate) struct Session {
     connection: Connection,
     /// A token for a server that requires logins.
     pub(crate) token: Option<String>,
+    /// The `Authorization` line of its pulls and pushes, if they have one.
+    pub(crate) login: String,
 }
 
 impl Session {
     pub(crate) fn new(address: SocketAddr, token: Option<String>) -> Self {
-        Self { connection: Connection::new(address), token }
+        Self { connection: Connection::new(address), token, login: String::new() }
     }
 
     /// Sends a request, and fails unless the status is one of `expected`.
@@ -41,7 +43,10 @@ impl Session {
         expected: &[u16],
     ) -> anyhow::Result<Response> {
         let (method, target) = request;
-        let response = self.connection.exchange(request, headers, body, false);
+        let response = match self.login.as_str() {
+            "" => self.connection.exchange(request, headers, body, false),
+            login => self.connection.exchange(request, &format!("{login}{headers}"), body, false),
+        };
         let response = response.with_context(|| format!("{method} {target}"))?;
         if !expected.contains(&response.status) {
             let told: String = String::from_utf8_lossy(&response.body).chars().take(300).collect();

@@ -13,7 +13,8 @@ const TICK: Duration = Duration::from_millis(10);
 pub(crate) struct ResourceUsage {
     /// User and system time of all threads since the start, including those that have ended.
     pub(crate) cpu: Duration,
-    /// The bytes written to a disk since the start.
+    /// The bytes read from a disk and written to one since the start.
+    pub(crate) read: u64,
     pub(crate) written: u64,
     /// The current memory, and its peak since [`forget_peak`].
     pub(crate) resident: u64,
@@ -28,6 +29,7 @@ impl ResourceUsage {
                 ["stat", "io", "status"].map(|file| read(&format!("/proc/{process}/{file}")));
             let (io, status) = (io?, status?);
             usage.cpu += TICK * ticks(&stat?).context("read the times of a process")?;
+            usage.read += number(&io, "read_bytes:");
             usage.written += number(&io, "write_bytes:");
             usage.resident += number(&status, "VmRSS:") << 10;
             usage.peak += number(&status, "VmHWM:") << 10;
@@ -39,6 +41,12 @@ impl ResourceUsage {
 /// Resets the peak memory of a process to its current memory.
 pub(crate) fn forget_peak(process: u32) -> anyhow::Result<()> {
     fs::write(format!("/proc/{process}/clear_refs"), "5").context("reset the peak of memory")
+}
+
+/// Empties the machine's page cache, which only root may do.
+pub(crate) fn empty_page_cache() -> anyhow::Result<()> {
+    rustix::fs::sync();
+    fs::write("/proc/sys/vm/drop_caches", "3").context("empty the page cache")
 }
 
 /// Returns the processor time of this process or thread.

@@ -135,7 +135,7 @@ END
 remove_containers() {
   local runc=(runc --root /run/containerd/runc/k8s.io)
   kill -KILL "${servers[@]}" || true
-  "${runc[@]}" list --quiet | xargs --no-run-if-empty "${runc[@]}" delete --force
+  "${runc[@]}" list --quiet | xargs --no-run-if-empty --max-args 1 "${runc[@]}" delete --force
 } >>tools.log 2>&1
 
 start_kubernetes() {

@@ -43,7 +43,13 @@ pub struct Browser {
 impl Browser {
     /// Sends a request to a gateway under the registry's name. `pages` marks it as a request of the
     /// registry's own pages.
-    pub async fn ask(&mut self, gateway: &Client, method: &str, path: &str, pages: bool) -> Reply {
+    pub async fn send_request(
+        &mut self,
+        gateway: &Client,
+        method: &str,
+        path: &str,
+        pages: bool,
+    ) -> Reply {
         let mut call = gateway
             .request(method.parse().expect("a method"), path)
             .header("cookie", &self.sent(REGISTRY));
@@ -57,7 +63,7 @@ impl Browser {
 
     /// Starts a login at a gateway. Returns the provider's URL.
     pub async fn begin(&mut self, gateway: &Client) -> String {
-        let reply = self.ask(gateway, "GET", LOGIN, false).await.expect(302);
+        let reply = self.send_request(gateway, "GET", LOGIN, false).await.expect(302);
         assert_eq!(
             (reply.header("cache-control"), reply.header("referrer-policy")),
             ("no-store", "no-referrer")
@@ -69,14 +75,14 @@ impl Browser {
     pub async fn log_in(&mut self, [one, other]: [&Client; 2], name: &str) {
         let location = self.begin(one).await;
         let callback = self.log_in_at_provider(&location, name).await;
-        let reply = self.ask(other, "GET", &callback, false).await.expect(302);
+        let reply = self.send_request(other, "GET", &callback, false).await.expect(302);
         assert_eq!(reply.location(), "/home");
     }
 
     /// Ends the session. Returns whether there was one: the answer then has the provider's logout
     /// URL.
     pub async fn log_out(&mut self, gateway: &Client) -> bool {
-        let reply = self.ask(gateway, "POST", LOGOUT, true).await.expect(200).json();
+        let reply = self.send_request(gateway, "POST", LOGOUT, true).await.expect(200).json();
         reply["endSessionUrl"]
             .as_str()
             .inspect(|url| assert!(url.contains("post_logout_redirect_uri"), "{url}"))

@@ -42,14 +42,17 @@ fn message(output: &Output, message: &str) -> Value {
 
 /// Returns the output of a command on a terminal, or `None` if this machine cannot create a
 /// terminal.
-fn seen_on_a_terminal(test: &str, arguments: &[&str]) -> Option<String> {
+pub(crate) fn seen_on_a_terminal(test: &str, arguments: &[&str]) -> Option<String> {
     if Command::new("script").arg("--version").output().is_err() {
         skip(test, "`script`, which makes a terminal, is not installed");
         return None;
     }
     let command =
         format!("{} {}", sandbox::command().get_program().to_str().unwrap(), arguments.join(" "));
-    let output = Command::new("script").args(["-qec", &command, "/dev/null"]).output().unwrap();
+    let mut script = Command::new("script");
+    // A dumb terminal gets no progress bar.
+    script.env("TERM", "xterm").env_remove("NO_COLOR");
+    let output = script.args(["-qec", &command, "/dev/null"]).output().unwrap();
     Some(String::from_utf8(output.stdout).unwrap().replace("\r\n", "\n"))
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use zot_tests::{Cluster, Image, Sandbox, cluster::Services, content, skip::skip, wait};
 
 /// Runs a command with `--json` and returns its result.
-fn asked(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Value> {
+fn json_output(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Value> {
     let output = sandbox.run_with(command, &[arguments, &["--json"]].concat());
     assert_eq!((output.code, output.stderr.as_str()), (Some(0), ""), "{command}: {output:?}");
     serde_json::from_str(&output.stdout).unwrap()
@@ -63,12 +63,12 @@ async fn garbage_is_planned_and_collected_on_request() {
             assert!(sandbox.terminate().await.success());
         }
         let stored = stored_bytes(&sandbox.root().join("_blobs"));
-        let plan = asked(&sandbox, "gc plan", &[]);
+        let plan = json_output(&sandbox, "gc plan", &[]);
         let frees: u64 = plan.iter().map(|planned| planned["bytes"].as_u64().unwrap()).sum();
         assert!(frees > 200_000 && frees < 300_000, "only the layer of its own: {plan:#?}");
         let mut freed = 0;
         wait::until("garbage is old enough", async || {
-            freed += asked(&sandbox, "gc run", &[])
+            freed += json_output(&sandbox, "gc run", &[])
                 .iter()
                 .map(|collected| collected["bytes"].as_u64().unwrap())
                 .sum::<u64>();
@@ -77,7 +77,7 @@ async fn garbage_is_planned_and_collected_on_request() {
         .await;
         assert_eq!(freed, frees);
         assert_eq!(stored - stored_bytes(&sandbox.root().join("_blobs")), 200_000);
-        assert_eq!(asked(&sandbox, "gc plan", &[]), Vec::<Value>::new());
+        assert_eq!(json_output(&sandbox, "gc plan", &[]), Vec::<Value>::new());
         sandbox.restart().await;
         assert_eq!(sandbox.client().tags("a").await, ["kept"]);
     }
@@ -99,14 +99,17 @@ async fn a_tag_that_was_overwritten_or_deleted_comes_back() {
             .collect::<Vec<_>>()
     };
     let both = vec![(json!(first), json!(false)), (json!(second), json!(true))];
-    assert_eq!(ended(&asked(&sandbox, "tags history", &["apps/web"])), both);
-    assert_eq!(asked(&sandbox, "tags restore", &["apps/web:v1"]), [json!({"digest": second})]);
+    assert_eq!(ended(&json_output(&sandbox, "tags history", &["apps/web"])), both);
+    assert_eq!(
+        json_output(&sandbox, "tags restore", &["apps/web:v1"]),
+        [json!({"digest": second})]
+    );
     assert_eq!(
         client.get_manifest("apps/web", "v1").await.expect(200).header("docker-content-digest"),
         second
     );
     assert!(sandbox.terminate().await.success());
-    assert_eq!(ended(&asked(&sandbox, "tags history", &["apps/web:v1"])), both);
+    assert_eq!(ended(&json_output(&sandbox, "tags history", &["apps/web:v1"])), both);
     let restored = sandbox.run_with("tags restore", &["apps/web:v1", "--digest", &first]);
     assert_eq!(
         (restored.code, restored.stdout),
@@ -141,11 +144,12 @@ async fn what_commands_change_is_in_the_audit_log() {
         text.lines().any(|line| line.contains(message) && line.contains(&digest))
     };
     sandbox.client().delete("/v2/a/manifests/v1").await.expect(202);
-    asked(&sandbox, "tags restore", &["a:v1"]);
+    json_output(&sandbox, "tags restore", &["a:v1"]);
     wait::until("the restored tag is in the audit log", async || is_told("restored a tag")).await;
     sandbox.client().delete("/v2/a/manifests/v1").await.expect(202);
     assert!(sandbox.terminate().await.success());
-    wait::until("garbage is old enough", async || !asked(&sandbox, "gc run", &[]).is_empty()).await;
+    wait::until("garbage is old enough", async || !json_output(&sandbox, "gc run", &[]).is_empty())
+        .await;
     assert!(is_told("removed"), "without a registry, the command writes the lines");
 }
 
@@ -243,7 +247,7 @@ async fn a_retention_plan_names_the_tags_that_stay_and_go() {
         if !runs {
             assert!(sandbox.terminate().await.success());
         }
-        let plan = asked(&sandbox, "retention plan", &[]);
+        let plan = json_output(&sandbox, "retention plan", &[]);
         let shown: Vec<_> = plan
             .iter()
             .map(|decided| (&decided["repository"], &decided["tag"], &decided["keeps"]))
@@ -264,7 +268,7 @@ async fn a_retention_plan_names_the_tags_that_stay_and_go() {
                 .collect::<Vec<_>>()
         );
         assert!(plan[1]["bytes"].as_u64().unwrap() > 200_000, "{plan:#?}");
-        assert_eq!(asked(&sandbox, "retention plan", &["other"]).len(), 1);
+        assert_eq!(json_output(&sandbox, "retention plan", &["other"]).len(), 1);
         let log = sandbox.directory().join(format!("verified-{runs}"));
         let verified = sandbox.run_with(
             "verify-feature retention",

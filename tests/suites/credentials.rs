@@ -88,7 +88,7 @@ async fn keys_come_from_the_role_of_the_machine() {
         .start()
         .await;
     serves(&sandbox).await;
-    let asked = metadata.asked();
+    let asked = metadata.received_requests();
     for path in ["PUT /latest/api/token", "GET /latest/meta-data/iam/security-credentials/registry"]
     {
         assert!(asked.iter().any(|asked| asked == path), "{path}: {asked:?}");

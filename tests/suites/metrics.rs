@@ -1,7 +1,11 @@
 //! Metrics: their names and form, and what Prometheus makes of them with the rules and the
 //! dashboard in `deploy/monitoring`.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 use tokio::{
@@ -166,8 +170,8 @@ async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
     if let Err(reason) = Prometheus::available().and(Services::available()) {
         return skip("metrics::prometheus_finds_data_for_every_panel_of_the_dashboard", &reason);
     }
-    let servers = Services::shared().await.endpoints();
-    let mut cluster = Cluster::builder().shared(&servers).sized(1, 2).prepare();
+    let servers = Services::shared_with_postgresql().await;
+    let mut cluster = Cluster::builder().shared_with_redis(&servers).sized(1, 2).prepare();
     let ports: Vec<u16> = (0..4).map(|_| port::free()).collect();
     let listen = |number: usize| format!("127.0.0.1:{}", ports[number]);
     cluster.gateway(0).set("/extensions/metrics/prometheus/listen", listen(0));
@@ -192,13 +196,18 @@ async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
     );
     // The metrics have a port of their own, so clients do not see them.
     clients[1].get("/metrics").await.expect(404);
+    let mut next_requests = Instant::now();
     for (title, query) in queries() {
         wait::until(&format!("{title} has data: {query}"), async || {
-            for client in &clients {
-                let digest = client.push_image("app", "v1", &Image::small(1)).await;
-                client.get_manifest("app", &digest).await.expect(200);
+            // Once for each scrape is enough.
+            if Instant::now() >= next_requests {
+                for client in &clients {
+                    let digest = client.push_image("app", "v1", &Image::small(1)).await;
+                    client.get_manifest("app", &digest).await.expect(200);
+                }
+                clients[1].get_manifest("there/app", "v1").await;
+                next_requests = Instant::now() + Duration::from_secs(1);
             }
-            clients[1].get_manifest("there/app", "v1").await;
             has_data(&prometheus, &query).await
         })
         .await;

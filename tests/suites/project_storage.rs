@@ -1,12 +1,16 @@
 //! Projects, roles and robots outlast a crash and a rebuild in every database, and a backup moves
-//! them from one to the next.
+//! them from one to the next. Their repositories are never served without them.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Client, Cluster, PASSWORDS, Sandbox, client::Call, cluster::Services, sandbox::Builder,
-    skip::skip, wait,
+    Client, Cluster, PASSWORDS, Sandbox,
+    client::Call,
+    cluster::Services,
+    sandbox::{Builder, Output},
+    skip::skip,
+    wait,
 };
 
 use crate::rebuild::rebuild;
@@ -57,6 +61,22 @@ fn run(sandbox: &Sandbox, command: &str, backups: &Path) {
     assert_eq!(output.code, Some(0), "{output:?}");
 }
 
+fn says(output: &Output, code: i32, text: &str) -> bool {
+    output.code == Some(code) && (output.stdout.contains(text) || output.stderr.contains(text))
+}
+
+#[track_caller]
+fn assert_says(output: &Output, code: i32, text: &str) {
+    assert!(says(output, code, text), "{output:?}");
+}
+
+async fn push_empty_index(client: &Client, repository: &str) {
+    let media_type = "application/vnd.oci.image.index.v1+json";
+    let index = json!({"schemaVersion": 2, "mediaType": media_type, "manifests": []});
+    let call = client.put(&format!("/v2/{repository}/manifests/v1")).basic("root", "secret");
+    call.header("content-type", media_type).body(index.to_string()).await.expect(201);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_carry_projects_through_every_database() {
     if let Err(reason) = Services::available() {
@@ -94,7 +114,7 @@ async fn backups_carry_projects_through_every_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_would_not_enforce_a_project_refuses_to_store_it() {
+async fn a_member_that_has_projects_off_neither_stores_nor_serves_one() {
     let builder = Cluster::builder().sized(1, 1).tolerate_errors("projects.enable");
     let builder = settings().into_iter().fold(builder, |all, (path, value)| all.set(path, value));
     let mut cluster = builder.prepare();
@@ -108,6 +128,70 @@ async fn a_node_that_would_not_enforce_a_project_refuses_to_store_it() {
     })
     .await;
     client.get(&format!("{API}/projects/team")).basic("root", "secret").await.expect(404);
+
+    cluster.node(0).kill9();
+    cluster.node(0).set("/projects/enable", true);
+    cluster.start().await;
+    wait::until("the project exists", async || {
+        matches!(post(&client, "projects", &team).await.status.as_u16(), 201 | 409)
+    })
+    .await;
+    cluster.gateway(0).kill9();
+    cluster.gateway(0).set("/projects/enable", false);
+    cluster.start().await;
+    let get = |path: &str| client.get(path).basic("root", "secret");
+    wait::until("the node refuses the gateway", async || {
+        get("/v2/team/app/tags/list").await.text().contains("without `projects.enable`")
+    })
+    .await;
+    get("/v2/team/app/tags/list").await.expect(503);
+    get("/v2/_catalog").await.expect(503);
+    get("/v2/other/app/tags/list").await.expect_error(404, "NAME_UNKNOWN");
+    // On a busy machine, `verify` may not wait for the node.
+    wait::until("`verify` finds the problem", async || {
+        says(&cluster.gateways()[0].verify(), 1, "the cluster has projects")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bucket_is_not_served_without_its_projects() {
+    if let Err(reason) = Services::available() {
+        return skip("project_storage::a_bucket_is_not_served_without_its_projects", &reason);
+    }
+    let (redis, emptied) = (zot_services::Redis::start().await, zot_services::Redis::start().await);
+    let builder = Sandbox::builder().shared(&Services::shared_with_postgresql().await);
+    let builder = builder.set("/storage/cacheDriver", json!({"name": "redis", "url": redis.url()}));
+    let mut sandbox = with_projects(builder).start().await;
+    let file: Value = serde_json::from_slice(&fs::read(sandbox.config_file()).unwrap()).unwrap();
+    let mut unaware = Sandbox::builder().in_services().tolerate_errors("projects.enable");
+    for key in ["storageDriver", "cacheDriver"] {
+        unaware = unaware.set(&format!("/storage/{key}"), file["storage"][key].clone());
+    }
+    let mut unaware = unaware.start().await;
+
+    let role = json!({"name": "reader", "actions": ["read"]});
+    post(&sandbox.client(), "roles", &role).await.expect(201);
+    let robots = [create(&sandbox.client(), "team").await, create(&sandbox.client(), "ops").await];
+    assert!(!unaware.ended().await.success());
+    assert!(unaware.logs().text().contains("projects.ignoreStored"));
+    assert_says(&unaware.run("verify"), 1, "projects.ignoreStored");
+
+    wait::until("the marker is written", async || sandbox.logs().text().contains("has-projects"))
+        .await;
+    push_empty_index(&sandbox.client(), "team/other").await;
+    let backups = tempfile::tempdir().unwrap();
+    run(&sandbox, "backup", backups.path());
+    assert!(sandbox.terminate().await.success());
+    sandbox.set("/storage/cacheDriver/url", emptied.url());
+    for command in ["serve", "verify"] {
+        assert_says(&sandbox.run(command), 1, "has-projects");
+    }
+    // The layouts have the images of all projects, so restoring one repository restores them all.
+    let restored = sandbox.run_with("restore", &[backups.path().to_str().unwrap(), "team/other"]);
+    assert_says(&restored, 0, "restored project ops");
+    sandbox.restart().await;
+    assert_kept(&sandbox.client(), &robots).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,21 +205,23 @@ async fn a_registry_does_not_start_without_its_projects() {
     let backups = tempfile::tempdir().unwrap();
     run(&sandbox, "backup", backups.path());
     assert!(sandbox.terminate().await.success());
-    let assert_refused = |sandbox: &Sandbox, advice: &str| {
-        let output = sandbox.run("serve");
-        let text = format!("{}{}", output.stdout, output.stderr);
-        assert!(output.code == Some(1) && text.contains(advice), "{output:?}");
-    };
 
     sandbox.set("/projects", json!({"enable": false}));
-    assert_refused(&sandbox, "projects.ignoreStored");
+    assert_says(&sandbox.run("serve"), 1, "projects.ignoreStored");
+    assert_says(&sandbox.run("verify"), 0, "projects.ignoreStored");
     sandbox.set("/projects", json!({"ignoreStored": true}));
     sandbox.restart().await;
     assert!(sandbox.terminate().await.success());
 
     sandbox.set("/projects", json!({"enable": true}));
-    std::fs::remove_file(sandbox.root().join("_zot/metadata.redb")).unwrap();
-    assert_refused(&sandbox, "has-projects");
+    fs::remove_file(sandbox.root().join("_zot/metadata.redb")).unwrap();
+    for command in ["verify", "serve"] {
+        assert_says(&sandbox.run(command), 1, "has-projects");
+    }
+    sandbox.set("/projects", json!({"enable": false}));
+    let refused = sandbox.run_with("restore", &[backups.path().to_str().unwrap()]);
+    assert_says(&refused, 1, "the backup has projects");
+    sandbox.set("/projects", json!({"enable": true}));
     run(&sandbox, "restore", backups.path());
     sandbox.restart().await;
     assert_kept(&sandbox.client(), &robots).await;

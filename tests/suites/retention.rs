@@ -100,7 +100,7 @@ async fn held(client: &Client) -> u64 {
 }
 
 /// Runs a command with `--json` and returns its result.
-fn asked(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Value> {
+fn json_output(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Value> {
     let output = sandbox.run_with(command, &[arguments, &["--json"]].concat());
     assert_eq!((output.code, output.stderr.as_str()), (Some(0), ""), "{command}: {output:?}");
     serde_json::from_str(&output.stdout).unwrap()
@@ -131,7 +131,7 @@ async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_co
         .filter(|line| line.contains("zot retention confirm FILE apps/web"))
         .count();
     assert_eq!(warnings, 1);
-    let plan = asked(&sandbox, "retention plan", &["apps/web"]);
+    let plan = json_output(&sandbox, "retention plan", &["apps/web"]);
     assert!(
         plan.len() == 30 && plan.iter().all(|decided| decided["held_until_unix_ms"].is_u64()),
         "{plan:#?}"
@@ -139,7 +139,7 @@ async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_co
 
     // The command also works while the registry is stopped.
     assert!(sandbox.terminate().await.success());
-    let confirmed = asked(&sandbox, "retention confirm", &["apps/web"]);
+    let confirmed = json_output(&sandbox, "retention confirm", &["apps/web"]);
     assert_eq!(
         confirmed,
         [json!({"repository": "apps/web", "tags": 30, "all_tags": 30, "untagged": 0})]
@@ -152,7 +152,7 @@ async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_co
     .await;
 
     client.push_image("apps/web", "v7", &Image::small(99)).await;
-    let restored = asked(&sandbox, "tags restore", &["--removed-since", "1h"]);
+    let restored = json_output(&sandbox, "tags restore", &["--removed-since", "1h"]);
     assert_eq!(
         (&restored[0]["repository"], &restored[0]["tags"], &restored[0]["present"]),
         (&json!("apps/web"), &json!(29), &json!(1))

@@ -101,7 +101,7 @@ pub(crate) fn image(seed: u64, software: &str) -> Image {
 }
 
 /// The answer to a query, with its errors.
-async fn ask(client: &Client, query: &str) -> Value {
+async fn run_query(client: &Client, query: &str) -> Value {
     client
         .post("/v2/_zot/ext/search")
         .body(json!({ "query": query }).to_string())
@@ -117,7 +117,7 @@ async fn vulnerabilities(client: &Client, image: &str) -> Value {
     );
     let mut answer = Value::Null;
     wait::until(&format!("{image} was scanned"), async || {
-        answer = ask(client, &query).await;
+        answer = run_query(client, &query).await;
         answer.get("errors").is_none()
     })
     .await;
@@ -150,7 +150,7 @@ async fn vulnerabilities_are_found(shape: Shape) {
             let query = format!(
                 "{{CVEDiffListForImages(minuend: {minuend}, subtrahend: {subtrahend}) {{CVEList {{Id}}}}}}"
             );
-            ask(&client, &query).await["data"]["CVEDiffListForImages"]["CVEList"].take()
+            run_query(&client, &query).await["data"]["CVEDiffListForImages"]["CVEList"].take()
         };
         let expected = (json!([{ "Id": "CVE-2026-1" }]), json!([]));
         // Another gateway may answer, which learns of the images a moment later.
@@ -166,7 +166,8 @@ async fn vulnerabilities_are_found(shape: Shape) {
                 let expected = json!([{ "Tag": tag }]);
                 wait::until(&format!("{query} finds {tag}"), async || {
                     let answer =
-                        ask(&gateway, &format!("{{found: {query} {{Results {{Tag}}}}}}")).await;
+                        run_query(&gateway, &format!("{{found: {query} {{Results {{Tag}}}}}}"))
+                            .await;
                     answer["data"]["found"]["Results"] == expected
                 })
                 .await;
@@ -240,7 +241,7 @@ async fn an_image_that_lacks_a_layer_says_so_and_holds_up_no_other() {
     sandbox.set("/extensions", trivy.extensions());
     sandbox.restart().await;
     assert_eq!(vulnerabilities(&sandbox.client(), "app:b").await["Summary"]["Count"], 1);
-    let answer = ask(&sandbox.client(), "{CVEListForImage(image: \"app:a\") {Tag}}").await;
+    let answer = run_query(&sandbox.client(), "{CVEListForImage(image: \"app:a\") {Tag}}").await;
     assert!(
         answer["errors"][0]["message"]
             .as_str()
@@ -263,13 +264,14 @@ async fn an_image_for_several_platforms_counts_as_clean_only_after_all_were_scan
     client.put_manifest("app", "all", &index).await.expect(201);
     let mut answer = Value::Null;
     wait::until("the search knows the image", async || {
-        answer = ask(&client, "{Image(image: \"app:all\") {Vulnerabilities {MaxSeverity}}}").await;
+        answer =
+            run_query(&client, "{Image(image: \"app:all\") {Vulnerabilities {MaxSeverity}}}").await;
         answer.get("errors").is_none()
     })
     .await;
     assert_eq!(answer["data"]["Image"]["Vulnerabilities"]["MaxSeverity"], "", "{answer}");
     // This waits for the scan.
-    let found = ask(&client, "{CVEListForImage(image: \"app:all\") {Summary {HighCount}}}");
+    let found = run_query(&client, "{CVEListForImage(image: \"app:all\") {Summary {HighCount}}}");
     let (answer, ()) = tokio::join!(found, async { trivy.finish() });
     assert!(
         answer.get("errors").is_some()

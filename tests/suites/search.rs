@@ -12,7 +12,7 @@ use zot_tests::{
 const SEARCH: &str = "/v2/_zot/ext/search";
 
 /// The data that answer a query.
-async fn ask(client: &Client, query: &str) -> Value {
+async fn run_query(client: &Client, query: &str) -> Value {
     let answer =
         client.post(SEARCH).body(json!({ "query": query }).to_string()).await.expect(200).json();
     assert_eq!(answer.get("errors"), None, "{query}");
@@ -21,9 +21,11 @@ async fn ask(client: &Client, query: &str) -> Value {
 
 /// The images that a text finds, as `repository:tag`.
 async fn images(client: &Client, text: &str) -> Vec<String> {
-    let found =
-        ask(client, &format!("{{GlobalSearch(query: \"{text}\") {{Images {{RepoName Tag}}}}}}"))
-            .await;
+    let found = run_query(
+        client,
+        &format!("{{GlobalSearch(query: \"{text}\") {{Images {{RepoName Tag}}}}}}"),
+    )
+    .await;
     let images = found["GlobalSearch"]["Images"].as_array().unwrap().iter();
     images
         .map(|image| {
@@ -58,11 +60,11 @@ in_both_shapes!(
         for gateway in registry.gateways() {
             let query = "{Image(image: \"team/app:v1\") {IsSigned Manifests {Platform {Os Arch} History {Layer {Size}}}}}";
             wait::until("the signature is found", async || {
-                ask(&gateway, query).await["Image"]["IsSigned"] == true
+                run_query(&gateway, query).await["Image"]["IsSigned"] == true
             })
             .await;
             let manifests = json!([{ "Platform": { "Os": "linux", "Arch": "amd64" }, "History": [{ "Layer": { "Size": "1000" } }] }]);
-            assert_eq!(ask(&gateway, query).await["Image"]["Manifests"], manifests);
+            assert_eq!(run_query(&gateway, query).await["Image"]["Manifests"], manifests);
             wait::until("the other image is gone", async || {
                 images(&gateway, ":v1").await == ["team/app:v1"]
             })
@@ -118,7 +120,7 @@ in_both_shapes!(
             let message = refused.expect(422).json()["errors"][0]["message"].take();
             assert!(message.as_str().unwrap().starts_with(expected), "{message}");
         }
-        ask(&client, &history("one", "CreatedBy")).await;
+        run_query(&client, &history("one", "CreatedBy")).await;
         let peak = registry.memory_peak_bytes();
         assert!(peak < 256 << 20, "{peak} bytes at the peak");
     }

@@ -85,8 +85,10 @@ async fn an_image_comes_once_for_all_and_is_served_when_the_others_are_away(shap
         Image::with_layers(1, vec![content::bytes(1, 3_000_000), content::bytes(2, 100)]),
     );
     there.client().push_image("team/app", "v1", &image).await;
+    there.client().put_manifest("team/app", "never-pulled", &image.manifest).await.expect(201);
     join_all((0..8).map(|_| pull(&client, &image))).await;
     kept(&client, "v1").await;
+    assert_eq!(client.tags(APP).await, ["v1"], "`listUpstreamTags` is off");
     for digest in image.blobs().map(digest_of) {
         // A request is logged after its answer.
         wait::until("the request is logged", async || sent(&there, &digest) > 0).await;

@@ -1,9 +1,6 @@
 //! When this node last heard from others, measured with the monotonic clock.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 use zot_cluster::NodeId;
@@ -49,8 +46,8 @@ impl LeaderContact {
 #[derive(Debug, Default)]
 pub(crate) struct MemberLiveness {
     heard: BTreeMap<NodeId, Instant>,
-    /// Members that announced that they are about to stop.
-    left: BTreeSet<NodeId>,
+    /// Members that announced that they are about to stop, and when.
+    left: BTreeMap<NodeId, Instant>,
     /// The term in which this node leads, and when it last checked the members.
     leading: Option<(u64, Instant)>,
 }
@@ -72,13 +69,13 @@ impl MemberLiveness {
     }
 
     /// Notes that a member is about to stop: it counts as down at once.
-    pub(crate) fn forget(&mut self, id: NodeId) {
-        self.left.insert(id);
+    pub(crate) fn forget(&mut self, id: NodeId, now: Instant) {
+        self.left.insert(id, now);
     }
 
     /// Returns whether a member has announced that it stops.
     pub(crate) fn has_left(&self, id: NodeId) -> bool {
-        self.left.contains(&id)
+        self.left.contains_key(&id)
     }
 
     /// Notes that this node does not lead.
@@ -109,7 +106,8 @@ impl MemberLiveness {
             return;
         }
         self.heard = members.iter().map(|id| (*id, now)).collect();
-        self.left.clear();
+        // An announcement may reach a new leader before its first check. Older ones are outdated.
+        self.left.retain(|_, announced| now - *announced <= patience.silence / 2);
         if let Some((leader, heard)) =
             before.filter(|(leader, _)| is_new && members.contains(leader))
         {
@@ -125,11 +123,29 @@ impl MemberLiveness {
     /// Returns whether a member has been silent for too long without having announced that it
     /// stops.
     pub(crate) fn is_missed(&self, id: NodeId, now: Instant, silence: Duration) -> bool {
-        !self.left.contains(&id) && !self.is_present(id, now, silence)
+        !self.has_left(id) && !self.is_present(id, now, silence)
     }
 
     /// Returns whether a member was heard recently enough.
     pub(crate) fn is_present(&self, id: NodeId, now: Instant, silence: Duration) -> bool {
-        !self.left.contains(&id) && self.heard.get(&id).is_some_and(|heard| now - *heard <= silence)
+        !self.has_left(id) && self.heard.get(&id).is_some_and(|heard| now - *heard <= silence)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_leader_keeps_only_recent_announcements_of_a_stop() {
+        let (silence, presence) = (Duration::from_secs(2), Duration::from_millis(500));
+        let members @ [earlier, just_now] = [NodeId(1), NodeId(2)];
+        let (mut liveness, begun) = (MemberLiveness::default(), Instant::now());
+        liveness.forget(earlier, begun);
+        liveness.forget(just_now, begun + silence);
+        let now = begun + silence + presence;
+        liveness.check_members(now, 1, None, &members, LivenessLimits { silence, presence });
+        assert!(liveness.is_present(earlier, now, silence));
+        assert!(liveness.has_left(just_now) && !liveness.is_present(just_now, now, silence));
     }
 }

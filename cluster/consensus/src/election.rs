@@ -104,11 +104,11 @@ impl ConsensusNode {
     async fn would_be_elected(&self, membership: &Membership) -> bool {
         let last = self.raft.data_metrics().borrow().last_log;
         let others = membership.nodes().filter(|(id, _)| **id != self.id);
-        let mut answers: FuturesUnordered<_> = others
+        let mut responses: FuturesUnordered<_> = others
             .map(|(id, peer)| {
                 let voter = NodeContact { id: *id, address: peer.address.clone() };
                 async move {
-                    let answer = self
+                    let response = self
                         .outbound
                         .call_node(
                             &voter,
@@ -116,14 +116,14 @@ impl ConsensusNode {
                             self.timings().heartbeat * 2,
                         )
                         .await;
-                    matches!(answer, Ok(ConsensusResponse::MayLead(true))).then_some(voter.id)
+                    matches!(response, Ok(ConsensusResponse::MayLead(true))).then_some(voter.id)
                 }
             })
             .collect();
         let mut agreeing = vec![self.id];
         while !is_majority(membership, &agreeing) {
-            match answers.next().await {
-                Some(answer) => agreeing.extend(answer),
+            match responses.next().await {
+                Some(response) => agreeing.extend(response),
                 None => return false,
             }
         }

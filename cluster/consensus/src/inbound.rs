@@ -22,17 +22,17 @@ impl Consensus {
     /// The response cannot be encoded. All other errors are part of the response.
     #[boxed]
     pub async fn handle(&self, message: Bytes) -> Result<Bytes, ConsensusError> {
-        let answer = match wire::read(&message) {
-            Ok(envelope) => self.0.answer(envelope).await,
+        let response = match wire::read(&message) {
+            Ok(envelope) => self.0.handle_message(envelope).await,
             // The sender may run a newer release: it learns that its message was not understood.
             Err(error) => Err(error),
         };
-        wire::write(&answer)
+        wire::write(&response)
     }
 }
 
 impl ConsensusNode {
-    async fn answer(
+    async fn handle_message(
         &self,
         envelope: ConsensusMessage,
     ) -> Result<ConsensusResponse, ConsensusError> {
@@ -59,13 +59,13 @@ impl ConsensusNode {
             }
             ConsensusRequest::Present => self.present(&from).await,
             ConsensusRequest::Leave => {
-                self.attendance.lock().forget(from.id);
+                self.attendance.lock().forget(from.id, Instant::now());
                 Ok(ConsensusResponse::Done)
             }
             ConsensusRequest::Removed => self.hear_of_removal(&from).await,
             ConsensusRequest::Lead(request) => self.lead(request).await,
             ConsensusRequest::Hello | ConsensusRequest::Invite => {
-                Err(ConsensusError::Malformed("answered above".to_owned()))
+                Err(ConsensusError::Malformed("unexpected hello or invitation".to_owned()))
             }
         }
     }

@@ -234,7 +234,7 @@ impl ConsensusNode {
         let before = self.leader_contact.lock().last();
         attendance.check_members(now, term, before, &members, patience);
         if self.aside.load(Ordering::Relaxed) {
-            attendance.forget(self.id);
+            attendance.forget(self.id, now);
         } else {
             attendance.hear(self.id, now);
         }

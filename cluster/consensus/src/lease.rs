@@ -6,10 +6,11 @@
 //! lease ended and not know it yet. So the store must refuse a job's change if a change with a
 //! newer epoch came before it. [`JobLease::epoch`] grows with each grant.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use zot_macros::boxed;
+use zot_timing::{milliseconds, now_unix_ms};
 
 use crate::{
     consensus::Consensus,
@@ -58,7 +59,7 @@ impl Consensus {
             incarnation: self.0.incarnation,
             token: self.0.random.next(),
         };
-        let length_ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
+        let length_ms = milliseconds(length);
         let until = Instant::now() + length;
         let request =
             LeaderRequest::Lease { job: job.to_owned(), holder: holder.clone(), length_ms };
@@ -111,7 +112,7 @@ impl Consensus {
         let request = LeaderRequest::RecordRun {
             job: job.to_owned(),
             epoch,
-            at_unix_ms: unix_ms(),
+            at_unix_ms: now_unix_ms(),
             result: result.to_owned(),
         };
         Ok(matches!(self.0.request(request).await?, ConsensusResponse::Held(true)))
@@ -154,10 +155,4 @@ impl ConsensusNode {
                 .since_renewal(name)
                 .is_some_and(|since| since > length + length / CLOCK_DRIFT_PARTS)
     }
-}
-
-/// Returns the time in milliseconds since the Unix epoch.
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

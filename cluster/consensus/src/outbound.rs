@@ -94,12 +94,13 @@ impl ConsensusSender {
         let message = wire::write(&envelope)?;
         let unreachable =
             |reason: String| ConsensusError::Unreachable { address: address.to_owned(), reason };
-        let answer =
+        let response =
             tokio::time::timeout(within, self.transport.call(address, message, within)).await;
-        let answer = answer.map_err(|_| unreachable(format!("no response within {within:?}")))?;
-        self.note_refusal(address, answer.as_ref().err());
-        let answer = answer.map_err(|error| unreachable(why(&error)))?;
-        wire::read::<Result<ConsensusResponse, ConsensusError>>(&answer)?
+        let response =
+            response.map_err(|_| unreachable(format!("no response within {within:?}")))?;
+        self.note_refusal(address, response.as_ref().err());
+        let response = response.map_err(|error| unreachable(why(&error)))?;
+        wire::read::<Result<ConsensusResponse, ConsensusError>>(&response)?
     }
 
     /// Logs when a node begins to refuse messages of this one, and when it takes them again.
@@ -143,13 +144,13 @@ impl ConsensusSender {
         to: Option<NodeId>,
         within: Duration,
     ) -> Result<bool, ConsensusError> {
-        let mut answer = self.call(address, to, ConsensusRequest::Present, within).await;
-        if let Err(ConsensusError::NotLeader { leader: Some(leader) }) = &answer
+        let mut response = self.call(address, to, ConsensusRequest::Present, within).await;
+        if let Err(ConsensusError::NotLeader { leader: Some(leader) }) = &response
             && leader.id != self.me.id
         {
-            answer = self.call_node(leader, ConsensusRequest::Present, within).await;
+            response = self.call_node(leader, ConsensusRequest::Present, within).await;
         }
-        match answer? {
+        match response? {
             ConsensusResponse::Present(is_member) => Ok(is_member),
             _ => {
                 Err(ConsensusError::Malformed("the response does not match the request".to_owned()))

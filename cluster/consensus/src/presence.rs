@@ -92,13 +92,13 @@ impl ConsensusNode {
 
     /// Waits for a response, but not once this node follows another leader: a new leader steps down
     /// unless a quorum soon sends it heartbeats.
-    async fn unless_another_leads<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
+    async fn unless_another_leads<T>(&self, response: impl Future<Output = T>) -> Option<T> {
         let (known, mut metrics) = (self.leader_id(), self.raft.metrics());
         let another = metrics.wait_for(|metrics| {
             metrics.current_leader.is_some() && metrics.current_leader != known
         });
         tokio::select! {
-            answer = answer => Some(answer),
+            response = response => Some(response),
             _ = another => None,
         }
     }

@@ -56,8 +56,8 @@ async fn was_removed(outbound: &ConsensusSender, options: &ConsensusOptions) -> 
     let mut asked: FuturesUnordered<_> =
         others.map(|address| outbound.say_present(address, None, within)).collect();
     let reported = async {
-        while let Some(answer) = asked.next().await {
-            if let Ok(is_member) = answer {
+        while let Some(response) = asked.next().await {
+            if let Ok(is_member) = response {
                 return !is_member;
             }
         }

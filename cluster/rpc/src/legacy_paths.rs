@@ -15,7 +15,7 @@ use zot_proto::v1::admin_service_client::AdminServiceClient;
 
 use crate::{
     MESSAGE_BYTES_MAX,
-    status::{Answer, is_unknown_method},
+    status::{RpcResult, is_unknown_method},
 };
 
 /// The legacy path and the current path of each method that has moved.
@@ -34,9 +34,9 @@ pub(crate) type AdminClient = AdminServiceClient<MapRequest<Channel, PathRewrite
 pub(crate) async fn with_fallback<T, F>(
     channel: &Channel,
     call: impl Fn(AdminClient) -> F,
-) -> Answer<T>
+) -> RpcResult<T>
 where
-    F: Future<Output = Answer<T>>,
+    F: Future<Output = RpcResult<T>>,
 {
     let client = |rewrite: PathRewrite| {
         AdminServiceClient::new(MapRequest::new(channel.clone(), rewrite))

@@ -26,11 +26,11 @@ pub async fn serve_start(
     // A caller whose lane is closed uses gRPC.
     let (lanes, _) = mpsc::channel(1);
     let incoming = transport::sorted(transport::incoming(listener, tls), lanes);
-    let answer = service_fn(move |_| {
+    let response = service_fn(move |_| {
         future::ready(Ok::<_, Infallible>(status::refusal_of_start(doing()).into_http::<Body>()))
     });
     let answering =
-        transport::server().serve_with_incoming_shutdown(answer, incoming, stop.cancelled());
+        transport::server().serve_with_incoming_shutdown(response, incoming, stop.cancelled());
     let overdue = async {
         stop.cancelled().await;
         sleep(CLOSED_WITHIN).await;

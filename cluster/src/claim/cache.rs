@@ -22,6 +22,7 @@ const REMEMBERED: NonZeroUsize = NonZeroUsize::new(1024).unwrap();
 #[derive(Debug)]
 pub struct ClaimSealer {
     keys: ClaimKeys,
+    knows_projects: bool,
     sealed: Mutex<LruCache<(String, GrantedRights), CachedSeal>>,
 }
 
@@ -51,7 +52,14 @@ struct OpenedClaim {
 impl ClaimSealer {
     /// Seals with `keys`.
     pub fn new(keys: impl Into<ClaimKeys>) -> Self {
-        Self { keys: keys.into(), sealed: Mutex::new(LruCache::new(REMEMBERED)) }
+        let sealed = Mutex::new(LruCache::new(REMEMBERED));
+        Self { keys: keys.into(), knows_projects: true, sealed }
+    }
+
+    /// Sets [`Claim::knows_projects`] in all claims.
+    #[must_use]
+    pub fn knowing_projects(self, knows_projects: bool) -> Self {
+        Self { knows_projects, ..self }
     }
 
     /// Returns a sealed claim of what is granted to `subject`, which is empty for an anonymous
@@ -69,7 +77,9 @@ impl ClaimSealer {
             return Arc::clone(&sealed.claim);
         }
         let (subject, grants) = decided.clone();
-        let claim: Arc<[u8]> = self.keys.seal(&Claim::made_at(now, subject, grants)).into();
+        let mut claim = Claim::made_at(now, subject, grants);
+        claim.knows_projects = self.knows_projects;
+        let claim: Arc<[u8]> = self.keys.seal(&claim).into();
         self.sealed.lock().put(decided, CachedSeal { claim: Arc::clone(&claim), at: now, by });
         claim
     }

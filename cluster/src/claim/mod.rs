@@ -46,6 +46,10 @@ pub struct Claim {
     /// Always true. Without it, nodes of commit `88302612` accept other calls without a proof.
     #[serde(default)]
     proves_calls: bool,
+    /// Whether the sender has applied the projects, or its file accepts that it does not. Release
+    /// `2919b011` omits it.
+    #[serde(default)]
+    pub knows_projects: bool,
 }
 
 /// The permissions that a claim grants.
@@ -121,7 +125,8 @@ impl Claim {
 
     /// Creates a signed claim at a given time.
     pub fn made_at(time: SystemTime, subject: impl Into<String>, grants: GrantedRights) -> Self {
-        Self { subject: subject.into(), grants, issued_s: seconds(time), proves_calls: true }
+        let (subject, issued_s) = (subject.into(), seconds(time));
+        Self { subject, grants, issued_s, proves_calls: true, knows_projects: true }
     }
 
     /// Returns the acts that the claim grants on `repository`. A repository to mount from may only

@@ -53,21 +53,21 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
 }
 
 /// Logs in to Redis and to the LDAP directory, and returns the logins that they refuse. Only the
-/// services of the sections that `may_ask` accepts are asked.
+/// services of the sections that `may_connect` accepts are asked.
 #[boxed]
 pub async fn check_logins(
     config: &Config,
-    may_ask: &(dyn Fn(&KeyPath) -> bool + Sync),
+    may_connect: &(dyn Fn(&KeyPath) -> bool + Sync),
 ) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     for (path, redis) in browser::redis_sections(config).collect::<Vec<_>>() {
-        if may_ask(&path) {
+        if may_connect(&path) {
             problems.extend(zot_redis::check_login(path, redis).await);
         }
     }
     for way in config.http.login_ways() {
         if let LoginWay::Ldap(settings) = way
-            && may_ask(&KeyPath::of(ldap::SECTION))
+            && may_connect(&KeyPath::of(ldap::SECTION))
         {
             problems.extend(ldap::check_login(settings).await);
         }
@@ -111,7 +111,7 @@ impl AuthService {
         let http = &config.http;
         let accounts = Arc::new(
             UserRecordStore::new(Arc::clone(&surroundings.registry))
-                .asking_as(Arc::clone(&surroundings.internal)),
+                .with_internal_context(Arc::clone(&surroundings.internal)),
         );
         let has_projects = surroundings.projects.is_enabled();
         let passwords = PasswordSources::open(http, has_projects, &accounts, &surroundings.tasks)?;

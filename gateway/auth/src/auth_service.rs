@@ -293,8 +293,10 @@ impl AuthService {
             identity.groups.extend(configured.iter().cloned());
             identity.groups.sort();
             identity.groups.dedup();
-            identity.stale_groups.ended.retain(|group| !configured.contains(group));
-            identity.stale_groups.unconfirmed.retain(|group| !configured.contains(group));
+            let crate::StaleGroups { ended, unconfirmed, aged } = &mut identity.stale_groups;
+            for stale in [ended, unconfirmed, aged] {
+                stale.retain(|group| !configured.contains(group));
+            }
         }
         identity
     }

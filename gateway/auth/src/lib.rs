@@ -18,7 +18,6 @@ mod challenge;
 pub mod egress;
 mod expressions;
 mod identity;
-mod now;
 pub mod openid;
 mod own_key;
 mod peer;
@@ -33,6 +32,7 @@ pub use auth_open_error::AuthOpenError;
 pub use auth_service::{AuthService, IdentifiedSender};
 pub use authn::{SharedKeys, robots};
 pub use challenge::{BearerChallenge, LoginChallenges, TokenError};
-pub use identity::{CredentialKind, CredentialRights, Identity, StaleGroups, is_same_group};
-pub use now::now_unix_ms;
+pub use identity::{
+    CredentialKind, CredentialRights, Identity, RECENT_LOGIN, StaleGroups, is_same_group,
+};
 pub use peer::{ClientPeer, PeerTls};

@@ -1,4 +1,4 @@
-//! A user's own page: API keys and sessions.
+//! A user's own page: groups, sessions and API keys.
 
 use maud::{Markup, html};
 
@@ -8,9 +8,11 @@ use crate::{
     frame::PageFrame,
 };
 
-/// The API keys and sessions of a user.
+/// The groups, sessions and API keys of a user.
 #[derive(Debug, Default)]
 pub struct AccountPage {
+    /// The groups, as policies and projects have to name them.
+    pub groups: Vec<String>,
     /// The browser sessions, the newest first.
     pub sessions: Vec<SessionView>,
     /// The keys; `None` if users cannot create any.
@@ -55,6 +57,11 @@ pub fn account(frame: &PageFrame, account: &AccountPage) -> String {
         p.actions { button data-logout hidden { "Log out" } " " button data-logout="everywhere" hidden { "Log out everywhere" } }
         h2 { "Log in with docker" }
         (copyable(&docker_login(frame, Some(user)), "the login command"))
+        h2 { "Groups" }
+        @if account.groups.is_empty() { p { "You are in no group." } } @else {
+            p { "To give one of them a role or permissions, use its name as it is written here." }
+            ul { @for group in &account.groups { li { code { (group) } } } }
+        }
         @if !account.sessions.is_empty() {
             h2 { "Sessions" }
             div.wide {

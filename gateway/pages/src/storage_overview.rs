@@ -68,13 +68,25 @@ impl StorageOverview {
         }
     }
 
-    /// The space on disks and in quotas, each quota once.
+    /// The space on disks and in quotas, each with the name of its member. A quota of shared storage
+    /// is listed once, and has no member.
     pub(crate) fn spaces(&self) -> Vec<(String, LimitedSpace)> {
-        let mut quotas = BTreeSet::new();
-        let spaces = self.activities().flat_map(|(node, activity)| {
-            activity.spaces.iter().map(move |space| (self.name_of(node), space.clone()))
-        });
-        spaces.filter(|(_, space)| !space.is_quota || quotas.insert(space.name.clone())).collect()
+        let is_local = self
+            .placement
+            .as_ref()
+            .is_some_and(|placement| placement.view().storage == MemberStorage::Local);
+        let (mut shared, mut spaces) = (BTreeSet::new(), Vec::new());
+        for (node, activity) in self.activities() {
+            for space in &activity.spaces {
+                if is_local || !space.is_quota {
+                    spaces.push((self.name_of(node), space.clone()));
+                } else if shared.insert(&space.name) {
+                    spaces.push((String::new(), space.clone()));
+                }
+            }
+        }
+        spaces.sort_by_key(|(_, space)| space.is_quota);
+        spaces
     }
 
     fn activities(&self) -> impl Iterator<Item = (Option<NodeId>, &BackgroundActivity)> {

@@ -31,7 +31,7 @@ pub(crate) fn usage(quota: &QuotaStatus) -> Markup {
                 meter min="0" max="100" low="75" high="90" optimum="0" value=(percent) aria-label=(title) { (percent) " %" }
             }
             @if quota.used_bytes.zip(quota.limit_bytes).is_some_and(|(used, limit)| used >= limit) {
-                p.error { "Full: new layers are refused." }
+                p.error { "Full: delete images, or ask for a larger quota." }
             } @else { p.quiet { "Shared layers count once." } }
         }
     }

@@ -48,6 +48,6 @@ impl EmptySearch {
 
     /// Parses, validates and executes a query.
     pub async fn execute(&self, query: GraphqlQuery) -> GraphqlResponse {
-        self.0.answer(query, Arc::new(Anyone)).await
+        self.0.execute_query(query, Arc::new(Anyone)).await
     }
 }

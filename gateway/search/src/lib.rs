@@ -1,8 +1,8 @@
 //! Image search. An in-memory index follows the registry, so that a search reads no storage and
 //! costs the same in a cluster as in one process.
 //!
-//! [`ImageSearch::follow`] keeps the index up to date; [`ImageSearch::answer`] executes queries in
-//! zot's GraphQL schema. Readers find only what they may see.
+//! [`ImageSearch::follow`] keeps the index up to date; [`ImageSearch::execute_query`] executes
+//! queries in zot's GraphQL schema. Readers find only what they may see.
 
 mod artifact_kind;
 mod attachments;

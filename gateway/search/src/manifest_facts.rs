@@ -358,7 +358,14 @@ mod tests {
     fn described(manifest: &Value, config: &Value) -> DescribedImage {
         let media_type = media_types::DOCKER_MANIFEST;
         let (manifest, config) = (manifest.to_string().into(), config.to_string().into());
-        DescribedImage { media_type, manifest, config, referrers: Vec::new(), indexes: Vec::new() }
+        DescribedImage {
+            media_type,
+            manifest,
+            config,
+            referrers: Vec::new(),
+            indexes: Vec::new(),
+            index_deleted_unix_ms: 0,
+        }
     }
 
     #[test]

@@ -24,7 +24,7 @@ impl Blobs for ClusterRegistry {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<BlobInfo> {
-        self.ask(cx, repository, CallEffect::Read, |node, cx| async move {
+        self.call_owner(cx, repository, CallEffect::Read, |node, cx| async move {
             node.stat_blob(&cx, repository, digest).await
         })
         .await
@@ -58,7 +58,7 @@ impl Blobs for ClusterRegistry {
         let fetch = |node: Arc<MemberBackend>, cx: CallContext| async move {
             Ok((node.fetch_blob(&cx, repository, digest, request).await?, node))
         };
-        let (fetched, node) = self.ask(cx, repository, CallEffect::Read, fetch).await?;
+        let (fetched, node) = self.call_owner(cx, repository, CallEffect::Read, fetch).await?;
         let wanted = DownloadRequest {
             cx: cx.clone(),
             repository: repository.clone(),
@@ -88,7 +88,7 @@ impl Blobs for ClusterRegistry {
         if from.is_some_and(|from| self.are_apart(from, repository)) {
             return self.has_blob(cx, repository, digest).await;
         }
-        self.ask(cx, repository, CallEffect::Change, |node, cx| async move {
+        self.call_owner(cx, repository, CallEffect::Change, |node, cx| async move {
             node.mount_blob(&cx, repository, digest, from).await
         })
         .await
@@ -100,7 +100,7 @@ impl Blobs for ClusterRegistry {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<()> {
-        self.ask(cx, repository, CallEffect::Change, |node, cx| async move {
+        self.call_owner(cx, repository, CallEffect::Change, |node, cx| async move {
             node.delete_blob(&cx, repository, digest).await
         })
         .await
@@ -119,7 +119,7 @@ impl ClusterRegistry {
         let read = |node: Arc<MemberBackend>, cx: CallContext| async move {
             Ok((node.read_blob(&cx, repository, digest, range).await?, node))
         };
-        self.ask(cx, repository, CallEffect::Read, read).await
+        self.call_owner(cx, repository, CallEffect::Read, read).await
     }
 
     /// Returns whether there are several members that can each read every blob.

@@ -24,7 +24,7 @@ use super::{
 /// forever.
 const FOLLOWED_MAX: Duration = Duration::from_secs(30);
 /// How long a node may take before the next one is asked as well.
-const TELLS_WITHIN: Duration = Duration::from_millis(200);
+const FIRST_VIEW_WITHIN: Duration = Duration::from_millis(200);
 /// The pause after no node could be followed. It doubles each time.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// The longest pause.
@@ -112,8 +112,8 @@ async fn first_to_respond<'a>(
     loop {
         let next = addresses.next();
         let is_last = next.is_none();
-        asked.extend(next.map(|address| ask(directory, dialer, address)));
-        let mut late = pin!(sleep(TELLS_WITHIN));
+        asked.extend(next.map(|address| request_views(directory, dialer, address)));
+        let mut late = pin!(sleep(FIRST_VIEW_WITHIN));
         loop {
             tokio::select! {
                 reported = asked.next() => match reported {
@@ -130,22 +130,22 @@ async fn first_to_respond<'a>(
 }
 
 /// Asks a node for its views and notes the first one.
-async fn ask<'a>(
+async fn request_views<'a>(
     directory: &OwnerDirectory,
     dialer: &NodeDialer,
     address: &'a str,
 ) -> Result<(FollowedNode<'a>, ViewComparison), BoxError> {
-    let answer = ClusterClient::dial(dialer, address)?.watch_views().await;
+    let response = ClusterClient::dial(dialer, address)?.watch_views().await;
     directory.note_start(
         address,
-        answer.as_ref().err().and_then(|error| error.source()?.downcast_ref()),
+        response.as_ref().err().and_then(|error| error.source()?.downcast_ref()),
     );
-    let mut views = match answer {
+    let mut views = match response {
         Err(PlaneError::Disbelieved(why)) => {
             directory.note_refusal(address, why);
             return Err(PlaneError::Disbelieved(why).into());
         }
-        answer => answer?,
+        response => response?,
     };
     directory.note_welcome(address);
     let reported = note(directory, views.try_next().await?.ok_or(ENDED)?);

@@ -8,7 +8,7 @@ use zot_contract::{CallContext, CallEffect, ListPage, PageRequest, RegistryError
 
 use super::{ClusterRegistry, members::MemberBackend, merge::merge, unavailable};
 
-/// The maximum number of members that are asked for a result page at a time.
+/// The maximum number of members that are asked at a time.
 const ASKED_AT_ONCE_MAX: usize = 16;
 
 impl ClusterRegistry {
@@ -26,7 +26,10 @@ impl ClusterRegistry {
         let placement = self.directory.placement()?;
         let listed = match placement.view().storage {
             MemberStorage::Shared => self.list_of_any(&placement, cx, &list).await,
-            MemberStorage::Local => self.list_of_all(&placement, cx, page, &list).await,
+            MemberStorage::Local => {
+                let pages = self.call_all_owners(&placement, cx, &list).await;
+                pages.map(|pages| merge(pages, page.entries_max))
+            }
         };
         match listed {
             Err(RegistryError::Moved { .. }) => {
@@ -51,36 +54,35 @@ impl ClusterRegistry {
         let first = self.members.turn() % owners.len().max(1);
         owners.rotate_left(first);
         let candidates = self.candidates(placement, owners.into_iter(), CallEffect::Read)?;
-        self.ask_by(placement, cx, candidates, CallEffect::Read, list).await
+        self.call_candidates(placement, cx, candidates, CallEffect::Read, list).await
     }
 
-    /// Returns a result page of the lists of all members together. Each of them must respond.
-    async fn list_of_all<T, F>(
+    /// Returns the responses of all members that own repositories. Each of them must respond.
+    pub(super) async fn call_all_owners<T, F>(
         &self,
         placement: &RepositoryPlacement,
         cx: &CallContext,
-        page: &PageRequest,
-        list: &(impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync),
-    ) -> Result<ListPage<T>>
+        read: &(impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync),
+    ) -> Result<Vec<T>>
     where
-        T: Ord + Clone + Send,
-        F: Future<Output = Result<ListPage<T>>> + Send,
+        T: Send,
+        F: Future<Output = Result<T>> + Send,
     {
         let mut asked = Vec::new();
         for owner in placement.view().owners() {
-            asked.push(self.ask_by(
+            asked.push(self.call_candidates(
                 placement,
                 cx,
                 self.candidates(placement, iter::once(owner), CallEffect::Read)?,
                 CallEffect::Read,
-                list,
+                read,
             ));
         }
-        let pages: Vec<_> =
+        let responses: Vec<_> =
             stream::iter(asked).buffer_unordered(ASKED_AT_ONCE_MAX).try_collect().await?;
-        if pages.is_empty() {
+        if responses.is_empty() {
             return Err(unavailable("no storage node can own repositories at the moment"));
         }
-        Ok(merge(pages, page.entries_max))
+        Ok(responses)
     }
 }

@@ -48,7 +48,7 @@ async fn probe_member(directory: &OwnerDirectory, backend: Arc<MemberBackend>) {
         if timeout(backoff.next_pause(), directory.changed()).await.is_ok() {
             backoff.reset();
         }
-        if backend.answers(PONG_WITHIN).await {
+        if backend.responds_within(PONG_WITHIN).await {
             directory.note_welcome(&backend.address);
             backend.find();
         }

@@ -11,13 +11,13 @@ use zot_rpc::RemoteRegistry;
 #[async_trait::async_trait]
 pub(super) trait MemberRegistry: Registry {
     /// Returns whether the member responds within a time, without using its stores.
-    async fn answers(&self, within: Duration) -> bool;
+    async fn responds_within(&self, within: Duration) -> bool;
 }
 
 #[async_trait::async_trait]
 impl MemberRegistry for RemoteRegistry {
-    async fn answers(&self, within: Duration) -> bool {
-        Self::answers(self, within).await
+    async fn responds_within(&self, within: Duration) -> bool {
+        Self::responds_within(self, within).await
     }
 }
 
@@ -40,7 +40,7 @@ impl RegistryGate for OwnNode {
 
 #[async_trait::async_trait]
 impl MemberRegistry for OwnNode {
-    async fn answers(&self, _: Duration) -> bool {
+    async fn responds_within(&self, _: Duration) -> bool {
         true
     }
 }

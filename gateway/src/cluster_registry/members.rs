@@ -204,7 +204,7 @@ impl MemberBackend {
             if was_heard {
                 continue;
             }
-            if !self.registry.answers(PONG_WITHIN).await {
+            if !self.registry.responds_within(PONG_WITHIN).await {
                 return;
             }
             *self.heard.lock() = Instant::now();

@@ -17,10 +17,10 @@
 //! - **Unknown is never "not found".** If a member does not respond, the call is
 //!   [`zot_contract::RegistryError::Unavailable`], and no list is shorter than it should be.
 
-mod ask;
 mod blobs;
 mod census;
 mod changes;
+mod failover;
 mod failover_body;
 mod failover_download;
 mod follow;
@@ -33,6 +33,7 @@ mod memory;
 mod merge;
 mod overview;
 mod owner_directory;
+mod quotas;
 mod routing;
 mod seeds;
 mod segments;

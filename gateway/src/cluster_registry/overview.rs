@@ -51,11 +51,11 @@ impl ClusterRegistry {
             let (status, activity) = tokio::join!(client.status(), client.activity());
             Ok::<_, String>((status.ok(), activity.map_err(reason)))
         };
-        let answer = timeout(RESPONSE_TIMEOUT, asking)
+        let response = timeout(RESPONSE_TIMEOUT, asking)
             .await
             .unwrap_or_else(|_| Err("it does not respond".to_owned()));
         let (status, activity): (Option<ClusterState>, Result<BackgroundActivity, String>) =
-            answer.unwrap_or_else(|reason| (None, Err(reason)));
+            response.unwrap_or_else(|reason| (None, Err(reason)));
         (status, StorageProcess { node: Some(member.id), activity })
     }
 }

@@ -41,6 +41,10 @@ macro_rules! route_call {
             .list($cx, $page, |node, cx| async move { node.$method(&cx, $id, $page).await })
             .await
     };
+    // So may the usage of a quota.
+    ($cluster:ident.get_quotas($cx:ident, $repository:ident), Read, Repository($key:ident)) => {
+        $cluster.quotas($cx, $repository).await
+    };
     // Any other call goes to the owner of `$key`. Each attempt gets a copy of the arguments.
     (
         $cluster:ident.$method:ident($cx:ident, $($argument:ident),*),
@@ -49,7 +53,7 @@ macro_rules! route_call {
         let key = $key;
         $(let $argument = &$argument;)*
         $cluster
-            .ask($cx, key, CallEffect::$effect, |node, cx| async move {
+            .call_owner($cx, key, CallEffect::$effect, |node, cx| async move {
                 node.$method(&cx, $(Clone::clone($argument)),*).await
             })
             .await

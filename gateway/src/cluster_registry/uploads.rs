@@ -23,7 +23,7 @@ impl Uploads for ClusterRegistry {
         repository: &RepositoryName,
         algorithm: DigestAlgorithm,
     ) -> Result<UploadId> {
-        self.ask(cx, repository, CallEffect::Change, |node, cx| async move {
+        self.call_owner(cx, repository, CallEffect::Change, |node, cx| async move {
             node.open_upload(&cx, repository, algorithm).await
         })
         .await
@@ -35,7 +35,7 @@ impl Uploads for ClusterRegistry {
         repository: &RepositoryName,
         upload: UploadId,
     ) -> Result<UploadStatus> {
-        self.ask_holder(cx, repository, upload, |node, cx| async move {
+        self.call_upload_holder(cx, repository, upload, |node, cx| async move {
             node.upload_status(&cx, repository, upload).await
         })
         .await
@@ -52,7 +52,7 @@ impl Uploads for ClusterRegistry {
         let append = |node: Arc<MemberBackend>, cx: CallContext| async move {
             node.append_upload(&cx, repository, upload, body.lend()?).await
         };
-        self.ask_holder(cx, repository, upload, append)
+        self.call_upload_holder(cx, repository, upload, append)
             .await
             .map_err(|error| contested(error, body))
     }
@@ -70,7 +70,7 @@ impl Uploads for ClusterRegistry {
             let chunk = body.lend()?;
             node.finish_upload(&cx, repository, upload, chunk, digest).await
         };
-        match self.ask_holder(cx, repository, upload, finish).await {
+        match self.call_upload_holder(cx, repository, upload, finish).await {
             // The first member may have finished the upload before it fell silent.
             Err(RegistryError::UploadUnknown { .. })
                 if body.was_lent_again()
@@ -90,14 +90,14 @@ impl Uploads for ClusterRegistry {
     ) -> Result<()> {
         let unheard = &AtomicBool::default();
         let cancel = |node: Arc<MemberBackend>, cx: CallContext| async move {
-            let answer = node.cancel_upload(&cx, repository, upload).await;
-            unheard.fetch_or(answer.as_ref().is_err_and(leaves_open), Ordering::Relaxed);
-            answer
+            let response = node.cancel_upload(&cx, repository, upload).await;
+            unheard.fetch_or(response.as_ref().is_err_and(leaves_open), Ordering::Relaxed);
+            response
         };
-        match self.ask_holder(cx, repository, upload, cancel).await {
+        match self.call_upload_holder(cx, repository, upload, cancel).await {
             // An earlier attempt, whose response was lost, has cancelled it.
             Err(RegistryError::UploadUnknown { .. }) if unheard.load(Ordering::Relaxed) => Ok(()),
-            answer => answer,
+            response => response,
         }
     }
 }
@@ -105,7 +105,7 @@ impl Uploads for ClusterRegistry {
 impl ClusterRegistry {
     /// Asks the member that has an upload. If members do not share uploads, only the one has it at
     /// which it was opened, and its repository may have moved since.
-    async fn ask_holder<T, F>(
+    async fn call_upload_holder<T, F>(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -118,7 +118,7 @@ impl ClusterRegistry {
     {
         match self.other_holder(cx, repository, upload).await? {
             Some((holder, cx)) => call(holder, cx).await,
-            None => self.ask(cx, repository, CallEffect::Change, call).await,
+            None => self.call_owner(cx, repository, CallEffect::Change, call).await,
         }
     }
 
@@ -139,7 +139,7 @@ impl ClusterRegistry {
             node.upload_status(&cx, repository, upload).await
         };
         if !matches!(
-            self.ask(cx, repository, CallEffect::Change, get_status).await,
+            self.call_owner(cx, repository, CallEffect::Change, get_status).await,
             Err(RegistryError::UploadUnknown { .. })
         ) {
             return Ok(None);

@@ -40,7 +40,7 @@ pub(super) async fn dispatch(
     body: RequestBody,
 ) -> Result<Response, HttpRefusal> {
     let exposed = cors::exposed(call.head, route, &call.options.allow_origin);
-    match answer(call, route, health, body).await {
+    match call_handler(call, route, health, body).await {
         Ok(mut response) => {
             response.headers_mut().extend(exposed);
             cache_control::describe(call, route, &mut response);
@@ -55,7 +55,7 @@ pub(super) async fn dispatch(
     }
 }
 
-async fn answer(
+async fn call_handler(
     call: &HandlerContext<'_>,
     route: &Route,
     health: &Health,
@@ -122,7 +122,7 @@ async fn answer(
         }
 
         (Route::Replication { repository }, &Method::POST) => {
-            sites::answer(call, repository, body).await?
+            sites::handle(call, repository, body).await?
         }
 
         _ => return handle_other_routes(call, route, body).await,
@@ -157,7 +157,7 @@ async fn handle_other_routes(
             projects::serve(call, api, body).await?
         }
         (Route::Extension(extension), method) if method != Method::OPTIONS => {
-            search::answer(call, *extension, body).await?
+            search::handle(call, *extension, body).await?
         }
 
         (route, &Method::OPTIONS) if call.options.imitates_distribution => {

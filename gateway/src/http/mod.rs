@@ -19,17 +19,17 @@ mod pages;
 mod projects;
 mod request;
 mod request_logger;
+mod respond;
 mod response;
 mod route;
+mod routing;
 mod search;
 mod signatures;
 mod uri;
 
 use std::{
-    any::Any,
     borrow::Cow,
     net::SocketAddr,
-    panic::AssertUnwindSafe,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -38,22 +38,14 @@ use std::{
 
 use arc_swap::ArcSwap;
 use axum::{
-    extract::Request,
-    http::{
-        HeaderMap, HeaderValue, Method, StatusCode, header::CONNECTION, header::CONTENT_LENGTH,
-        request::Parts,
-    },
+    http::{StatusCode, request::Parts},
     response::Response,
 };
-use futures::FutureExt as _;
-use http_body::Body as _;
 use zot_auth::{
     AuthService, ClientPeer, IdentifiedSender,
     authn::{AuthRequestParts, LoginRejection},
 };
-use zot_contract::{CallContext, CallSubject, RequestId, TraceParent};
-use zot_runtime::telemetry::chain;
-use zot_traces::RequestSpan;
+use zot_contract::CallContext;
 
 use crate::zero_copy_queue::ZeroCopyQueue;
 
@@ -69,12 +61,10 @@ use self::{
     error::HttpRefusal,
     metrics::RequestMeter,
     request::{
-        body::RequestBody, described::described, early::EarlyRequests, forwarded, id::RequestIds,
-        namespace,
+        body::RequestBody, described::described, early::EarlyRequests, id::RequestIds, namespace,
     },
     request_logger::{RequestLogger, RequestRecords},
-    response::protect::protect,
-    route::{AccessRequirement, ExtensionEndpoint, PageRoute, Route, RouteError},
+    route::{AccessRequirement, Route, RouteError},
     uri::host::host,
 };
 
@@ -163,78 +153,8 @@ impl Gateway {
         self.options.store(Arc::new(options));
     }
 
-    /// Serves one request from `peer`, on a connection that may have an outlet. The request is
-    /// logged when the body of the response has been sent or is dropped.
-    pub(crate) async fn respond(
-        self: &Arc<Self>,
-        peer: Arc<ClientPeer>,
-        outlet: Option<ZeroCopyQueue>,
-        request: Request,
-    ) -> Response<LoggedBody> {
-        let (head, body) = request.into_parts();
-        let span = RequestSpan::begin(
-            "request",
-            head.headers.get(header::TRACE_PARENT).and_then(|value| value.to_str().ok()),
-        );
-        let trace = span
-            .traceparent()
-            .and_then(|parent| parent.parse().ok())
-            .or_else(|| trace_parent(&head.headers));
-        let cx = CallContext::new(CallSubject::Anonymous, self.ids.of(&head.headers))
-            .traced(trace.clone());
-        let head = Arc::new(head);
-        let options = self.options.load_full();
-        let peer = forwarded::client(peer, &head.headers, &options.trusted_proxies);
-        let mut report = RequestLogger::begin(
-            Arc::clone(&self.records),
-            peer.address,
-            cx.request.clone(),
-            Arc::clone(&head),
-        );
-        let body = RequestBody::new(&head, body, options.body_progress);
-        let continued = body.continued();
-        report.waits_for(body.waited());
-        let request = cx.request.clone();
-        let answering = span.cover(self.answer(
-            ClientConnection { peer: &peer, outlet },
-            cx,
-            &head,
-            body,
-            &mut report,
-        ));
-        let answered = AssertUnwindSafe(answering).catch_unwind().await;
-        report.belongs_to(trace.clone(), span);
-        let mut response = match answered {
-            Ok(Ok(response)) => response,
-            Ok(Err(refusal)) => {
-                report.refused(&refusal);
-                let refused = refuse(refusal, (&request, trace.as_ref()), &head);
-                match options.pages.as_ref().filter(|_| self.page(&head).is_some()) {
-                    Some(pages) => {
-                        pages::refused(pages, &head, &peer, refused.status(), report.user())
-                    }
-                    None => refused,
-                }
-            }
-            Err(panic) => {
-                refuse(self.panicked(&*panic, &request, &head), (&request, trace.as_ref()), &head)
-            }
-        };
-        if head.method == Method::HEAD {
-            drop_body(&mut response);
-        }
-        if continued.is_awaited() {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        response.headers_mut().insert(header::REQUEST_ID, header::value(request.to_string()));
-        protect(response.headers_mut(), &head, &peer);
-        options.headers.apply(response.headers_mut(), &head);
-        report.answered(response.status());
-        response.map(|body| LoggedBody::new(body, report))
-    }
-
     /// Routes a request, and serves it once the gateway is open and the rate limits admit it.
-    async fn answer(
+    async fn route_request(
         &self,
         connection: ClientConnection<'_>,
         cx: CallContext,
@@ -296,7 +216,7 @@ impl Gateway {
         let identified = request.identify(&self.fail_delay, &self.health).await;
         let IdentifiedSender { identity, cookies } =
             identified.map_err(|rejected| challenge.rejecting(rejected))?;
-        report.asked_by(&identity.subject);
+        report.record_subject(&identity.subject);
         let checked_upstream = private_upstream::read_repository(&route, &requirement);
         let permit =
             ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
@@ -311,7 +231,9 @@ impl Gateway {
             .as_ref()
             .and_then(|sealer| vouch::claim(sealer, &permit, &route, &requirement, head));
         let mut cx = CallContext { subject: identity.subject.clone(), claim, ..cx }
-            .asked_by((options.has_events && !head.method.is_safe()).then(|| described(peer, head)))
+            .with_client_request(
+                (options.has_events && !head.method.is_safe()).then(|| described(peer, head)),
+            )
             .wanted_from(namespace.as_deref());
         if let Some(read) = PrivateRead::of(&permit, &route, head) {
             let (cache, delay) = (&self.upstream_access, (&self.fail_delay, &self.health));
@@ -347,66 +269,6 @@ impl Gateway {
         });
         auth::with_cookies(answered, cookies)
     }
-
-    fn route(&self, head: &Parts) -> Result<Route, RouteError> {
-        let path = head.uri.path();
-        // Distribution's deployments probe `/` for liveness too, so it must not wait for the start.
-        if path == "/" && self.options.load().imitates_distribution && !home::is_wanted(head) {
-            return Ok(Route::Live);
-        }
-        if let Some(page) = self.page(head) {
-            return Ok(Route::Page(page));
-        }
-        if home::is_wanted(head) {
-            return Ok(Route::Home);
-        }
-        let extension = ExtensionEndpoint::at(path)
-            .filter(|_| self.opened.get().is_some_and(|opened| opened.finder.is_some()));
-        match extension {
-            _ if self.records.meter.as_ref().is_some_and(|meter| meter.serves(path)) => {
-                Ok(Route::Metrics)
-            }
-            Some(extension) => Ok(Route::Extension(extension)),
-            None => match self.opened.get().and_then(|opened| opened.signatures.as_ref()?.at(path))
-            {
-                Some(tool) => Ok(Route::TrustedKeys(tool)),
-                None => Route::parse(path),
-            },
-        }
-    }
-
-    /// The web UI page that a request is for, if the web UI is enabled.
-    fn page(&self, head: &Parts) -> Option<PageRoute> {
-        let options = self.options.load();
-        let is_read = matches!(head.method, Method::GET | Method::HEAD);
-        let pages = options.pages.as_ref().filter(|_| is_read)?;
-        let path = head.uri.path();
-        match &pages.directory {
-            Some(_) => {
-                let is_other = self.records.meter.as_ref().is_some_and(|meter| meter.serves(path))
-                    || ExtensionEndpoint::at(path).is_some();
-                // Names of repositories have escaped slashes there.
-                let is_unknown =
-                    matches!(Route::parse(path), Err(RouteError::Unknown | RouteError::Escape(_)));
-                // podman looks for images at `/v1/search` first, and takes whatever comes with a
-                // 200 for the result.
-                let is_api = path.starts_with("/v1/") || path.starts_with("/v2");
-                let is_file = !is_other && !is_api && is_unknown;
-                is_file.then(|| PageRoute::File(path.to_owned()))
-            }
-            None => PageRoute::at(path),
-        }
-    }
-
-    fn panicked(&self, panic: &(dyn Any + Send), request: &RequestId, head: &Parts) -> HttpRefusal {
-        self.panics.fetch_add(1, Ordering::Relaxed);
-        let text = panic.downcast_ref::<&str>().copied();
-        let text = text
-            .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-            .unwrap_or("unknown panic");
-        tracing::error!(%request, method = %head.method, path = head.uri.path(), error = text, "request panicked");
-        HttpRefusal::panicked()
-    }
 }
 
 /// The connection of a request.
@@ -418,41 +280,6 @@ struct ClientConnection<'a> {
 /// Whether a request is about the process itself, which serves it from the moment it starts.
 fn is_of_process(route: &Result<Route, RouteError>) -> bool {
     matches!(route, Ok(Route::Live | Route::Ready | Route::Started))
-}
-
-/// The client's trace of the request. It is passed on to nodes, and decides nothing.
-fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
-    headers.get(header::TRACE_PARENT)?.to_str().ok()?.parse().ok()
-}
-
-/// Logs the cause of a fault. This is the only place that does, and the client does not get the
-/// cause.
-fn refuse(
-    refusal: HttpRefusal,
-    (request, trace): (&RequestId, Option<&TraceParent>),
-    head: &Parts,
-) -> Response {
-    if let Some(fault) = refusal.fault() {
-        let (method, path, error) = (&head.method, head.uri.path(), chain(fault));
-        if refusal.status() == StatusCode::SERVICE_UNAVAILABLE {
-            tracing::warn!(%request, %method, path, %error, "request failed temporarily");
-        } else {
-            tracing::error!(%request, %method, path, %error, "request failed");
-        }
-    }
-    match trace.filter(|_| refusal.status().is_server_error()) {
-        Some(trace) => refusal.detail("traceId", trace.trace_id()).render(request),
-        None => refusal.render(request),
-    }
-}
-
-/// A response to HEAD has the headers of the one to GET, and no body (RFC 9110 section 9.3.2).
-fn drop_body(response: &mut Response) {
-    let body = std::mem::take(response.body_mut());
-    let length = body.size_hint().exact().filter(|length| *length > 0);
-    if let Some(length) = length.filter(|_| !response.headers().contains_key(CONTENT_LENGTH)) {
-        response.headers_mut().insert(CONTENT_LENGTH, length.into());
-    }
 }
 
 impl std::fmt::Debug for Gateway {

@@ -1,7 +1,7 @@
 //! Distribution's notifications about pulls and blobs. Only gateways see all pulls, so they send
 //! these; nodes send those about manifests and tags, which are stored with their changes.
 
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use axum::{
@@ -20,6 +20,7 @@ use zot_contract::RegistryError;
 use zot_events::{BLOB_MEDIA_TYPE, DistributionEvent, GatewayNotifier, OpenSinkError};
 use zot_oci::{Digest, ManifestReference};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
+use zot_timing::now_unix_ms;
 
 use super::{
     context::HandlerContext, error::HttpRefusal, header::DOCKER_CONTENT_DIGEST,
@@ -148,10 +149,9 @@ async fn complete(
             event.size = found.ok().map(|blob| blob.size);
         }
     }
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     notifier.notify(DistributionEvent {
         id: Uuid::new_v4().to_string(),
-        unix_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+        unix_ms: now_unix_ms(),
         actor: call.cx.subject.name().to_owned(),
         client: described(call.permit.asked.peer, call.head),
         ..event

@@ -138,7 +138,7 @@ impl RequestLogger {
         RequestLatency { access, client, registry: self.answered.saturating_sub(access + client) }
     }
 
-    pub(super) fn asked_by(&mut self, subject: &CallSubject) {
+    pub(super) fn record_subject(&mut self, subject: &CallSubject) {
         self.subject = subject.clone();
     }
 
@@ -151,7 +151,7 @@ impl RequestLogger {
         self.denied = Some(refusal.is_denial());
     }
 
-    pub(super) fn answered(&mut self, status: StatusCode) {
+    pub(super) fn record_response(&mut self, status: StatusCode) {
         self.status = status.as_u16();
         self.answered = self.began.elapsed();
     }
@@ -344,6 +344,8 @@ mod tests {
         ] {
             assert!(!is_audited(&method, status, None), "{method} {status}");
         }
+        let typing = audited_method("search", &Method::POST);
+        assert!(!is_audited(typing, 200, None), "the search box asks for suggestions");
         assert!(
             is_audited(&Method::DELETE, 409, Some(true)),
             "a refusal says itself whether it is a denial"

@@ -88,7 +88,7 @@ impl PullRuleReport {
         let trust = Arc::new(trust(config)?);
         let asking = claims.clone();
         let accounts = UserRecordStore::new(Arc::clone(&registry))
-            .asking_as(Arc::new(move || internal(asking.as_deref())));
+            .with_internal_context(Arc::new(move || internal(asking.as_deref())));
         let signatures = is_on.then(|| ImageSignatureVerifier { trust, accounts });
         let (projects, asking) = (ProjectDirectory::new(&config.projects), claims.clone());
         projects.connect(registry.clone(), Arc::new(move || internal(asking.as_deref())));

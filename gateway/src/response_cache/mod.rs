@@ -63,7 +63,7 @@ impl CachingRegistry {
     ) -> Result<CachedResponse> {
         // These responses may not be what the rows say, or not be the same for other clients.
         if cx.origin.is_some() || cx.allows_stale || cx.upstream_login.is_some() {
-            return self.ask(cx, repository, &call, 0).boxed().await;
+            return self.call_cluster(cx, repository, &call, 0).boxed().await;
         }
         let key = (repository.clone(), call);
         let (found, lease) = self.0.state.lock().look_up(&key, cx);
@@ -73,7 +73,7 @@ impl CachingRegistry {
         }
         let shared = (key.0.clone(), key.1.clone(), [cx.is_internal, cx.is_use]);
         let call = &shared.1;
-        let ask = |others| self.ask(cx, repository, call, others).boxed();
+        let ask = |others| self.call_cluster(cx, repository, call, others).boxed();
         let response = self.0.calls.run(&shared, &ask).await?;
         if !response.has_warning() {
             let begun = self.0.state.lock().store(key, lease, response.clone());
@@ -86,7 +86,7 @@ impl CachingRegistry {
     }
 
     /// Calls the cluster, for this client and for others.
-    async fn ask(
+    async fn call_cluster(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,

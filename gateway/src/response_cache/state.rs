@@ -190,3 +190,66 @@ impl ResponseCacheState {
         self.leases.remove(name);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    fn key() -> (RepositoryName, CachedCall) {
+        ("app".parse().unwrap(), CachedCall::StatBlob(Digest::sha256(b"")))
+    }
+
+    /// Reads like a client. Returns whether the response came from memory.
+    fn read(state: &mut ResponseCacheState) -> bool {
+        let (found, lease) = state.look_up(&key(), &CallContext::internal());
+        if found.is_none() {
+            state.store(key(), lease, CachedResponse::BlobInfo(BlobInfo { size: 1 }));
+        }
+        found.is_some()
+    }
+
+    fn grant(state: &mut ResponseCacheState) {
+        let grant = LeaseGrant { valid_for: 10 * MINUTE, reuse_for: 15 * MINUTE };
+        state.grant(&key().0, Some((grant, LeaseStopwatch::start())));
+    }
+
+    /// Makes the repository hot, and grants its lease.
+    fn acquire(state: &mut ResponseCacheState) {
+        assert!((0..HOT_CALLS).all(|_| !read(state)));
+        grant(state);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_is_served_only_under_its_own_lease() {
+        let state = &mut ResponseCacheState::new(1 << 20);
+        acquire(state);
+        assert_eq!([read(state), read(state)], [false, true]);
+        advance(9 * MINUTE).await;
+        assert!(!read(state) && !read(state), "the node's clock may be a tenth faster");
+        grant(state);
+        assert!(read(state));
+
+        state.grant(&key().0, None);
+        assert!(!read(state));
+        state.remove_lease(&key().0);
+        acquire(state);
+        assert_eq!([read(state), read(state)], [false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_node_sees_that_content_is_in_use_however_long_the_lease_lasts() {
+        let state = &mut ResponseCacheState::new(1 << 20);
+        acquire(state);
+        let mut from_memory = vec![read(state)];
+        for _ in 0..4 {
+            advance(5 * MINUTE).await;
+            grant(state);
+            from_memory.push(read(state));
+        }
+        assert_eq!(from_memory, [false, true, true, false, true]);
+    }
+}

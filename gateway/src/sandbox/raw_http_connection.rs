@@ -29,7 +29,7 @@ impl RawHttpConnection {
     }
 
     /// Whether the server sends anything, or closes, within a time.
-    pub(crate) async fn answers_within(&self, time: Duration) -> bool {
+    pub(crate) async fn responds_within(&self, time: Duration) -> bool {
         timeout(time, self.0.readable()).await.is_ok()
     }
 

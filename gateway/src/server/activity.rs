@@ -11,6 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use zot_timing::milliseconds;
 
 use super::ServerOptions;
 
@@ -76,7 +77,7 @@ impl ConnectionActivity {
     }
 
     fn now(&self) -> Moment {
-        u64::try_from(self.accepted.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1)
+        milliseconds(self.accepted.elapsed()).saturating_add(1)
     }
 
     /// Marks the connection as shared by requests.

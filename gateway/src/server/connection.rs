@@ -24,7 +24,7 @@ use zot_runtime::{progress::ProgressIo, tls::TlsSource};
 use super::{
     ServerOptions,
     activity::{ConnectionActivity, TimeoutDecision},
-    exchange::{InFlightRequest, MonitoredBody, answer},
+    exchange::{InFlightRequest, MonitoredBody, serve_request},
     plain_io::PlainIo,
     watched_io::WatchedIo,
 };
@@ -158,14 +158,14 @@ impl ConnectionHandler {
     > + use<> {
         let (gateway, activity) = (Arc::clone(&self.gateway), Arc::clone(activity));
         service_fn(move |request| {
-            let answer = answer(
+            let response = serve_request(
                 Arc::clone(&gateway),
                 Arc::clone(&peer),
                 outlet.clone(),
                 InFlightRequest::begin(&activity),
                 request,
             );
-            async move { Ok(answer.await) }
+            async move { Ok(response.await) }
         })
     }
 

@@ -28,7 +28,7 @@ use crate::{
 const CONNECT_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Serves one request, on a connection that may have an outlet.
-pub(super) async fn answer(
+pub(super) async fn serve_request(
     gateway: Arc<Gateway>,
     peer: Arc<ClientPeer>,
     outlet: Option<ZeroCopyQueue>,

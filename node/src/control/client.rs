@@ -92,7 +92,7 @@ pub(super) async fn call_process(
     let mut reader = BufReader::new(reader);
     loop {
         match wire::receive(&mut reader).await?.ok_or(io::ErrorKind::UnexpectedEof)? {
-            SocketResponse::Answer(answer) => take(answer),
+            SocketResponse::Answer(response) => take(response),
             SocketResponse::Working => {}
             SocketResponse::Done => return Ok(Ok(())),
             SocketResponse::Failed(reason) => return Ok(Err(reason)),

@@ -8,13 +8,13 @@ use zot_sync::{
     AcceptedImage, CopyCounts, CopyOutcome, CopyProgress, CopyState, HeldTag, RegistryCopier,
     RequestAllowance,
 };
+use zot_timing::unix_ms;
 
 use super::{
     AcceptedName, ControlProgress, ImageName,
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
-use crate::activity::unix_ms;
 
 /// How the scheduled copies of a repository went. For a registry without a schedule, and for one
 /// that does not list its repositories, there is one without a repository.
@@ -101,7 +101,7 @@ impl ControlExecutor {
     /// Says how the scheduled copies went.
     pub(super) async fn list_copies(
         &self,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         if !self.is_running {
             return Err("no registry runs with this configuration, and only a running one knows its sync status".into());
@@ -115,10 +115,10 @@ impl ControlExecutor {
             }
             upstream.deleted_upstream = copying.deleted_upstream(&*self.owns, usize::MAX).await;
             if states.is_empty() {
-                answers.item(&upstream).await?;
+                responses.item(&upstream).await?;
             }
             for state in states {
-                answers.item(&of_state(upstream.clone(), state)).await?;
+                responses.item(&of_state(upstream.clone(), state)).await?;
                 (upstream.waiting, upstream.deleted_upstream) = Default::default();
             }
         }
@@ -129,12 +129,12 @@ impl ControlExecutor {
     pub(super) async fn copy_images(
         &self,
         images: &[ImageName],
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let copies = self.copies()?;
         let on_progress = |CopyProgress { repository, done, all, bytes }: CopyProgress<'_>| {
             let megabytes = bytes / 1_000_000;
-            answers.progress(ControlProgress {
+            responses.progress(ControlProgress {
                 doing: format!("copying {repository}, {megabytes} MB so far"),
                 done,
                 all,
@@ -149,7 +149,7 @@ impl ControlExecutor {
                 )
                 .into());
             }
-            answers
+            responses
                 .item(
                     &copy(
                         &self.node.pull_through().copies_of(&repository.0),
@@ -170,7 +170,7 @@ impl ControlExecutor {
         }
         for copying in &copies {
             for (repository, outcome) in copying.copy_all(&*self.owns, &on_progress).await {
-                answers.item(&result(repository.to_string(), copying, &outcome)).await?;
+                responses.item(&result(repository.to_string(), copying, &outcome)).await?;
             }
             // The list of repositories may have failed.
             if let Some(failure) = copying
@@ -179,7 +179,7 @@ impl ControlExecutor {
                 .find(|state| state.repository.is_none())
                 .and_then(|state| state.failure)
             {
-                answers
+                responses
                     .item(&CopyResult {
                         upstream: copying.upstream().to_owned(),
                         failure: Some(failure),
@@ -195,7 +195,7 @@ impl ControlExecutor {
     pub(super) async fn accept_images(
         &self,
         images: &[AcceptedName],
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         self.copies()?;
         for image in images {
@@ -204,12 +204,12 @@ impl ControlExecutor {
             let accepted = accept(copies, repository, reference).await?;
             let AcceptedImage { digest, mut tags } = accepted
                 .ok_or_else(|| format!("no upstream in `extensions.sync` has {repository}"))?;
-            answers.remark(format!("{digest} of {repository} is released from cooldown")).await?;
+            responses.remark(format!("{digest} of {repository} is released from cooldown")).await?;
             if !(self.owns)(repository) {
                 let remark = format!(
                     "another node of the cluster has {repository}: it copies the image with the next pull"
                 );
-                answers.remark(remark).await?;
+                responses.remark(remark).await?;
                 continue;
             }
             if let ManifestReference::Tag(tag) = reference
@@ -220,7 +220,7 @@ impl ControlExecutor {
             for tag in tags {
                 let name = format!("{repository}:{tag}");
                 let result = copy(copies, repository, Some(&tag), &name, &|_| {}).await;
-                answers.item(&result).await?;
+                responses.item(&result).await?;
             }
         }
         Ok(())

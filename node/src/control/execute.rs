@@ -43,25 +43,32 @@ impl ControlExecutor {
         request: ControlRequest,
     ) -> (mpsc::Receiver<ControlResponse>, impl Future<Output = Result<(), BoxError>> + Send + use<>)
     {
-        let (answers, receiver) = ControlResponseSender::new();
+        let (responses, receiver) = ControlResponseSender::new();
         let executor = self.clone();
         let work = async move {
             match request {
-                ControlRequest::PlanCollection => executor.plan_collection(&answers).await,
-                ControlRequest::CollectGarbage => executor.collect_garbage(&answers).await,
+                ControlRequest::PlanCollection => executor.plan_collection(&responses).await,
+                ControlRequest::CollectGarbage => executor.collect_garbage(&responses).await,
                 ControlRequest::PlanRetention { repository } => {
-                    executor.plan_retention(repository.map(|name| name.0), &answers).await
+                    executor.plan_retention(repository.map(|name| name.0), &responses).await
                 }
                 ControlRequest::ConfirmRetention { repository } => {
-                    executor.confirm_retention(repository.map(|name| name.0), &answers).await
+                    executor.confirm_retention(repository.map(|name| name.0), &responses).await
                 }
-                ControlRequest::Scrub => executor.scrub(&answers).await,
+                ControlRequest::Scrub => executor.scrub(&responses).await,
                 ControlRequest::ListEarlierTags { repository, tag } => {
-                    executor.list_earlier_tags(&repository.0, tag.map(|tag| tag.0), &answers).await
+                    executor
+                        .list_earlier_tags(&repository.0, tag.map(|tag| tag.0), &responses)
+                        .await
                 }
                 ControlRequest::RestoreTag { repository, tag, digest } => {
                     executor
-                        .restore_tag(&repository.0, &tag.0, digest.map(|digest| digest.0), &answers)
+                        .restore_tag(
+                            &repository.0,
+                            &tag.0,
+                            digest.map(|digest| digest.0),
+                            &responses,
+                        )
                         .await
                 }
                 ControlRequest::RestoreTags { repository, removed_since_unix_ms } => {
@@ -69,25 +76,29 @@ impl ControlExecutor {
                         .restore_tags(
                             repository.map(|name| name.0),
                             removed_since_unix_ms,
-                            &answers,
+                            &responses,
                         )
                         .await
                 }
-                ControlRequest::ScanImage { image } => executor.scan_image(&image, &answers).await,
-                ControlRequest::ListCopies => executor.list_copies(&answers).await,
-                ControlRequest::CopyImages { images } => {
-                    executor.copy_images(&images, &answers).await
+                ControlRequest::ScanImage { image } => {
+                    executor.scan_image(&image, &responses).await
                 }
-                ControlRequest::ShowReplication => executor.show_replication(&answers).await,
+                ControlRequest::ListCopies => executor.list_copies(&responses).await,
+                ControlRequest::CopyImages { images } => {
+                    executor.copy_images(&images, &responses).await
+                }
+                ControlRequest::ShowReplication => executor.show_replication(&responses).await,
                 // The listener takes the connection before. Without a process, there is none.
                 ControlRequest::OpenRegistry => Err("no registry runs".into()),
                 ControlRequest::AcceptImages { images } => {
-                    executor.accept_images(&images, &answers).await
+                    executor.accept_images(&images, &responses).await
                 }
-                ControlRequest::Migrate => executor.migrate(&answers).await,
-                ControlRequest::ReleaseAdopted(it) => executor.release_adopted(it, &answers).await,
-                ControlRequest::ListContent => executor.list_content(&answers).await,
-                ControlRequest::Restore(restore) => executor.restore(&restore, &answers).await,
+                ControlRequest::Migrate => executor.migrate(&responses).await,
+                ControlRequest::ReleaseAdopted(it) => {
+                    executor.release_adopted(it, &responses).await
+                }
+                ControlRequest::ListContent => executor.list_content(&responses).await,
+                ControlRequest::Restore(restore) => executor.restore(&restore, &responses).await,
             }
         };
         (receiver, work)

@@ -55,31 +55,31 @@ impl ControlExecutor {
     /// Names what garbage collection removes from all repositories, whichever process owns them.
     pub(super) async fn plan_collection(
         &self,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
-        for (store, settings) in self.collecting(answers).await? {
-            answers.progress(ControlProgress {
+        for (store, settings) in self.collecting(responses).await? {
+            responses.progress(ControlProgress {
                 doing: "planning".to_owned(),
                 ..ControlProgress::default()
             });
-            self.remark_on_dry_run(store, settings, answers).await?;
+            self.remark_on_dry_run(store, settings, responses).await?;
             let rules = settings.rules(self.node.projects()).await?;
             let Some(GarbageCollectionPlan { removals, has_more }) =
                 store.collector.plan_collection(&rules, &|_| true).await?
             else {
                 let place = store.place();
-                answers
+                responses
                     .remark(format!("an older release wrote {place}; garbage collection begins after it has scanned all content once"))
                     .await?;
                 continue;
             };
             if has_more {
-                answers
+                responses
                     .remark(format!("{} has more garbage than this plan lists", store.place()))
                     .await?;
             }
             for removal in removals {
-                answers.item(&PlannedContent::from(removal)).await?;
+                responses.item(&PlannedContent::from(removal)).await?;
             }
         }
         Ok(())
@@ -89,9 +89,9 @@ impl ControlExecutor {
     /// owns them, at any time of day.
     pub(super) async fn collect_garbage(
         &self,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
-        for (store, settings) in self.collecting(answers).await? {
+        for (store, settings) in self.collecting(responses).await? {
             if let Some(ahead) = settings.clock.jumped() {
                 let hours = ahead.as_secs() / 3600;
                 return Err(format!(
@@ -100,8 +100,8 @@ impl ControlExecutor {
                 .into());
             }
             match reason_to_keep(store).await? {
-                Some(reason) => answers.remark(reason).await?,
-                None => self.collect_garbage_of(store, settings, answers).await?,
+                Some(reason) => responses.remark(reason).await?,
+                None => self.collect_garbage_of(store, settings, responses).await?,
             }
         }
         Ok(())
@@ -111,10 +111,10 @@ impl ControlExecutor {
         &self,
         store: &OpenedStore,
         settings: &GarbageSettings,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
-        answers.progress(progress("looking for garbage".to_owned()));
-        if !self.remark_on_dry_run(store, settings, answers).await? {
+        responses.progress(progress("looking for garbage".to_owned()));
+        if !self.remark_on_dry_run(store, settings, responses).await? {
             store.collector.sweep(SWEEP_EVERY, (self.format)()).await?;
         }
         let collected = Mutex::new(BTreeMap::<RepositoryName, GarbageCollectionResult>::new());
@@ -122,7 +122,7 @@ impl ControlExecutor {
             let mut collected = collected.lock();
             *collected.entry(name.clone()).or_default() += some;
             let count = collected.len();
-            answers.progress(progress(format!("collecting garbage, repositories done: {count}")));
+            responses.progress(progress(format!("collecting garbage, repositories done: {count}")));
         };
         let outcome =
             settings.collect(&store.collector, self.node.projects(), &|_| true, &on_progress).await;
@@ -131,20 +131,20 @@ impl ControlExecutor {
             if manifests + blobs > 0 || bytes > 0 {
                 let repository = repository.to_string();
                 let item = CollectedRepository { repository, manifests, blobs, bytes };
-                answers.item(&item).await?;
+                responses.item(&item).await?;
             }
         }
         let RetentionResult { tags, held, .. } = outcome?;
         let place = store.place();
         if held > 0 {
-            answers
+            responses
                 .remark(format!(
                     "{place}: retention is on hold in {held} of the repositories, because the rules may have a mistake: see `zot retention plan`"
                 ))
                 .await?;
         }
         if tags > 0 {
-            answers.remark(format!("{place}: retention policies removed {tags} tags")).await?;
+            responses.remark(format!("{place}: retention policies removed {tags} tags")).await?;
         }
         Ok(())
     }
@@ -153,7 +153,7 @@ impl ControlExecutor {
     /// there are only others.
     pub(super) async fn collecting(
         &self,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<Vec<(&OpenedStore, &GarbageSettings)>, BoxError> {
         let mut collecting = Vec::new();
         for store in self.node.stores() {
@@ -161,14 +161,14 @@ impl ControlExecutor {
                 Some(settings) => {
                     if !store.engine.content.has_all_rows() {
                         let place = store.place();
-                        answers
+                        responses
                             .remark(format!("{place}: waits until the metadata is compared with the image layouts in the bucket"))
                             .await?;
                     }
                     collecting.push((store, settings.as_ref()));
                 }
                 None => {
-                    answers
+                    responses
                         .remark(format!(
                             "{} collects no garbage, because its `gc` is false",
                             store.place()
@@ -189,11 +189,11 @@ impl ControlExecutor {
         &self,
         store: &OpenedStore,
         settings: &GarbageSettings,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<bool, BoxError> {
         let is_dry_run = settings.policies().is_dry_run();
         if is_dry_run {
-            answers
+            responses
                 .remark(format!(
                     "{}: `retention.dryRun` is set, so nothing is removed",
                     store.place()

@@ -94,12 +94,12 @@ async fn serve(
         return registry.take(stream).await;
     }
     tracing::info!(?request, "received a command");
-    let (answers, work) = executor.execute(request);
+    let (responses, work) = executor.execute(request);
     let working = async {
         // Both go on at the same time: the work may hold locks, and must not wait for a caller that
         // does not read.
         let (outcome, ()) =
-            tokio::try_join!(async { Ok(work.await) }, write(&mut writer, answers))?;
+            tokio::try_join!(async { Ok(work.await) }, write(&mut writer, responses))?;
         let last = outcome.map_or_else(
             |error| SocketResponse::Failed(chain(&*error).to_string()),
             |()| SocketResponse::Done,
@@ -115,11 +115,11 @@ async fn serve(
 /// Writes responses as they arrive, and a heartbeat while there are none.
 async fn write(
     writer: &mut OwnedWriteHalf,
-    mut answers: Receiver<ControlResponse>,
+    mut responses: Receiver<ControlResponse>,
 ) -> io::Result<()> {
     loop {
-        match timeout(WORKING_EVERY, answers.recv()).await {
-            Ok(Some(answer)) => reply(writer, &SocketResponse::Answer(answer)).await?,
+        match timeout(WORKING_EVERY, responses.recv()).await {
+            Ok(Some(response)) => reply(writer, &SocketResponse::Answer(response)).await?,
             Ok(None) => return Ok(()),
             Err(_) => reply(writer, &SocketResponse::Working).await?,
         }

@@ -83,9 +83,9 @@ pub async fn survey_distribution(
 
 impl ControlExecutor {
     /// Makes a pass over each tree. Sends reports that add up to the result.
-    pub(super) async fn migrate(&self, answers: &ControlResponseSender) -> Result<(), BoxError> {
+    pub(super) async fn migrate(&self, responses: &ControlResponseSender) -> Result<(), BoxError> {
         let progress =
-            |doing: &'static str, done, all| answers.progress(progress_of(doing, done, all));
+            |doing: &'static str, done, all| responses.progress(progress_of(doing, done, all));
         let mut has_tree = false;
         for (store, adoption) in self.node.adoptions() {
             let serves = |name: &RepositoryName| self.node.routes_to(store, name);
@@ -97,9 +97,9 @@ impl ControlExecutor {
             let Some(mut report) = report else { continue };
             has_tree = true;
             let findings = std::mem::take(&mut report.findings);
-            answers.item(&report).await?;
+            responses.item(&report).await?;
             for some in findings.chunks(FINDINGS_AT_A_TIME) {
-                answers
+                responses
                     .item(&MigrationReport { findings: some.to_vec(), ..Default::default() })
                     .await?;
             }

@@ -27,7 +27,7 @@ pub enum ReplicationLine {
 impl ControlExecutor {
     pub(super) async fn show_replication(
         &self,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let replicator =
             self.node.replicator().ok_or("the configuration has no `extensions.replication`")?;
@@ -36,9 +36,9 @@ impl ControlExecutor {
         }
         for mut site in replicator.status_with_matches().await {
             let (name, repositories) = (site.name.clone(), std::mem::take(&mut site.repositories));
-            answers.item(&ReplicationLine::Site(site)).await?;
+            responses.item(&ReplicationLine::Site(site)).await?;
             for status in repositories {
-                answers.item(&ReplicationLine::Repository { site: name.clone(), status }).await?;
+                responses.item(&ReplicationLine::Repository { site: name.clone(), status }).await?;
             }
         }
         Ok(())

@@ -61,7 +61,7 @@ impl ControlResponseSender {
         self.0.closed().await;
     }
 
-    async fn send(&self, answer: ControlResponse) -> Result<(), BoxError> {
-        self.0.send(answer).await.map_err(|_| "the requesting command has exited".into())
+    async fn send(&self, response: ControlResponse) -> Result<(), BoxError> {
+        self.0.send(response).await.map_err(|_| "the requesting command has exited".into())
     }
 }

@@ -57,17 +57,17 @@ impl ControlExecutor {
     pub(super) async fn plan_retention(
         &self,
         only: Option<RepositoryName>,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
-        for (store, settings) in self.collecting(answers).await? {
+        for (store, settings) in self.collecting(responses).await? {
             let names = self.repositories_in(store, only.as_ref()).await?;
             if names.is_empty() {
                 continue;
             }
-            self.remark_on_dry_run(store, settings, answers).await?;
+            self.remark_on_dry_run(store, settings, responses).await?;
             let rules = settings.rules(self.node.projects()).await?;
             for (done, name) in names.iter().enumerate() {
-                answers.progress(ControlProgress {
+                responses.progress(ControlProgress {
                     doing: format!("evaluating {name}"),
                     done: done as u64,
                     all: names.len() as u64,
@@ -77,7 +77,7 @@ impl ControlExecutor {
                 let hold = store.collector.retention_hold(&rules, name, &decisions).await?;
                 let held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
                 for (decision, bytes) in decisions.into_iter().zip(freed) {
-                    answers.item(&decided(decision, bytes, held_until_unix_ms)).await?;
+                    responses.item(&decided(decision, bytes, held_until_unix_ms)).await?;
                 }
             }
         }
@@ -88,13 +88,13 @@ impl ControlExecutor {
     pub(super) async fn confirm_retention(
         &self,
         only: Option<RepositoryName>,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
-        for (store, settings) in self.collecting(answers).await? {
+        for (store, settings) in self.collecting(responses).await? {
             let names = self.repositories_in(store, only.as_ref()).await?;
             let rules = settings.rules(self.node.projects()).await?;
             for (done, name) in names.iter().enumerate() {
-                answers.progress(ControlProgress {
+                responses.progress(ControlProgress {
                     doing: format!("checking {name}"),
                     done: done as u64,
                     all: names.len() as u64,
@@ -106,7 +106,7 @@ impl ControlExecutor {
                     tags: (tags, all_tags), untagged: (untagged, _), reason, ..
                 } = hold;
                 tracing::info!(target: AUDITED, repository = %name, tags, untagged, reason, "confirmed the retention policies");
-                answers
+                responses
                     .item(&ConfirmedRetention {
                         repository: name.to_string(),
                         tags,

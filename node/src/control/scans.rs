@@ -41,7 +41,7 @@ impl ControlExecutor {
     pub(super) async fn scan_image(
         &self,
         image: &ImageName,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let scans = self
             .node
@@ -59,7 +59,7 @@ impl ControlExecutor {
             )
             .await?;
         let on_progress = |doing: &str| {
-            answers
+            responses
                 .progress(ControlProgress { doing: doing.to_owned(), ..ControlProgress::default() })
         };
         let database = match scans.scanner.database().await {
@@ -77,14 +77,14 @@ impl ControlExecutor {
             return Err(format!("{image} has no layers that can be scanned").into());
         }
         let (reports, missing) =
-            read_reports(engine, repository, &digests, &database, answers).await?;
+            read_reports(engine, repository, &digests, &database, responses).await?;
         let found = ScanReport::of_all(reports).vulnerabilities;
         let incomplete = !missing.is_empty();
         if found.is_empty() && incomplete {
             return Err(missing.join("; ").into());
         }
         for reason in missing {
-            answers.remark(reason).await?;
+            responses.remark(reason).await?;
         }
         for found in found {
             for package in found.packages {
@@ -98,7 +98,7 @@ impl ControlExecutor {
                     reference: found.reference.clone(),
                     incomplete,
                 };
-                answers.item(&item).await?;
+                responses.item(&item).await?;
             }
         }
         Ok(())
@@ -111,7 +111,7 @@ async fn read_reports(
     repository: &RepositoryName,
     digests: &[Digest],
     database: &str,
-    answers: &ControlResponseSender,
+    responses: &ControlResponseSender,
 ) -> Result<(Vec<ScanReport>, Vec<String>), BoxError> {
     let (mut reports, mut missing) = (Vec::new(), Vec::new());
     for digest in digests {
@@ -128,10 +128,10 @@ async fn read_reports(
             Some(report) => {
                 if report.database.as_str() < database {
                     let remark = format!("{digest} has no scan with the current database yet: these findings are from {}", report.database);
-                    answers.remark(remark).await?;
+                    responses.remark(remark).await?;
                 }
                 if report.left_out > 0 {
-                    answers.remark(format!("{digest} has {} more vulnerabilities", report.left_out)).await?;
+                    responses.remark(format!("{digest} has {} more vulnerabilities", report.left_out)).await?;
                 }
                 reports.push(report);
             }

@@ -33,10 +33,10 @@ pub struct CheckedImage {
 
 impl ControlExecutor {
     /// Reads and hashes everything that is stored.
-    pub(super) async fn scrub(&self, answers: &ControlResponseSender) -> Result<(), BoxError> {
+    pub(super) async fn scrub(&self, responses: &ControlResponseSender) -> Result<(), BoxError> {
         for store in self.node.stores() {
             // None of these steps is short in a shared store with many images.
-            answers.progress(ControlProgress {
+            responses.progress(ControlProgress {
                 doing: "measuring the content".to_owned(),
                 ..ControlProgress::default()
             });
@@ -44,7 +44,7 @@ impl ControlExecutor {
             let on_progress = |done: usize, all: usize| {
                 let step = done / (all / STEPS).max(1);
                 if last_step.swap(step, Ordering::Relaxed) != step {
-                    answers.progress(if done < all {
+                    responses.progress(if done < all {
                         ControlProgress {
                             doing: "checking content".to_owned(),
                             done: done as u64,
@@ -60,7 +60,7 @@ impl ControlExecutor {
             };
             let (_, images) = store.engine.content.scrub_now(&on_progress).await?;
             for image in images {
-                answers.item(&CheckedImage::from(image)).await?;
+                responses.item(&CheckedImage::from(image)).await?;
             }
         }
         Ok(())

@@ -68,7 +68,7 @@ impl ControlExecutor {
         &self,
         repository: &RepositoryName,
         tag: Option<Tag>,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let engine = &self.node.store_of(repository).engine;
         let mut after = tag.clone().map(|tag| (tag, 0));
@@ -79,7 +79,7 @@ impl ControlExecutor {
                 if tag.as_ref().is_some_and(|tag| past.tag != *tag) {
                     return Ok(());
                 }
-                answers.item(&EarlierTag::from(past)).await?;
+                responses.item(&EarlierTag::from(past)).await?;
             }
             if after.is_none() {
                 return Ok(());
@@ -92,7 +92,7 @@ impl ControlExecutor {
         repository: &RepositoryName,
         tag: &Tag,
         digest: Option<Digest>,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         let engine = &self.node.store_of(repository).engine;
         let last = last_value(engine, repository, tag).await?;
@@ -112,7 +112,7 @@ impl ControlExecutor {
             if by_retention { Some(engine.content.note_restored(repository).await?) } else { None };
         engine.restore_tag(&command_line(), repository, tag, &digest).await?;
         tracing::info!(target: AUDITED, %repository, %tag, %digest, "restored a tag");
-        answers.item(&RestoredTag { digest: digest.to_string(), held_until_unix_ms }).await
+        responses.item(&RestoredTag { digest: digest.to_string(), held_until_unix_ms }).await
     }
 
     /// Restores all deleted tags of a repository, or those that retention has removed since a time,
@@ -121,12 +121,12 @@ impl ControlExecutor {
         &self,
         only: Option<RepositoryName>,
         removed_since_unix_ms: Option<u64>,
-        answers: &ControlResponseSender,
+        responses: &ControlResponseSender,
     ) -> Result<(), BoxError> {
         for store in self.node.stores() {
             for name in self.repositories_in(store, only.as_ref()).await? {
                 let on_progress = |done: usize, all: usize| {
-                    answers.progress(ControlProgress {
+                    responses.progress(ControlProgress {
                         doing: format!("restoring {name}"),
                         done: done as u64,
                         all: all as u64,
@@ -142,7 +142,7 @@ impl ControlExecutor {
                 }
                 tracing::info!(target: AUDITED, repository = %name, tags, "restored tags");
                 let repository = name.to_string();
-                answers
+                responses
                     .item(&RestoredTagCounts {
                         repository,
                         tags,

@@ -1,9 +1,6 @@
 //! Saves the recent deliveries of sinks and webhooks, at most once a second for each.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
@@ -51,10 +48,4 @@ pub(super) async fn save(content: &ContentStore, webhook: u64, deliveries: &[Web
     if let Err(error) = content.record_deliveries(webhook, deliveries).await {
         tracing::debug!(error = %chain(&error), "could not save the recent deliveries of a webhook");
     }
-}
-
-/// The current time, in milliseconds since the Unix epoch.
-pub(super) fn now_unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,6 +16,7 @@ use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::{ProjectDirectory, ProjectEntry, ProjectVisibility, WebhookEntry};
 use zot_storage::{ContentStore, Event, EventKind, EventRouter};
+use zot_timing::now_unix_ms;
 
 use super::{
     format::EventFormat,
@@ -176,7 +177,7 @@ impl WebhookTests {
         };
         let event = Event {
             id: Uuid::new_v4().to_string(),
-            unix_ms: history::now_unix_ms(),
+            unix_ms: now_unix_ms(),
             repository: repository.clone(),
             number: 0,
             kind: EventKind::Test,

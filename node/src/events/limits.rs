@@ -13,11 +13,9 @@ use zot_contract::{DeliveryOutcome, WebhookDelivery};
 use zot_events::{count_events, set_waiting_events};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::EventLimits;
+use zot_timing::now_unix_ms;
 
-use super::{
-    history::now_unix_ms,
-    hub::{EventHub, PROJECT_KIND, place},
-};
+use super::hub::{EventHub, PROJECT_KIND, place};
 use crate::StorageNode;
 
 /// How often waiting events are counted, and dropped if there are too many.

@@ -19,11 +19,11 @@ use zot_storage::{
     Engine, Event, EventImage, EventKind, ScanSummary, SharedStores, WallClock, blobs::MemoryBlobs,
     layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
 };
+use zot_timing::now_unix_ms;
 
 use super::{
     delivery::EventDelivery,
     format::EventFormat,
-    history::now_unix_ms,
     hub::EventHub,
     limits::KnownQueues,
     receiver::{EventReceiver, ReceivingProject},

@@ -19,12 +19,9 @@ use zot_contract::{DeliveryOutcome, WebhookDelivery};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_projects::UtcTime;
 use zot_storage::{ContentStore, Event, EventKind};
+use zot_timing::now_unix_ms;
 
-use super::{
-    format::EventFormat,
-    history::{DeliveryHistory, now_unix_ms},
-    message,
-};
+use super::{format::EventFormat, history::DeliveryHistory, message};
 
 /// The longest wait for the response to a test, whatever the sink's timeout is.
 const TEST_WITHIN: Duration = Duration::from_secs(10);

@@ -106,6 +106,8 @@ impl RegistryGate for OwnedRegistry {
             _ => RequestBodyPresence::Absent,
         };
         match call.scope {
+            // The repository only selects the quotas, of which every member has a part.
+            _ if call.method == RegistryMethod::GetQuotas => Ok(&*self.registry),
             CallScope::Repository(repository) => self.of(cx, repository, body),
             CallScope::User(user) => self.of_user(cx, user),
             // With local storage the caller asks every member for what it has.

@@ -59,7 +59,7 @@ pub struct ClusteredNode {
     storage: MemberStorage,
     /// The caches of its stores, which hold its read leases.
     caches: Vec<Arc<MetadataCache>>,
-    /// Why the cluster refuses this node's storage, if it does.
+    /// Why this node must not serve its storage, if so.
     misplaced: watch::Receiver<Option<String>>,
     serving: JoinHandle<Result<ServeOutcome, ServeError>>,
     /// Cancelled when serving has ended, for any reason.
@@ -120,13 +120,16 @@ impl ClusteredNode {
         let key = HashKey::new(cluster.hash_key_bytes().context("read cluster.hashKey")?);
         let storage = storage(&process.config);
         let used = ClusterStorageRecord { storage, stores };
-        let misplaced = follow_stores(process, cluster, &consensus, node, used)?;
+        let (refused, misplaced) = watch::channel(None);
+        follow_stores(process, cluster, &consensus, node, used, refused.clone())?;
         process.tasks.spawn(
             "follow-views",
             ownership.follow(consensus.id(), storage, consensus.views(), key, process.tasks.stop()),
         );
         if storage == MemberStorage::Local {
-            project_keeper::connect(node, consensus.id(), dialer, claims.clone(), ownership);
+            let keeper =
+                project_keeper::ProjectKeeper::new(node, consensus.id(), dialer, ownership);
+            keeper.connect(node, claims.clone(), refused, &process.tasks);
             let (looking, stop) = (
                 hidden::warn(node.registry(), consensus.id(), ownership.placement()),
                 process.tasks.stop(),
@@ -140,7 +143,7 @@ impl ClusteredNode {
             consensus.id(),
             ownership.placement(),
         ));
-        let vouched = AuthorizedRegistry::new(owned, claims.clone());
+        let vouched = AuthorizedRegistry::new(owned, claims.clone()).with_projects(node.projects());
         let registry: Arc<dyn Registry> = Arc::new(TracedRegistry::new(Arc::new(vouched)));
         let (described, probed) = (Arc::clone(node), Arc::clone(node));
         let activity = move || Arc::clone(&described).activity().boxed();
@@ -266,16 +269,16 @@ fn connect_caches(
 }
 
 /// Proves that this node has the leader's stores. Also has the leader check the storage of a node
-/// that does not remember its cluster's, and remembers it then. Returns why this node must not use
-/// its storage, once that is known.
+/// that does not remember its cluster's, and remembers it then. `refused` gets the reason why this
+/// node must not use its storage, once that is known.
 fn follow_stores(
     process: &ServerProcess,
     cluster: &ClusterConfig,
     consensus: &Consensus,
     node: &Arc<StorageNode>,
     used: ClusterStorageRecord,
-) -> anyhow::Result<watch::Receiver<Option<String>>> {
-    let (refused, misplaced) = watch::channel(None);
+    refused: watch::Sender<Option<String>>,
+) -> anyhow::Result<()> {
     if used.storage == MemberStorage::Shared {
         // The node holds the consensus through its ownership.
         let own = Arc::downgrade(node);
@@ -295,7 +298,7 @@ fn follow_stores(
     let Some(directory) = storage_record::lasting_state_directory(&process.config, cluster)
         .filter(|_| known.as_ref() != Some(&used))
     else {
-        return Ok(misplaced);
+        return Ok(());
     };
     let (consensus, stop) = (consensus.clone(), process.tasks.stop());
     process.tasks.spawn("follow-stores", async move {
@@ -308,7 +311,7 @@ fn follow_stores(
         })
         .await;
     });
-    Ok(misplaced)
+    Ok(())
 }
 
 /// Waits until this node is a member and the leader has checked its storage. Returns an error if it

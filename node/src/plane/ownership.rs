@@ -132,9 +132,9 @@ mod tests {
         ));
         let owned =
             OwnedRegistry::new(Arc::new(MemoryRegistry::default()), node, ownership.placement());
-        let answer = owned
+        let response = owned
             .stat_blob(&CallContext::internal(), &"app".parse().unwrap(), &Digest::sha256(b""))
             .await;
-        assert!(matches!(answer, Err(RegistryError::Unavailable { .. })), "{answer:?}");
+        assert!(matches!(response, Err(RegistryError::Unavailable { .. })), "{response:?}");
     }
 }

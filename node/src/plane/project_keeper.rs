@@ -7,16 +7,18 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use zot_cluster::{ClaimKeys, ClaimSealer, GrantedRights, NodeId, RepositoryPlacement};
 use zot_contract::{
-    CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, Projects, Registry,
+    CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage, Registry,
     RegistryError, Result, SealedClaim, UserName,
 };
+use zot_projects::wait_for_projects;
 use zot_rpc::{NodeDialer, RemoteRegistry};
+use zot_runtime::tasks::BackgroundTasks;
 
 use super::ownership::RepositoryOwnership;
-use crate::StorageNode;
+use crate::{StorageNode, unenforced_projects::UnenforcedProjects};
 
 /// The member that has the records of users, and with them the projects.
-struct ProjectKeeper {
+pub(super) struct ProjectKeeper {
     own: (NodeId, Arc<dyn Registry>),
     dialer: NodeDialer,
     placement: watch::Receiver<Arc<RepositoryPlacement>>,
@@ -24,24 +26,42 @@ struct ProjectKeeper {
     dialed: Mutex<Option<(String, Arc<dyn Registry>)>>,
 }
 
-/// Lets the node `id` read its projects from the keeper.
-pub(super) fn connect(
-    node: &StorageNode,
-    id: NodeId,
-    dialer: NodeDialer,
-    keys: ClaimKeys,
-    ownership: &RepositoryOwnership,
-) {
-    let (own, placement) = ((id, node.registry()), ownership.placement());
-    let keeper = ProjectKeeper { own, dialer, placement, dialed: Mutex::default() };
-    let sealer = ClaimSealer::new(keys);
-    let context = move || {
-        CallContext::internal().claimed(SealedClaim::new(sealer.seal("", GrantedRights::Users)))
-    };
-    node.projects().connect(Arc::new(keeper), Arc::new(context));
-}
-
 impl ProjectKeeper {
+    /// The keeper, as the node `id` reaches it.
+    pub(super) fn new(
+        node: &StorageNode,
+        id: NodeId,
+        dialer: NodeDialer,
+        ownership: &RepositoryOwnership,
+    ) -> Self {
+        let (own, placement) = ((id, node.registry()), ownership.placement());
+        Self { own, dialer, placement, dialed: Mutex::default() }
+    }
+
+    /// Lets a node read its projects here. If it has them off, `refused` gets the reason for its end
+    /// once there is one.
+    pub(super) fn connect(
+        self,
+        node: &StorageNode,
+        keys: ClaimKeys,
+        refused: watch::Sender<Option<String>>,
+        tasks: &BackgroundTasks,
+    ) {
+        let sealer = ClaimSealer::new(keys);
+        let context = Arc::new(move || {
+            CallContext::internal().claimed(SealedClaim::new(sealer.seal("", GrantedRights::Users)))
+        });
+        if !node.expects_no_projects {
+            return node.projects().connect(Arc::new(self), context);
+        }
+        let (stored, stop) = (wait_for_projects(Arc::new(self), context), tasks.stop());
+        tasks.spawn("wait-for-projects", async move {
+            if stop.run_until_cancelled(stored).await.is_some() {
+                refused.send_replace(Some(UnenforcedProjects::Off.to_string()));
+            }
+        });
+    }
+
     fn registry(&self) -> Result<Arc<dyn Registry>> {
         let placement = Arc::clone(&self.placement.borrow());
         let keeper = placement.view().keeper_of_users().ok_or_else(|| {
@@ -63,7 +83,7 @@ impl ProjectKeeper {
 }
 
 #[async_trait::async_trait]
-impl Projects for ProjectKeeper {
+impl ProjectStorage for ProjectKeeper {
     async fn get_project_rows(
         &self,
         cx: &CallContext,

@@ -14,16 +14,16 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zot_config::storage::RetentionPolicyConfig;
+use zot_config::{projects::compile_tag_regexes, storage::RetentionPolicyConfig};
 use zot_oci::RepositoryName;
 use zot_projects::{ProjectSnapshot, RelativePatterns};
 use zot_storage::{
     ImageTimes, KnownTimes, RetentionDecision, RetentionRules, RulesInForce, UntaggedRules,
     rules_id,
 };
+use zot_timing::unix_ms;
 
 use super::{RetentionPolicies, RetentionPolicyRules, description::described};
-use crate::activity::unix_ms;
 
 /// The policies of a store and of all projects, for one run or one plan.
 #[derive(Debug)]
@@ -48,7 +48,8 @@ impl ProjectPolicy {
     fn compile(project: &str, policies: &[RetentionPolicyConfig]) -> Vec<Arc<Self>> {
         let compile = |(index, policy): (usize, &RetentionPolicyConfig)| {
             let place = format!("retention[{index}] of project {project}");
-            let rules = RetentionPolicyRules::of(policy, place.clone()).unwrap_or_else(|error| {
+            let rules = RetentionPolicyRules::of(policy, place.clone(), compile_tag_regexes);
+            let rules = rules.unwrap_or_else(|error| {
                 tracing::error!(policy = place, %error, "a retention policy has an invalid pattern, and keeps everything until you correct it");
                 RetentionPolicyRules::keeping_all(place)
             });

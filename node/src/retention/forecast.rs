@@ -19,9 +19,10 @@ use zot_runtime::{
     telemetry::chain,
 };
 use zot_storage::{GarbageCollectionPlan, RetentionRules};
+use zot_timing::unix_ms;
 
 use super::next_run;
-use crate::{StorageNode, activity::unix_ms};
+use crate::StorageNode;
 
 /// How long a forecast is good.
 const GOOD_FOR: Duration = Duration::from_secs(30);

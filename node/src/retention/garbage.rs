@@ -13,9 +13,10 @@ use zot_runtime::schedule::{
     BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobTiming, Scheduler,
 };
 use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, RetentionRules};
+use zot_timing::unix_ms;
 
 use super::{ClockWatch, CombinedRetention, RetentionPolicies};
-use crate::{StorageNode, activity::unix_ms, metrics};
+use crate::{StorageNode, metrics};
 
 /// How often all content is examined, to find what has no note that it may be unneeded.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(24 * 60 * 60);

@@ -20,7 +20,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use regex::RegexSet;
+use regex::bytes::RegexSet;
 use zot_cluster::AppliedPolicy;
 use zot_config::{
     RepositoryPatternList,
@@ -31,8 +31,7 @@ use zot_storage::{
     ImageTimes, KnownTimes, RetentionDecision, RetentionRules, RulesInForce, UntaggedRules,
     rules_id,
 };
-
-use crate::activity::unix_ms;
+use zot_timing::unix_ms;
 
 use clock::ClockWatch;
 pub(crate) use combined::CombinedRetention;
@@ -72,6 +71,9 @@ struct RetentionPolicyRules {
     untagged: KeepRules,
 }
 
+/// Compiles the patterns of a `keepTags` entry. Those of projects have tighter limits.
+type RegexCompiler = fn(&[String]) -> Result<RegexSet, regex::Error>;
+
 /// The rules for tags that match a pattern.
 #[derive(Debug)]
 struct TagRules {
@@ -88,7 +90,7 @@ impl RetentionPolicies {
             let place = format!("policies[{index}] for {}", policy.repositories.join(", "));
             policies.push((
                 RepositoryPatternList::new(&policy.repositories)?,
-                RetentionPolicyRules::of(policy, place)?,
+                RetentionPolicyRules::of(policy, place, |regexes| RegexSet::new(regexes))?,
             ));
         }
         Ok(Self {
@@ -97,6 +99,7 @@ impl RetentionPolicies {
             others: RetentionPolicyRules::of(
                 &RetentionPolicyConfig::default(),
                 "no policy matches".to_owned(),
+                |regexes| RegexSet::new(regexes),
             )?,
             delay: store.retention_delay(),
             held_for: store.retention.hold_for,
@@ -127,7 +130,11 @@ impl RetentionPolicies {
 }
 
 impl RetentionPolicyRules {
-    fn of(policy: &RetentionPolicyConfig, place: String) -> Result<Self, regex::Error> {
+    fn of(
+        policy: &RetentionPolicyConfig,
+        place: String,
+        compile: RegexCompiler,
+    ) -> Result<Self, regex::Error> {
         let RetentionPolicyConfig {
             repositories: _,
             delete_referrers,
@@ -140,7 +147,10 @@ impl RetentionPolicyRules {
             place,
             deletes_referrers: *delete_referrers,
             deletes_untagged: *delete_untagged,
-            tags: keep_tags.iter().map(TagRules::of).collect::<Result<_, _>>()?,
+            tags: keep_tags
+                .iter()
+                .map(|entry| TagRules::of(entry, compile))
+                .collect::<Result<_, _>>()?,
             untagged: keep_untagged.as_ref().map(KeepRules::from).unwrap_or_default(),
         })
     }
@@ -168,14 +178,14 @@ fn text_of(policy: &RetentionPolicyConfig) -> String {
 }
 
 impl TagRules {
-    fn of(entry: &KeepTags) -> Result<Self, regex::Error> {
-        Ok(Self { patterns: RegexSet::new(&entry.patterns)?, rules: entry.into() })
+    fn of(entry: &KeepTags, compile: RegexCompiler) -> Result<Self, regex::Error> {
+        Ok(Self { patterns: compile(&entry.patterns)?, rules: entry.into() })
     }
 
     fn matches(&self, image: &ImageTimes) -> bool {
         // Like zot's, a pattern may match any part of the tag.
         self.patterns.is_empty()
-            || image.tag.as_ref().is_some_and(|tag| self.patterns.is_match(tag.as_str()))
+            || image.tag.as_ref().is_some_and(|tag| self.patterns.is_match(tag.as_str().as_bytes()))
     }
 }
 

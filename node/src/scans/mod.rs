@@ -14,7 +14,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use tempfile::TempDir;
@@ -32,6 +32,7 @@ use zot_oci::{Digest, DigestAlgorithm, RepositoryName, media_types};
 use zot_runtime::telemetry::chain;
 use zot_scan::{ProgramError, Scanner, UnscannableImage};
 use zot_storage::{DirectoryLock, Engine, SCANNER, ScanSummary, ScannedImage};
+use zot_timing::now_unix_ms;
 
 pub(crate) use self::rounds::{scan_all, start};
 
@@ -218,11 +219,10 @@ impl ImageScanner {
         error: String,
         vulnerabilities: Vec<Vulnerability>,
     ) -> ScanReport {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let report = ScanReport {
             scanner: self.scanner.name().to_owned(),
             database: database.to_owned(),
-            scanned_unix_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+            scanned_unix_ms: now_unix_ms(),
             error,
             vulnerabilities,
             ..ScanReport::default()

@@ -12,6 +12,7 @@ use zot_contract::{CallContext, DESCRIBED_MAX, DescribedImage, Images as _, Regi
 use zot_oci::{Digest, Manifest, ManifestKind, RepositoryName, Tag};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::Engine;
+use zot_timing::unix_ms;
 
 use super::{
     BoxError, ImageScanner, PendingScan, SCAN_AGAIN,
@@ -19,7 +20,7 @@ use super::{
     queue::ScanQueue,
     waiting::{WaitingImage, WaitingImages},
 };
-use crate::{StorageNode, activity::unix_ms};
+use crate::StorageNode;
 
 /// How often all repositories are examined, because another node may have been lost that had some
 /// of them.

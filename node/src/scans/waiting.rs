@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::milliseconds;
 
 /// How long an image counts as new after its push.
 const NEW_FOR: Duration = Duration::from_secs(60);
@@ -63,7 +64,7 @@ impl WaitingImages {
         let newest = [&self.releases, &self.others]
             .into_iter()
             .filter_map(|list| list.first_key_value().map(|((Reverse(pushed), ..), _)| *pushed));
-        let new_for = u64::try_from(NEW_FOR.as_millis()).unwrap_or(u64::MAX);
+        let new_for = milliseconds(NEW_FOR);
         !self.was_new && newest.max().is_some_and(|pushed| now_unix_ms < pushed + new_for)
     }
 

@@ -1,6 +1,6 @@
 //! Checks whether a node can use the stores of a configuration, without changing anything there.
 
-use std::{error::Error as StdError, time::Duration};
+use std::{error::Error as StdError, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use tokio::time::timeout;
@@ -10,14 +10,19 @@ use zot_config::{
 };
 use zot_contract::BoxError;
 use zot_macros::boxed;
-use zot_process::{AnsweringServices, ConfigFindings};
+use zot_process::{ConfigFindings, ReachableServices};
+use zot_projects::{StoredProjects, stored_projects};
 use zot_runtime::telemetry::chain;
-use zot_storage::{Error, drivers::OpenBucketError};
+use zot_storage::{Engine, Error, LocalEngine, drivers::OpenBucketError, sessions::MemorySessions};
 
 use super::{
+    distribution::check_distribution_root,
     drivers::{database_driver, open_bucket},
     identity::{StoreIdentityRecords, WrongStore, expect_lost},
+    private_marks::check_private_marks,
+    project_marker::ProjectMarker,
 };
+use crate::unenforced_projects::UnenforcedProjects;
 
 /// The longest wait for a bucket and its metadata. Amazon's services may be unreachable here.
 const BUCKET_WITHIN: Duration = Duration::from_secs(10);
@@ -28,7 +33,7 @@ const EMPTIED: &str = "points to an empty database, but this bucket's metadata w
 /// Checks the bucket and the database of every store, and the Redis of upload sessions. Services whose addresses are in the file are
 /// asked only if they respond.
 #[boxed]
-pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> ConfigFindings {
+pub async fn check_stores(config: &Config, answering: &ReachableServices) -> ConfigFindings {
     let mut findings = ConfigFindings::default();
     let services = config.services(ServerProgram::Node);
     for (section, store) in config.storage.stores() {
@@ -47,15 +52,25 @@ pub async fn check_stores(config: &Config, answering: &AnsweringServices) -> Con
         findings = findings.and(checked);
         if is_usable
             && store.storage_driver.is_some()
-            && bucket.may_be_asked()
-            && (store.database().is_none() || database.may_be_asked())
+            && bucket.may_be_checked()
+            && (store.database().is_none() || database.may_be_checked())
         {
             findings = findings.and(check_bucket(config, &section, store).await);
+        } else if store.storage_driver.is_none() {
+            findings.warnings.extend(check_distribution_root(&section, store, None).await);
         }
+    }
+    let default = &config.storage.default;
+    if default.storage_driver.is_none() {
+        let stored =
+            (!LocalEngine::has_metadata(&default.root_directory)).then_some(StoredProjects::Never);
+        // Other checks report a directory that cannot be read.
+        let checked = check_projects(config, &ProjectMarker::on_disk(default), stored).await;
+        findings = findings.and(checked.unwrap_or_default());
     }
     let section = KeyPath::of("cluster.redis");
     if let Some(redis) = config.cluster.as_ref().and_then(|cluster| cluster.redis.as_ref())
-        && answering.may_ask(&section)
+        && answering.may_connect(&section)
     {
         findings.problems.extend(zot_redis::check_login(section, redis).await);
     }
@@ -76,7 +91,7 @@ enum ServiceReach {
 }
 
 impl ServiceReach {
-    fn of(section: &KeyPath, services: &[ExternalService], answering: &AnsweringServices) -> Self {
+    fn of(section: &KeyPath, services: &[ExternalService], answering: &ReachableServices) -> Self {
         let mut addresses =
             services.iter().map(|service| &service.path).filter(|path| path.is_within(section));
         match addresses.next() {
@@ -89,7 +104,7 @@ impl ServiceReach {
         }
     }
 
-    fn may_be_asked(self) -> bool {
+    fn may_be_checked(self) -> bool {
         matches!(self, Self::Answers | Self::IsElsewhere)
     }
 }
@@ -106,7 +121,27 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
         }
         records.expect_images(config, store, &*bucket).await?;
         records.expect_no_second_writer(&bucket).await?;
-        Ok(is_emptied && store.database().is_some())
+        let mut findings = ConfigFindings::default();
+        if is_emptied && store.database().is_some() {
+            let (path, message) = (section.key("cacheDriver"), EMPTIED.to_owned());
+            findings.warnings.push(ConfigWarning { path, message });
+        }
+        if let Some(metadata) = &records.database {
+            findings.problems.extend(check_private_marks(config, &**metadata).await?);
+        }
+        findings.warnings.extend(check_distribution_root(section, store, Some(&*bucket)).await);
+        if *store != config.storage.default {
+            return Ok(findings);
+        }
+        let stored = match records.database {
+            Some(rows) => {
+                let sessions = Arc::<MemorySessions>::default();
+                let engine = Engine::new(rows, bucket.clone(), sessions, store.dedupe);
+                Some(stored_projects(Arc::new(engine)).await?)
+            }
+            None => (!records.has_rows).then_some(StoredProjects::Never),
+        };
+        Ok(findings.and(check_projects(config, &ProjectMarker::Object(bucket), stored).await?))
     };
     let late = |_| {
         Err(format!(
@@ -115,14 +150,10 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
         )
         .into())
     };
-    let found: Result<bool, BoxError> =
+    let found: Result<ConfigFindings, BoxError> =
         timeout(BUCKET_WITHIN, found.boxed()).await.unwrap_or_else(late);
     let error = match found {
-        Ok(false) => return ConfigFindings::default(),
-        Ok(true) => {
-            return ConfigWarning { path: section.key("cacheDriver"), message: EMPTIED.to_owned() }
-                .into();
-        }
+        Ok(findings) => return findings,
         Err(error) => error,
     };
     let path = section.key("storageDriver");
@@ -133,6 +164,26 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
         Some(key) => vec![ConfigProblem { path: path.key(key), message: error.to_string() }].into(),
         None => warned(path, &*error),
     }
+}
+
+/// Checks that the projects of the default store would be enforced. Without `stored`, they are in a
+/// file that only the registry opens, and the marker does not say whether any is left.
+async fn check_projects(
+    config: &Config,
+    marker: &ProjectMarker,
+    stored: Option<StoredProjects>,
+) -> Result<ConfigFindings, BoxError> {
+    let path = KeyPath::of("projects");
+    let Some(stored) = stored else {
+        if config.projects.expects_none() && marker.exists().await? {
+            let message = format!("unless all were deleted, {}", UnenforcedProjects::Off);
+            return Ok(ConfigWarning { path, message }.into());
+        }
+        return Ok(ConfigFindings::default());
+    };
+    let unenforced = marker.unenforced(&config.projects, stored).await?;
+    Ok(Vec::from_iter(unenforced.map(|why| ConfigProblem { path, message: why.to_string() }))
+        .into())
 }
 
 async fn check_database(path: KeyPath, store: &StoreConfig) -> ConfigFindings {

@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use zot_config::storage::{StorageDriver, StoreConfig};
+use zot_config::{
+    ConfigWarning, KeyPath,
+    storage::{StorageDriver, StoreConfig},
+};
 use zot_contract::BoxError;
 use zot_runtime::telemetry::chain;
 use zot_storage::{
@@ -77,6 +80,23 @@ fn warn_of_wrong_level(store: &StoreConfig) {
             "this looks like Distribution's storage, and is not adopted: set `rootDirectory` to the directory that contains `docker/registry/v2`"
         );
     }
+}
+
+/// Warns if `distributionRoot` leads to no storage: after a typo, the registry would start empty.
+pub(super) async fn check_distribution_root(
+    section: &KeyPath,
+    store: &StoreConfig,
+    bucket: Option<&dyn ImageBucket>,
+) -> Option<ConfigWarning> {
+    let root = store.distribution_root.as_ref().filter(|_| store.adopt_distribution)?;
+    let message = match find(store, bucket).await {
+        Ok(Some(_)) => return None,
+        Ok(None) => format!(
+            "`{root}` has no repositories below `docker/registry/v2`, so nothing is adopted: set it to Distribution's `rootdirectory`"
+        ),
+        Err(error) => chain(&*error).to_string(),
+    };
+    Some(ConfigWarning { path: section.key("distributionRoot"), message })
 }
 
 /// Prepares the adoption of Distribution's storage, if a store has any.

@@ -79,7 +79,7 @@ pub(super) struct StoreIdentityRecords {
     /// Whether there are metadata, with a record or without.
     pub(super) has_rows: bool,
     /// The metadata, if they are in a database.
-    database: Option<Arc<dyn MetadataStore>>,
+    pub(super) database: Option<Arc<dyn MetadataStore>>,
 }
 
 impl StoreIdentityRecords {

@@ -8,6 +8,7 @@ use super::{
     configured,
     distribution::open_adoption,
     opened::{OpenedStore, adopted},
+    project_marker::ProjectMarker,
 };
 use crate::retention::GarbageSettings;
 
@@ -31,6 +32,7 @@ pub(super) async fn open(
         writer_guard: None,
         garbage: GarbageSettings::of(store)?,
         orphans: None,
+        project_marker: ProjectMarker::on_disk(store),
         guard: Some(Box::new(local)),
     })
 }

@@ -15,6 +15,8 @@ mod opened;
 mod orphaned_bytes;
 mod others;
 mod peers;
+pub(crate) mod private_marks;
+mod project_marker;
 mod rebuild_step;
 mod remote;
 mod services;

@@ -8,7 +8,9 @@ use zot_storage::{
     adoption::DistributionAdoption, writers::WriterGuard,
 };
 
-use super::{bucket_lease::BucketLease, orphaned_bytes::OrphanedBytes};
+use super::{
+    bucket_lease::BucketLease, orphaned_bytes::OrphanedBytes, project_marker::ProjectMarker,
+};
 use crate::retention::{CollectingStore, GarbageSettings};
 
 /// An open store.
@@ -32,6 +34,8 @@ pub(crate) struct OpenedStore {
     pub(crate) adoption: Option<DistributionAdoption>,
     /// Whether new content of that storage is adopted.
     pub(crate) adopts: bool,
+    /// Says whether the metadata has had projects.
+    pub(crate) project_marker: ProjectMarker,
     /// Kept until the store is closed.
     #[expect(dead_code, reason = "held, not used")]
     pub(super) guard: Option<Box<dyn Any + Send + Sync>>,

@@ -28,7 +28,7 @@ pub(super) async fn refuse_while_served(config: &Config) -> Result<(), StorageIn
             cluster.node_addresses().into_iter().chain(cluster.advertise.clone()).collect()
         }
     };
-    let answered = join_all(addresses.into_iter().map(answering)).await;
+    let answered = join_all(addresses.into_iter().map(probe_address)).await;
     match answered.into_iter().flatten().next() {
         Some(address) => Err(StorageInUse { address }),
         None => Ok(()),
@@ -36,7 +36,7 @@ pub(super) async fn refuse_while_served(config: &Config) -> Result<(), StorageIn
 }
 
 /// Returns the address if a process listens there.
-async fn answering(address: String) -> Option<String> {
+async fn probe_address(address: String) -> Option<String> {
     let connected = timeout(ANSWER_MAX, TcpStream::connect(&address)).await;
     connected.is_ok_and(|connected| connected.is_ok()).then_some(address)
 }

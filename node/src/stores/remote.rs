@@ -30,6 +30,7 @@ use super::{
     metadata,
     opened::{OpenedStore, adopted},
     orphaned_bytes::OrphanedBytes,
+    project_marker::ProjectMarker,
     rebuild_step::{RebuildProgress, RebuildStep},
     services::SharedStoreServices,
     writers::{self, StoreUser},
@@ -102,6 +103,7 @@ pub(super) async fn open(
         writer_guard,
         garbage,
         orphans,
+        project_marker: ProjectMarker::Object(bucket),
         guard: Some(Box::new(disk)),
     })
 }

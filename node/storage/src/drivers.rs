@@ -26,12 +26,18 @@ pub trait BucketDriver: Debug + Send + Sync {
     /// Opens the bucket, and checks that it can be used. Changes nothing there.
     async fn open(&self) -> std::result::Result<Arc<dyn ImageBucket>, OpenBucketError>;
 
-    /// Opens the bucket as a place with backups, to read them.
-    async fn open_backups(&self) -> Result<Arc<dyn BackupFiles>>;
+    /// Opens the bucket as a place with backups.
+    async fn open_backups(&self, access: BackupAccess) -> Result<Arc<dyn BackupFiles>>;
+}
 
-    /// Opens the bucket to write backups. It has to be empty, or have backups. Fails while another
-    /// process writes backups there.
-    async fn open_backups_to_write(&self) -> Result<Arc<dyn BackupFiles>>;
+/// The purpose for which a bucket with backups is opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackupAccess {
+    /// To read backups.
+    Read,
+    /// To write backups. The bucket has to be empty, or have backups. Fails while another process
+    /// writes backups there.
+    Write,
 }
 
 /// A bucket with the images of a store, which several processes may use: its bytes, its image
@@ -82,6 +88,8 @@ pub enum BucketNote {
     Identity,
     /// The last heartbeat of a process that has the metadata on its own disk.
     Holder,
+    /// Says that the metadata has had projects, which no image layout has.
+    Projects,
 }
 
 impl BucketNote {
@@ -91,6 +99,7 @@ impl BucketNote {
         match self {
             Self::Identity => "_zot/store.json",
             Self::Holder => "_zot/holder.json",
+            Self::Projects => "_zot/has-projects",
         }
     }
 }

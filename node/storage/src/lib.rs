@@ -59,7 +59,10 @@ pub use cleanup::{
     RetentionHold, RetentionResult, RetentionRules, RulesInForce, SweepResult, TagDecision,
     TrimmedCopies, UnreferencedBytes, UntaggedRules, rules_id,
 };
-pub use content::{ComparedTag, ContentStore, CooldownRecord, ImmutableTagRules, NewWait};
+pub use content::{
+    ComparedTag, ContentStore, CooldownRecord, ImmutableTagRules, NewWait,
+    private_copies::{has_content, private_repositories},
+};
 pub use engine::{
     Engine, ProjectWriteCheck, PullStatistics, ReceivedChange, ReceivedOutcome, RestoredTags,
     SCANNER, ScannedImage,

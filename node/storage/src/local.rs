@@ -57,6 +57,11 @@ pub struct LocalEngine {
 }
 
 impl LocalEngine {
+    /// Whether a directory has metadata, or may have some that this process cannot see.
+    pub fn has_metadata(root: &Path) -> bool {
+        StoragePaths::new(root).metadata().try_exists().unwrap_or(true)
+    }
+
     /// Opens a directory, creating it when absent. It reads image layouts first: all of them if
     /// there is no metadata, otherwise those that another tool has changed.
     #[boxed]

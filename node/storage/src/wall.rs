@@ -1,10 +1,8 @@
 //! The wall clock. It may be wrong, so correctness never depends on it.
 
-use std::{
-    fmt,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fmt, sync::Arc, time::SystemTime};
+
+use zot_timing::unix_ms;
 
 /// A clock for the time of day: this machine's, or one that a test provides.
 #[derive(Clone, Default)]
@@ -26,12 +24,6 @@ impl WallClock {
     pub(crate) fn unix_ms(&self) -> u64 {
         unix_ms(self.now())
     }
-}
-
-/// Converts a time to milliseconds since the Unix epoch.
-pub(crate) fn unix_ms(time: SystemTime) -> u64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl fmt::Debug for WallClock {

@@ -73,7 +73,7 @@ pub enum SegmentRole {
 
 impl BlobRequest {
     /// Creates the request for a whole blob or its URL.
-    pub fn whole() -> Self {
+    pub fn full_blob() -> Self {
         Self { accepts_url: true, ..Self::default() }
     }
 

@@ -278,6 +278,11 @@ impl OutOfReach {
 }
 
 impl RegistryError {
+    /// Returns whether a node could not reach the metadata database.
+    pub fn is_database_outage(&self) -> bool {
+        matches!(self, Self::Unavailable { what: "metadata", .. }) && OutOfReach::caused(self)
+    }
+
     /// Creates an [`RegistryError::Internal`].
     pub fn internal(source: impl Into<BoxError>) -> Self {
         Self::Internal(source.into())

@@ -100,6 +100,9 @@ pub struct DescribedImage {
     pub referrers: Vec<Descriptor>,
     /// The indexes of the repository that list it; at most [`DESCRIBED_INDEXES_MAX`].
     pub indexes: Vec<Digest>,
+    /// When an index that lists it was deleted last, as far as the registry remembers that;
+    /// otherwise zero.
+    pub index_deleted_unix_ms: u64,
 }
 
 impl DescribedImage {

@@ -2,11 +2,11 @@
 //! across the network, a cluster, or memory.
 //!
 //! [`Registry`] combines eight roles: [`Blobs`], [`Uploads`], [`Manifests`], [`Catalog`],
-//! [`Images`], [`Users`], [`Projects`] and [`Administration`]. `calls/table.rs` declares them. The
-//! HTTP layer holds an `Arc<dyn Registry>` and does not depend on the implementation. The documentation of
-//! these traits is the contract. One [`suite`] tests it, and every implementation must pass.
-//! [`MemoryRegistry`] is the shortest implementation. A wrapper implements [`RegistryGate`] instead
-//! of the roles, and writes only the methods that it changes.
+//! [`Images`], [`Users`], [`ProjectStorage`] and [`RegistryAdministration`]. `calls/table.rs`
+//! declares them. The HTTP layer holds an `Arc<dyn Registry>` and does not depend on the
+//! implementation. The documentation of these traits is the contract. One [`suite`] tests it, and
+//! every implementation must pass. [`MemoryRegistry`] is the shortest implementation. A wrapper
+//! implements [`RegistryGate`] instead of the roles, and writes only the methods that it changes.
 //!
 //! # Rules for every method
 //! - **Three results.** A lookup finds something, finds nothing ([`RegistryError::BlobUnknown`] and

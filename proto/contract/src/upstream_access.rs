@@ -1,4 +1,4 @@
-//! The types of [`Administration::check_upstream_access`](crate::Administration::check_upstream_access).
+//! The types of [`crate::RegistryAdministration::check_upstream_access`].
 
 use std::{fmt, sync::Arc};
 

@@ -177,11 +177,6 @@ impl ScanReport {
         self.vulnerabilities.iter().filter(|found| found.severity == severity).count()
     }
 
-    /// The highest severity; nothing if there is no vulnerability.
-    pub fn worst(&self) -> Option<Severity> {
-        self.vulnerabilities.iter().map(|found| found.severity).max()
-    }
-
     /// Packs the report for a store. If it is too large, it loses its descriptions first, and then
     /// the least bad vulnerabilities.
     pub fn pack(&self) -> Vec<u8> {

@@ -64,7 +64,7 @@ impl TryFrom<v1::Context> for CallContext {
         });
         let cx = Self::new(subject, RequestId::new(&wire.request))
             .traced(trace)
-            .asked_by(client)
+            .with_client_request(client)
             .wanted_from(wire.origin.as_deref());
         let cx = Self { shared_with: wire.shared_with, ..cx };
         let upstream_login = wire.upstream_login.map(Into::into);
@@ -138,7 +138,7 @@ mod tests {
             user_agent: "oras/1".to_owned(),
             host: "registry.example:5000".to_owned(),
         };
-        let cx = cx.asked_by(Some(client)).wanted_from(Some("registry.example"));
+        let cx = cx.with_client_request(Some(client)).wanted_from(Some("registry.example"));
         let back = CallContext::try_from(v1::Context::from(&cx)).unwrap();
         assert_eq!(
             (back.trace, back.routed, back.claim, back.operation),

@@ -133,13 +133,21 @@ impl TryFrom<v1::PastTag> for PastTag {
 
 impl From<DescribedImage> for v1::DescribedImage {
     fn from(image: DescribedImage) -> Self {
-        let DescribedImage { media_type, manifest, config, referrers, indexes } = image;
+        let DescribedImage {
+            media_type,
+            manifest,
+            config,
+            referrers,
+            indexes,
+            index_deleted_unix_ms,
+        } = image;
         Self {
             media_type: media_type.to_string(),
             manifest,
             config,
             referrers: referrers.into_iter().map(Into::into).collect(),
             indexes: indexes.iter().map(ToString::to_string).collect(),
+            index_deleted_unix_ms,
         }
     }
 }
@@ -148,7 +156,14 @@ impl TryFrom<v1::DescribedImage> for DescribedImage {
     type Error = MalformedMessage;
 
     fn try_from(wire: v1::DescribedImage) -> Result<Self, MalformedMessage> {
-        let v1::DescribedImage { media_type, manifest, config, referrers, indexes } = wire;
+        let v1::DescribedImage {
+            media_type,
+            manifest,
+            config,
+            referrers,
+            indexes,
+            index_deleted_unix_ms,
+        } = wire;
         let referrers = referrers.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
         let indexes =
             indexes.iter().map(|digest| parse("digest", digest)).collect::<Result<_, _>>()?;
@@ -158,6 +173,7 @@ impl TryFrom<v1::DescribedImage> for DescribedImage {
             config,
             referrers,
             indexes,
+            index_deleted_unix_ms,
         })
     }
 }

@@ -4367,6 +4367,9 @@ pub struct DescribedImage {
     /// Digests.
     #[prost(string, repeated, tag = "5")]
     pub indexes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Zero if no deleted index lists it, and from earlier releases.
+    #[prost(uint64, tag = "6")]
+    pub index_deleted_unix_ms: u64,
 }
 /// Generated client implementations.
 pub mod image_service_client {

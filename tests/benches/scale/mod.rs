@@ -51,7 +51,7 @@ struct ScaleOptions {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..))]
     machines: u16,
     /// MiB per second that each node and gateway can send
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// MiB of an image; the huge layer has twice as many
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(7..))]

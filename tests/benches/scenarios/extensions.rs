@@ -328,7 +328,7 @@ pub(super) fn wait_for_scans(server: &Server, images: u64) -> anyhow::Result<()>
 }
 
 /// Waits until the server has done its work in the background, such as writing image layouts.
-fn be_idle(server: &Server) -> anyhow::Result<()> {
+pub(super) fn be_idle(server: &Server) -> anyhow::Result<()> {
     let begun = Instant::now();
     loop {
         let before = server.usage()?.cpu;

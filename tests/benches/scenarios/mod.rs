@@ -66,7 +66,7 @@ scenarios! {
     "pulls with metrics and traces; searches and pages in a large registry",
     extensions::run;
     "rules", "pulls with rules about signatures, provenance and vulnerabilities", rules::run;
-    "projects", "pulls with and without 1,000 projects and 10,000 robots", projects::run;
+    "projects", "pulls and pushes with and without 1,000 projects and 10,000 robots", projects::run;
     "databases",
     "manifests with their metadata in PostgreSQL, DynamoDB Local and Redis: pushes and pulls, calls to the database, and pushes with ever more tags",
     databases::run;

@@ -110,7 +110,7 @@ pub(crate) fn answers(input: &[u8]) {
         let (Ok(app), Ok(tag)) = ("app".parse(), TAG.parse::<ManifestReference>()) else { return };
         let blob = async {
             let Ok(FetchedBlob::Here(body)) =
-                first.fetch_blob(&cx, &app, &digest, &BlobRequest::whole()).await
+                first.fetch_blob(&cx, &app, &digest, &BlobRequest::full_blob()).await
             else {
                 return;
             };

@@ -55,7 +55,7 @@ impl InstanceMetadata {
     }
 
     /// Returns the methods and paths of all successful requests so far.
-    pub fn asked(&self) -> Vec<String> {
+    pub fn received_requests(&self) -> Vec<String> {
         self.asked.lock().expect("what was asked").clone()
     }
 }

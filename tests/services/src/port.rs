@@ -2,7 +2,6 @@
 //! server finds its port still free.
 
 use std::{
-    env,
     fs::File,
     io::{self, Read as _, Seek as _, Write as _},
     net::Ipv4Addr,
@@ -43,13 +42,10 @@ fn probe(port: u16) -> io::Result<TcpSocket> {
 /// server takes its port a moment after its test got it, and until then the port looks free to the
 /// tests of other processes.
 fn next() -> io::Result<u16> {
-    let name = format!("zot-test-ports-{}", rustix::process::geteuid().as_raw());
-    let mut file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(env::temp_dir().join(name))?;
+    // Not below `TMPDIR`, which differs between test binaries.
+    let path = format!("/tmp/zot-test-ports-{}", rustix::process::geteuid().as_raw());
+    let mut file =
+        File::options().read(true).write(true).create(true).truncate(false).open(path)?;
     file.lock()?;
     let mut last = String::new();
     file.read_to_string(&mut last)?;

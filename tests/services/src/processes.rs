@@ -2,15 +2,19 @@
 
 use std::{
     fs,
-    net::SocketAddr,
+    net::{SocketAddr, SocketAddrV4},
     sync::{Arc, Mutex},
 };
 
+use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use tokio::net::TcpStream;
 
-/// How often the system's table of connections is read. It may change during a read, which can omit
-/// a connection.
-const READINGS: usize = 3;
+/// The type of a request for one socket, and of the response if it exists. See `sock_diag(7)`.
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+/// The size of `nlmsghdr` and `inet_diag_req_v2`.
+const REQUEST_BYTES: u32 = 72;
+/// The position of the inode in `nlmsghdr` and `inet_diag_msg`.
+const INODE_OFFSET: usize = 84;
 
 /// A growing list of processes.
 #[derive(Debug, Clone, Default)]
@@ -25,43 +29,60 @@ impl Processes {
 
     /// Returns whether one of the processes opened a connection that this process accepted.
     pub(crate) async fn made(&self, accepted: &TcpStream) -> bool {
-        let (Ok(from), Ok(to)) = (accepted.peer_addr(), accepted.local_addr()) else {
+        let (Ok(SocketAddr::V4(from)), Ok(SocketAddr::V4(to))) =
+            (accepted.peer_addr(), accepted.local_addr())
+        else {
             return false;
         };
+        let Some(inode) = socket_inode(from, to) else { return false };
         let known = self.0.clone();
-        let looking = tokio::task::spawn_blocking(move || {
-            let known = known.lock().expect("nobody failed here");
-            (0..READINGS)
-                .find_map(|_| socket(from, to))
-                .is_some_and(|socket| known.iter().any(|process| has_open(*process, &socket)))
+        let search = tokio::task::spawn_blocking(move || {
+            let known = known.lock().expect("nobody failed here").clone();
+            known.iter().any(|process| has_open(*process, &format!("socket:[{inode}]")))
         });
-        looking.await.expect("the search ends")
+        search.await.expect("the search ends")
     }
 }
 
-/// Returns the system's name for the socket of the connection between two addresses.
-fn socket(from: SocketAddr, to: SocketAddr) -> Option<String> {
-    let [from, to] = [from, to].map(written);
-    let connections =
-        fs::read_to_string("/proc/self/net/tcp").expect("the connections of this machine");
-    // The columns are: number, both addresses, state, queues, timer, retransmissions, user,
-    // timeout, inode.
-    let socket = connections
-        .lines()
-        .map(|line| line.split_whitespace().collect::<Vec<_>>())
-        .find_map(|columns| match columns[..] {
-            [_, local, remote, _, _, _, _, _, _, inode, ..] if local == from && remote == to => {
-                Some(inode.to_owned())
-            }
-            _ => None,
-        })?;
-    Some(format!("socket:[{socket}]"))
+/// Asks the kernel for the inode of the TCP socket between two addresses.
+///
+/// `/proc/net/tcp` has it too, but on a busy machine that table takes so long to read that
+/// connections time out and their retries pile up.
+fn socket_inode(from: SocketAddrV4, to: SocketAddrV4) -> Option<u32> {
+    let socket = net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )
+    .expect("the kernel has sock_diag");
+    net::send(&socket, &request(from, to), SendFlags::empty()).expect("the request is sent");
+    let mut response = [0; 1024];
+    net::recv(&socket, &mut response, RecvFlags::empty()).expect("the kernel responds");
+    let exists = response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
+    response[INODE_OFFSET..].first_chunk().filter(|_| exists).copied().map(u32::from_ne_bytes)
 }
 
-/// Formats an address like the table of connections.
-fn written(address: SocketAddr) -> String {
-    let SocketAddr::V4(address) = address else { panic!("{address} is not of IPv4") };
-    format!("{:08X}:{:04X}", u32::from_ne_bytes(address.ip().octets()), address.port())
+fn request(from: SocketAddrV4, to: SocketAddrV4) -> Vec<u8> {
+    let (is_request, ipv4, tcp) = (1_u16, 2, 6);
+    let (every_state, any_interface, no_cookie) = ([0xFF; 4], [0; 4], [0xFF; 8]);
+    let padded = |address: SocketAddrV4| [&address.ip().octets()[..], &[0; 12]].concat();
+    [
+        &REQUEST_BYTES.to_ne_bytes()[..],
+        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &is_request.to_ne_bytes(),
+        // The sequence number and the sender.
+        &[0; 8],
+        &[ipv4, tcp, 0, 0],
+        &every_state,
+        &from.port().to_be_bytes(),
+        &to.port().to_be_bytes(),
+        &padded(from),
+        &padded(to),
+        &any_interface,
+        &no_cookie,
+    ]
+    .concat()
 }
 
 fn has_open(process: u32, what: &str) -> bool {

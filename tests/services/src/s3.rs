@@ -122,7 +122,7 @@ fn spawn(directory: &TempDir, ports: &[u16; PORTS]) -> Process {
     );
     fs::write(path("s3.json"), identity).expect("the file of identities");
     let mut command = Command::new(program());
-    command.env("GOMEMLIMIT", "384MiB").env("GOMAXPROCS", "2");
+    command.env("GOMEMLIMIT", "1GiB").env("GOMAXPROCS", "2");
     command.arg(format!("-logdir={}", path("log").display())).arg("-v=0").arg("mini");
     command
         .arg(format!("-dir={}", path("data").display()))

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use zot_cluster::{Claim, ClaimKey, GrantedActions, GrantedRights};
 use zot_contract::{
-    Administration as _, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, LeaseStep,
-    Registry, RegistryCall, Result, SealedClaim,
+    CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, LeaseStep, Registry,
+    RegistryAdministration as _, RegistryCall, Result, SealedClaim,
 };
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};

@@ -119,8 +119,11 @@ impl Client {
             true => registry.stat_blob(&cx, &of, &layer).await.map(|_| true),
             false => registry.mount_blob(&cx, &of, &layer, Some(&from)).await,
         };
-        let is_there =
-            self.gateways.ask(self.next_gateway(), &repository, ask).await.is_ok_and(|there| there);
+        let is_there = self
+            .gateways
+            .call_as_client(self.next_gateway(), &repository, ask)
+            .await
+            .is_ok_and(|there| there);
         if !is_there && !self.upload(&repository, &image.bytes).await {
             return self.note("gave up a blob that it had to send again");
         }
@@ -138,7 +141,7 @@ impl Client {
         let put = async move |registry: CachingRegistry, cx: CallContext| {
             registry.put_manifest(&cx, &repository, manifest).await
         };
-        match self.gateways.ask(self.next_gateway(), &image.repository, put).await {
+        match self.gateways.call_as_client(self.next_gateway(), &image.repository, put).await {
             Ok(_) => {
                 self.history
                     .register(|register| register.acknowledge(tag, digest, self.history.step()));
@@ -217,7 +220,7 @@ impl Client {
         let get = async move |registry: CachingRegistry, cx: CallContext| {
             registry.get_manifest(&cx, &of, &reference).await
         };
-        match self.gateways.ask(gateway, repository, get).await {
+        match self.gateways.call_as_client(gateway, repository, get).await {
             Ok(manifest) if Digest::sha256(&manifest.bytes) != manifest.info.digest => {
                 self.history.violate(format_args!(
                     "manifest {} has other bytes",
@@ -266,7 +269,7 @@ impl Client {
             let body = registry.read_blob(&cx, &of, &layer, None).await?;
             body.in_memory().try_collect::<Vec<Bytes>>().await
         };
-        match self.gateways.ask(gateway, repository, read).await {
+        match self.gateways.call_as_client(gateway, repository, read).await {
             Ok(pieces) if Digest::sha256(&pieces.concat()) == layer => Ok(true),
             Ok(pieces) => {
                 self.history.violate(format_args!(
@@ -299,7 +302,8 @@ impl Client {
         let list = async move |registry: CachingRegistry, cx: CallContext| {
             registry.list_tags(&cx, &of, &PageRequest::first(10_000)).await
         };
-        let tags: Vec<String> = match self.gateways.ask(gateway, repository, list).await {
+        let tags: Vec<String> = match self.gateways.call_as_client(gateway, repository, list).await
+        {
             Ok(page) => page.entries.iter().map(ToString::to_string).collect(),
             Err(Failure::Refused(RegistryError::NameUnknown { .. })) => Vec::new(),
             Err(failure) => return Err(failure),

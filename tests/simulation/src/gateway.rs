@@ -108,7 +108,7 @@ impl Gateways {
     }
 
     /// Makes a client's call in the process of a gateway.
-    pub(crate) async fn ask<T, F>(
+    pub(crate) async fn call_as_client<T, F>(
         &self,
         gateway: usize,
         repository: &RepositoryName,

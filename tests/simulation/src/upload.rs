@@ -48,7 +48,8 @@ impl Client {
         let open = async move |registry: CachingRegistry, cx: CallContext| {
             registry.open_upload(&cx, &of, DigestAlgorithm::Sha256).await
         };
-        let Ok(id) = self.gateways.ask(self.next_gateway(), repository, open).await else {
+        let Ok(id) = self.gateways.call_as_client(self.next_gateway(), repository, open).await
+        else {
             return false;
         };
         let mut upload = Upload {
@@ -95,7 +96,7 @@ impl Upload<'_> {
                     return Step::Over;
                 }
                 self.client.pause().await;
-                self.ask().await
+                self.query_offset().await
             }
         }
     }
@@ -108,8 +109,11 @@ impl Upload<'_> {
         let append = async move |registry: CachingRegistry, cx: CallContext| {
             registry.append_upload(&cx, &of, id, chunk).await
         };
-        let status =
-            self.client.gateways.ask(self.client.next_gateway(), self.repository, append).await?;
+        let status = self
+            .client
+            .gateways
+            .call_as_client(self.client.next_gateway(), self.repository, append)
+            .await?;
         if status.offset != to as u64 {
             self.client.history.violate(format_args!(
                 "a chunk up to byte {to} was acknowledged at {}",
@@ -127,17 +131,25 @@ impl Upload<'_> {
         let finish = async move |registry: CachingRegistry, cx: CallContext| {
             registry.finish_upload(&cx, &of, id, chunk, &digest).await
         };
-        self.client.gateways.ask(self.client.next_gateway(), self.repository, finish).await?;
+        self.client
+            .gateways
+            .call_as_client(self.client.next_gateway(), self.repository, finish)
+            .await?;
         Ok(Step::Finished)
     }
 
     /// Asks for the offset.
-    async fn ask(&mut self) -> Step {
+    async fn query_offset(&mut self) -> Step {
         let (id, of) = (self.id, self.repository.clone());
         let status = async move |registry: CachingRegistry, cx: CallContext| {
             registry.upload_status(&cx, &of, id).await
         };
-        match self.client.gateways.ask(self.client.next_gateway(), self.repository, status).await {
+        match self
+            .client
+            .gateways
+            .call_as_client(self.client.next_gateway(), self.repository, status)
+            .await
+        {
             Ok(status) => {
                 let offset = status.offset as usize;
                 if (offset < self.acknowledged && self.is_saved()) || offset > self.sent {
@@ -172,7 +184,12 @@ impl Upload<'_> {
         let stat = async move |registry: CachingRegistry, cx: CallContext| {
             registry.stat_blob(&cx, &of, &digest).await
         };
-        match self.client.gateways.ask(self.client.next_gateway(), self.repository, stat).await {
+        match self
+            .client
+            .gateways
+            .call_as_client(self.client.next_gateway(), self.repository, stat)
+            .await
+        {
             Ok(_) => Step::Finished,
             Err(_) => Step::Over,
         }

@@ -110,7 +110,7 @@ impl<'a> Call<'a> {
                 body.collect().await.map_err(|error| broken("read the body", &error))?.to_bytes();
             let reply = Reply::new(head, body);
             let Some(next) = next else { return Ok(reply) };
-            if !patience.asks_for_another(&reply).await {
+            if !patience.needs_retry(&reply).await {
                 return Ok(reply);
             }
             self = next;

@@ -12,7 +12,7 @@ impl Client {
         loop {
             let upload = self.start_upload(repository).await;
             let reply = self.finish_upload(&upload, &digest, bytes).await;
-            if !patience.asks_for_another(&reply).await {
+            if !patience.needs_retry(&reply).await {
                 reply.expect(201);
                 return digest;
             }

@@ -33,7 +33,7 @@ pub(super) struct Patience {
 impl Patience {
     /// Returns whether the client should repeat a request after this reply. If so, first waits as
     /// long as the reply says.
-    pub(super) async fn asks_for_another(self, reply: &Reply) -> bool {
+    pub(super) async fn needs_retry(self, reply: &Reply) -> bool {
         let goes_on = self.ends.is_some_and(|ends| Instant::now() < ends);
         if !goes_on || reply.status != StatusCode::SERVICE_UNAVAILABLE {
             return false;
@@ -64,6 +64,15 @@ impl Client {
     /// Repeats the request that `call` creates until the reply is not a server error. Fails the
     /// test if that takes too long.
     pub async fn retry<'c>(&'c self, call: impl Fn(&'c Self) -> Call<'c>) -> Tried {
+        self.retry_within(wait::PATIENCE, call).await
+    }
+
+    /// The same with another time limit, for requests that queue behind many others.
+    pub async fn retry_within<'c>(
+        &'c self,
+        limit: Duration,
+        call: impl Fn(&'c Self) -> Call<'c>,
+    ) -> Tried {
         let (begun, mut failures) = (Instant::now(), 0);
         loop {
             let answer = tokio::time::timeout(ATTEMPT, call(self).try_send()).await;
@@ -75,10 +84,7 @@ impl Client {
                 Ok(Err(broken)) => broken.to_string(),
                 Err(_) => format!("no answer within {ATTEMPT:?}"),
             };
-            assert!(
-                begun.elapsed() < wait::PATIENCE,
-                "{failures} attempts in vain, the last: {failure}"
-            );
+            assert!(begun.elapsed() < limit, "{failures} attempts in vain, the last: {failure}");
             failures += 1;
             tokio::time::sleep(PAUSE).await;
         }

@@ -57,6 +57,11 @@ impl Builder {
         self
     }
 
+    /// Like [`Self::shared`], but keeps temporary data in Redis also if the rows are in PostgreSQL.
+    pub fn shared_with_redis(self, servers: &Endpoints) -> Self {
+        self.shared(servers).set("/cluster/redis", servers.cluster_redis())
+    }
+
     /// Sets the number of gateways and nodes.
     pub fn sized(mut self, gateways: usize, nodes: usize) -> Self {
         (self.gateways, self.nodes) = (gateways, nodes);

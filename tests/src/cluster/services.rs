@@ -90,9 +90,15 @@ impl Services {
     /// Returns the URLs of the shared servers, with PostgreSQL for the rows. This is for tests that
     /// are not about the database: the DynamoDB emulator takes several times the CPU time.
     pub async fn shared_with_postgresql() -> Endpoints {
-        let (services, server) =
-            tokio::join!(Self::shared(), POSTGRESQL.get_or_init(Postgres::start));
-        Endpoints { postgresql: Some(server.url("postgres")), ..services.endpoints() }
+        let (services, _) = tokio::join!(Self::shared(), POSTGRESQL.get_or_init(Postgres::start));
+        services.endpoints_with_postgresql().await
+    }
+
+    /// Returns the URLs of these servers, with the shared PostgreSQL for the rows. The tests of the
+    /// driver cover TLS.
+    pub async fn endpoints_with_postgresql(&self) -> Endpoints {
+        let url = POSTGRESQL.get_or_init(Postgres::start).await.url("postgres");
+        Endpoints { postgresql: Some(format!("{url}?sslmode=disable")), ..self.endpoints() }
     }
 
     /// Returns the URLs of the servers.
@@ -164,7 +170,7 @@ impl Endpoints {
     }
 
     /// Returns the setting `cluster.redis` with a separate place in Redis.
-    pub(crate) fn cluster_redis(&self) -> Value {
+    pub(super) fn cluster_redis(&self) -> Value {
         self.redis_at(&unique())
     }
 

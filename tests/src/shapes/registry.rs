@@ -49,10 +49,10 @@ impl Registry {
         let mut builder = Cluster::builder();
         if is_shared {
             let servers = Services::shared_with_postgresql().await;
-            builder = builder.set("/cluster/redis", servers.cluster_redis());
-            builder = sub_paths.iter().fold(builder.shared(&servers), |builder, path| {
-                builder.set(&setting_of(path), servers.store())
-            });
+            builder =
+                sub_paths.iter().fold(builder.shared_with_redis(&servers), |builder, path| {
+                    builder.set(&setting_of(path), servers.store())
+                });
         }
         let builder =
             changes.into_iter().fold(builder, |builder, (path, value)| builder.set(&path, value));

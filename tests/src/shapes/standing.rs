@@ -39,8 +39,7 @@ async fn start() -> Standing {
         "the standing cluster could not be started: see the test that tried"
     );
     let servers = Services::shared_with_postgresql().await;
-    let builder = Cluster::builder().shared(&servers);
-    let mut cluster = builder.set("/cluster/redis", servers.cluster_redis()).prepare();
+    let mut cluster = Cluster::builder().shared_with_redis(&servers).prepare();
     guardian::remove(cluster.directory());
     cluster.start().await;
     // The last node takes over repositories when it joins, which should not happen during a test.

@@ -7,6 +7,7 @@ mod canary;
 mod certificates;
 mod directory;
 mod foreign_logins;
+mod hot_images;
 mod matrix;
 mod namespaces;
 mod passwords;

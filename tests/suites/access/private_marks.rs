@@ -4,7 +4,9 @@
 use std::fs;
 
 use serde_json::json;
-use zot_tests::{Cluster, Image, Sandbox, digest_of, wait};
+use zot_tests::{
+    Cluster, Image, PASSWORDS, Sandbox, cluster::Services, digest_of, skip::skip, wait,
+};
 
 use super::private_upstreams::{search, sync, upstream};
 
@@ -115,4 +117,51 @@ async fn the_mark_follows_the_images_or_they_stay() {
     assert!(restored.terminate().await.success());
     expect_refused_start(&mut restored).await;
     assert_eq!(there.catalog().await, ["unlike"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn half_a_reload_and_a_project_expose_nothing_and_verify_reads_the_marks() {
+    if let Err(reason) = Services::available() {
+        return skip("access::private_marks::half_a_reload", &reason);
+    }
+    let (image, failed) = (Image::small(1), "could not apply the new authentication");
+    let (upstream, services) = tokio::join!(upstream(&image), Services::shared());
+    let all = json!(["read", "create", "update", "delete"]);
+    let admin = json!({"users": ["root"], "actions": all});
+    let rules =
+        json!({"adminPolicy": admin, "repositories": {"team/**": {"anonymousPolicy": all}}});
+    let mut cache = Sandbox::builder()
+        .shared(&services.endpoints())
+        .set("/http/auth/htpasswd/path", PASSWORDS)
+        .set("/http/accessControl", rules)
+        .set("/projects", json!({"enable": true, "static": [{"name": "team"}]}))
+        .tolerate_errors(failed)
+        .tolerate_errors("which was not asked")
+        .start()
+        .await;
+    let client = cache.client();
+    client.push_image("team/own", "v1", &Image::small(2)).await;
+
+    // The node applies the file and copies an image, while the gateway cannot apply it.
+    let private = json!({"registries": [{
+        "urls": [upstream.url()], "onDemand": true, "clientCredentials": true,
+        "username": "alice", "password": "secret", "content": [{"prefix": "team/app"}],
+    }]});
+    let downloads = tempfile::tempdir().unwrap();
+    cache.set(SYNC, private);
+    cache.set("/extensions/sync/downloadDir", json!(downloads.path()));
+    cache.set("/http/auth/htpasswd/path", "/absent");
+    assert_eq!(cache.run("verify").code, Some(1));
+    for line in [failed, "applied the new upstreams"] {
+        wait::until_logged(line, || cache.logs()).await;
+    }
+    assert_eq!(cache.run_with("sync now", &["team/app:v1"]).code, Some(0));
+    client.get_manifest("team/app", &image.digest()).await.expect(503);
+    let preview = client.post("/zot/api/v1/projects/team/retention/preview");
+    let preview = preview.basic("root", "secret").await.expect(200).text();
+    assert!(preview.contains("team/own") && !preview.contains("team/app"), "{preview}");
+
+    assert!(!cache.run("verify").stderr.contains(EXPOSED));
+    cache.set(SYNC, json!({"enable": false}));
+    assert!(cache.run("verify").stderr.contains(EXPOSED));
 }

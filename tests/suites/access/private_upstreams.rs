@@ -175,7 +175,7 @@ async fn a_permission_is_cached_and_local_passwords_stay_here() {
     fs::write(cache.config_file(), config.to_string()).unwrap();
     wait::until("the change is applied", async || {
         let logs = cache.logs();
-        logs.text().contains("stay private only until")
+        logs.text().contains("stay private, and nodes refuse")
             && logs.text().contains("applied the new authentication")
     })
     .await;

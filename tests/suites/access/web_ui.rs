@@ -117,6 +117,7 @@ in_both_shapes!(
 async fn an_api_key_does_not_open_the_account_page() {
     let sandbox = Sandbox::builder()
         .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "apikey": true}))
+        .set("/http/accessControl", json!({"groups": {"<ops>": {"users": ["bob"]}}}))
         .set("/extensions", json!({"search": {}, "ui": {}}))
         .start()
         .await;
@@ -127,7 +128,7 @@ async fn an_api_key_does_not_open_the_account_page() {
         let created = create.body(body).await.expect(201).json();
         for path in ["/user", "/user/apikey"] {
             let page = client.get(path).basic("bob", "secret").await.expect(200).text();
-            assert!(page.contains("deployments"), "{page}");
+            assert!(page.contains("deployments") && page.contains("&lt;ops&gt;"), "{page}");
             let with_key = client.get(path).basic("bob", created["apiKey"].as_str().unwrap()).await;
             assert!(!with_key.expect(403).text().contains("deployments"));
         }

@@ -19,9 +19,20 @@ async fn same_images(shape: Shape) {
     source.push_image("app", &pinned.digest(), &pinned).await;
     source.push_image("app", "withdrawn", &withdrawn).await;
     source.delete("/v2/app/manifests/withdrawn").await.expect(202);
+    let platform = Image::small(7);
+    let index = Manifest::index(&[platform.manifest.descriptor()]);
+    source.push_image("app", &platform.digest(), &platform).await;
+    source.put_manifest("app", "multi", &index).await.expect(201);
+    source.delete(&format!("/v2/app/manifests/{}", index.digest())).await.expect(202);
     let exported = result(&from, "export", &["--output", &first]);
     assert_eq!(exported["pinned_images"], 1);
-    assert_eq!(exported["left_out"][0]["content"], format!("app@{}", withdrawn.digest()));
+    let left_out = exported["left_out"].as_array().unwrap();
+    assert_eq!(left_out.len(), 2, "{exported}");
+    for (image, reason) in [(&withdrawn, "it lost its tag"), (&platform, "its index was deleted")] {
+        let content = format!("app@{}", image.digest());
+        let entry = left_out.iter().find(|entry| entry["content"] == content).unwrap();
+        assert!(entry["reason"].as_str().unwrap().starts_with(reason), "{entry}");
+    }
 
     // This registry is newer than all pushes.
     let policy = json!({ "repositories": ["**"], "keepTags": [{ "mostRecentlyPushedCount": 2 }] });

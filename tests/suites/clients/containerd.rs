@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Sandbox, in_each_shape,
+    PASSWORDS, Registry, Sandbox, in_each_shape, sandbox,
     shapes::{Settings, Shape},
     skip::skip,
     wait,
@@ -135,29 +135,111 @@ async fn containerd_pulls_from_another_registry_through_a_cache() {
     assert!(requests.iter().any(is_by_its_name_there));
 }
 
-async fn a_tag_that_containerd_only_resolves_survives_an_outage(shape: Shape) {
+/// Returns the settings of a registry whose administrator is alice, and which keeps the tags below
+/// `own` only while they are in use.
+fn fleet_settings() -> Settings {
+    let rules = json!({
+        "repositories": {"**": {"anonymousPolicy": ["read", "create", "update"]}},
+        "adminPolicy": {"users": ["alice"], "actions": ["read"]},
+    });
+    let policy = json!({"repositories": ["own/**"], "keepTags": [{"pulledWithin": "3s"}]});
+    Settings::default()
+        .set("/http/auth/htpasswd/path", PASSWORDS)
+        .set("/http/accessControl", rules)
+        .set("/extensions", json!({"search": {}, "ui": {}}))
+        .set("/storage/gc", true)
+        .set("/storage/gcInterval", "1s")
+        .set("/storage/retention", json!({"policies": [policy], "holdFor": "0s"}))
+}
+
+/// A fleet's day: the cache gets its upstream while it runs, holds back a new image, and then serves
+/// a tag that was only resolved, and a pinned image, without the upstream.
+async fn containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage(shape: Shape) {
     let Some(containerd) = Containerd::start().await else { return };
     let Some(crane) = Program::find("crane") else { return };
-    let mut there = Sandbox::start().await;
-    let sync = json!({"registries": [{"hosts": [there.url()], "onDemand": true}]});
-    let cache = shape.start(Settings::default().set("/extensions/sync", sync)).await;
-    let layout = Layout::with_image(crane.home().join("source"), "v1");
-    let image = format!("{}/a/b:v1", there.address());
-    crane.run(&format!("push --insecure {} {image}", layout.path().display())).await;
+    let (mut there, cache) = tokio::join!(Sandbox::start(), shape.start(fleet_settings()));
+    let upstream = there.address().to_string();
+    let repository = format!("{upstream}/a/b");
+    let push = async |seed: u64, tag: &str| {
+        let mut layout = Layout::create(crane.home().join(seed.to_string()));
+        let image = layout.image(seed, "amd64", Packing::Gzip);
+        layout.tag(tag, &image);
+        crane.run(&format!("push --insecure {} {repository}:{tag}", layout.path().display())).await;
+        layout.digest(tag).to_owned()
+    };
+    let (old, pinned) = (push(1, "v1").await, push(2, "other").await);
     // The machine has the image from before the cache was there.
-    containerd.images(&format!("pull --plain-http --snapshotter native {image}")).await;
+    containerd.images(&format!("pull --plain-http --snapshotter native {repository}:v1")).await;
+    let content = json!([{"prefix": "**", "cooldown": "1h"}]);
+    let sync =
+        json!({"registries": [{"hosts": [there.url()], "onDemand": true, "content": content}]});
+    cache.reconfigure(&[("/extensions/sync", sync)], &["upstreams"]).await;
+    // With `server`, containerd has no upstream to fall back to.
     let hosts = containerd.ctr.home().join("hosts");
     fs::create_dir_all(hosts.join("_default")).expect("a directory");
-    let mirror = format!("[host.\"{}\"]\ncapabilities = [\"pull\", \"resolve\"]\n", cache.url());
+    let mirror = format!("server = \"{0}\"\n[host.\"{0}\"]\n", cache.url());
     fs::write(hosts.join("_default/hosts.toml"), mirror).expect("a file");
-    let pull = format!("pull --hosts-dir {} --snapshotter native {image}", hosts.display());
-    containerd.images(&pull).await;
-    let copied = format!("copied {} of", layout.digest("v1"));
-    wait::until("the image is stored", async || cache.logs().contains(&copied)).await;
+    let pull = format!("pull --hosts-dir {} --snapshotter native {repository}", hosts.display());
+    let (by_tag, by_digest) = (format!("{pull}:v1"), format!("{pull}@{pinned}"));
+    let machine = containerd.ctr.home().join("machine").display().to_string();
+    let (file, url) = (cache.config_file().display().to_string(), cache.url());
+    let written =
+        sandbox::run(&["mirror-config", "containerd", &file, "--url", &url, "--write", &machine]);
+    assert_eq!(written.code, Some(0), "{written:?}");
+    let as_written = format!(
+        "pull --hosts-dir {machine}/etc/containerd/certs.d --snapshotter native {repository}@{pinned}"
+    );
+    for (line, digest) in [(&by_tag, &old), (&as_written, &pinned)] {
+        containerd.images(line).await;
+        wait::until_logged(&format!("copied {digest} of"), || cache.logs()).await;
+    }
+
+    let new = push(3, "v1").await;
+    assert!(containerd.images(&by_tag).await.contains(&old));
+    let waiting = format!("-a {} images {pull}@{new}", containerd.socket);
+    assert!(containerd.ctr.refused(&waiting).await.contains("403"));
+
     assert!(there.terminate().await.success());
-    containerd.images(&pull).await;
+    containerd.images(&format!("rm --sync {repository}:v1 {repository}@{pinned}")).await;
+    assert!(containerd.images(&by_tag).await.contains(&old));
+    containerd.images(&by_digest).await;
+    let client = cache.client();
+    wait::until("the second pull of the pinned image is shown as saved", async || {
+        let page = client.get("/operations").basic("alice", "secret").await.expect(200).text();
+        let savings = page.split("Cache savings").nth(1).unwrap_or_default();
+        savings.contains(&upstream) && savings.contains(" kB (")
+    })
+    .await;
+
+    resolving_a_tag_keeps_it(&containerd, &crane, &cache).await;
 }
-in_each_shape!(resolved_tag, a_tag_that_containerd_only_resolves_survives_an_outage);
+in_each_shape!(fleet, containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage);
+
+/// Checks `pulledWithin` with the image of seed 1, which containerd has, so that it sends only `HEAD`.
+async fn resolving_a_tag_keeps_it(containerd: &Containerd, crane: &Program, registry: &Registry) {
+    let (client, repository) = (registry.client(), format!("{}/own/app", registry.address()));
+    let pull = format!(
+        "-a {} images pull --plain-http --snapshotter native {repository}:in-use",
+        containerd.socket
+    );
+    // Both tags expire if the machine stands still, and are then pushed again.
+    wait::until("the tag in use outlives a newer one", async || {
+        for (seed, tag) in [(1, "in-use"), (2, "unused")] {
+            crane.run(&format!("push --insecure {seed} {repository}:{tag}")).await;
+        }
+        wait::until("retention removes the unused tag", async || {
+            containerd.ctr.attempt(&pull).await.ok();
+            client.head("/v2/own/app/manifests/unused").await.status == 404
+        })
+        .await;
+        client.head("/v2/own/app/manifests/in-use").await.status == 200
+    })
+    .await;
+    let logs = registry.logs();
+    let words = ["\"GET\"", "/own/app/manifests/", "containerd/"];
+    let is_pull = |line: &&str| words.iter().all(|word| line.contains(word));
+    assert_eq!(logs.lines().find(is_pull), None);
+}
 
 #[tokio::test]
 async fn containerd_trusts_our_authority_and_shows_its_certificate() {

@@ -1,8 +1,13 @@
 //! Oras, the client for artifacts that are not images, and for attachments.
 
-use std::fs;
+use std::{fs, time::Duration};
 
-use zot_tests::{Sandbox, content};
+use zot_services::{Fault, Proxy};
+use zot_tests::{
+    Registry, Sandbox, content, in_each_shape,
+    shapes::{Settings, Shape},
+    wait,
+};
 
 use crate::program::Program;
 
@@ -84,3 +89,57 @@ async fn blobs_and_manifests_are_pushed_fetched_and_deleted() {
     oras.run(&format!("manifest delete --plain-http -f {at}/a:v1")).await;
     oras.refused(&format!("resolve --plain-http {at}/a:v1")).await;
 }
+
+/// Pushes two files over a slow link, until garbage collection has removed an abandoned blob that is
+/// younger than the first file.
+async fn push_slowly(oras: &Program, registry: &Registry, round: u64) -> Result<(), String> {
+    let (model, idle) = (format!("model-{round}"), format!("idle-{round}"));
+    let (client, link) = (registry.client(), Proxy::start(registry.address().port()).await);
+    let until_logged = async |words: &[&str]| {
+        let has_words = |line: &str| words.iter().all(|word| line.contains(word));
+        let what = format!("a line with {words:?} is logged");
+        wait::until(&what, async || registry.logs().lines().any(has_words)).await;
+    };
+    // At this rate, the last file takes ten seconds.
+    link.set(Fault::Latency(Duration::from_millis(100)));
+    let push = format!(
+        "push --plain-http --concurrency 1 127.0.0.1:{}/{model}:v1 file.bin last.bin",
+        link.port()
+    );
+    let meanwhile = async {
+        // Reading a blob would renew it, so the log tells what is there.
+        let first = content::digest_of(&fs::read(oras.home().join("file.bin")).expect("the file"));
+        until_logged(&["PUT", &model, first.trim_start_matches("sha256:")]).await;
+        let abandoned = client.push_blob(&idle, b"abandoned").await;
+        until_logged(&["garbage collected", &idle]).await;
+        client.get_blob(&idle, &abandoned).await.expect(404);
+        let is_pushing = client.get_manifest(&model, "v1").await.status == 404;
+        link.heal();
+        is_pushing
+    };
+    let (pushed, was_pushing) = tokio::join!(oras.attempt(&push), meanwhile);
+    pushed?;
+    if !was_pushing {
+        return Err("the push ended before garbage collection".to_owned());
+    }
+    oras.run(&format!("pull --plain-http -o pulled {}/{model}:v1", registry.address())).await;
+    Ok(())
+}
+
+async fn a_push_that_outlasts_gc_delay_keeps_its_first_layers(shape: Shape) {
+    let Some(oras) = oras() else { return };
+    fs::write(oras.home().join("last.bin"), content::bytes(2, 100 << 16)).expect("a file");
+    let settings = Settings::default()
+        .set("/storage/gc", true)
+        .set("/storage/gcDelay", "3s")
+        .set("/storage/gcInterval", "500ms");
+    let registry = shape.start(settings).await;
+    // A push may fail if the machine stands still for `gcDelay`, so it is repeated.
+    let mut outcomes = Vec::new();
+    let is_pushed = wait::within(wait::PATIENCE, async || {
+        outcomes.push(push_slowly(&oras, &registry, outcomes.len() as u64).await);
+        outcomes.iter().any(Result::is_ok)
+    });
+    assert!(is_pushed.await, "{outcomes:#?}");
+}
+in_each_shape!(long_push, a_push_that_outlasts_gc_delay_keeps_its_first_layers);

@@ -310,6 +310,10 @@ async fn every_page_fits_into_wide_and_narrow_windows() {
             );
             browser.assert_fits().await;
         }
+        let boxes = "['.logo img', '.logo span', 'header form'].map((it) => document.querySelector(it).getBoundingClientRect())";
+        let apart =
+            "[logo, name].every((it) => it.right <= search.left || it.bottom <= search.top)";
+        browser.until(&format!("(([logo, name, search]) => {apart})({boxes})")).await;
     }
     browser.open(&format!("{url}/operations")).await;
     browser.value("document.querySelector('[data-live]').replaceChildren()").await;

@@ -59,6 +59,15 @@ impl Program {
 
     /// Runs a command line without quoting. It must succeed. Returns its output.
     pub(crate) async fn run(&self, line: &str) -> String {
+        stdout(&self.successful_output(line).await)
+    }
+
+    /// Runs a command that must succeed. Returns what it wrote to standard error.
+    pub(crate) async fn warnings(&self, line: &str) -> String {
+        stderr(&self.successful_output(line).await)
+    }
+
+    async fn successful_output(&self, line: &str) -> Output {
         let output = self.output(line).await;
         assert!(
             output.status.success(),
@@ -68,7 +77,7 @@ impl Program {
             stdout(&output),
             stderr(&output)
         );
-        stdout(&output)
+        output
     }
 
     /// Runs a command that may fail. Returns its output or its error message.

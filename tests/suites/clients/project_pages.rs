@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use zot_services::{Webhook, port};
-use zot_tests::{Client, Cluster, Image, PASSWORDS, Reply, digest_of, wait};
+use zot_tests::{Client, Cluster, Image, PASSWORDS, Reply, content, digest_of, wait};
 
 use crate::{chromium::Chromium, program::Program};
 
@@ -168,7 +168,8 @@ impl Team<'_> {
 
     async fn set_retention(&self, secret: &str) {
         let browser = self.browser;
-        self.push(secret, "build-1", &Image::small(3)).await.expect(201);
+        let build = Image::with_layers(3, vec![content::bytes(3, 1_500_000)]);
+        self.push(secret, "build-1", &build).await.expect(201);
         self.tab("policies").await;
         // What is typed into one form outlasts the saving of another.
         browser.write("#general [name=description]", " of the web shop").await;
@@ -191,6 +192,12 @@ impl Team<'_> {
             (&json!(["^nightly$"]), &json!(10)),
             "{saved}"
         );
+        let repository = format!("/image/{}", self.repository());
+        self.await_text(&repository, "Retention will remove build-1").await;
+        // The project's page does not ask the node of this repository alone.
+        for page in [repository, format!("/projects/{}", self.project)] {
+            self.await_text(&page, "MB</strong> of 10.0 MB").await;
+        }
     }
 
     async fn rotate(&self, old: &str) {
@@ -250,7 +257,50 @@ impl Team<'_> {
         let text =
             self.browser.value("document.querySelector('tbody').textContent").await.to_string();
         assert!(text.contains("member.remove") && !text.contains("robot"), "{text}");
-        self.await_text(&format!("/projects/{}", self.project), "of 10.0 MB").await;
+    }
+
+    async fn trust_identity_token(&self, issuer: &str) {
+        let browser = self.browser;
+        self.tab("robots").await;
+        browser.click(".adding > summary").await;
+        browser.write("#new-robot [name=name]", "release").await;
+        browser.click("#new-robot [data-add=subjects]").await;
+        browser.write("#new-robot [name=subject]", "repo:acme/app:*").await;
+        browser.write("#new-robot [name=claims]", "ref=a=b").await;
+        self.submit("new-robot", "Robot created").await;
+        let path = format!("/zot/api/v1/projects/{}/robots/release", self.project);
+        let saved = self.gateways[1].get(&path).basic("alice", "secret").await.expect(200).json();
+        let subject =
+            json!({ "issuer": issuer, "subject": "repo:acme/app:*", "claims": { "ref": "a=b" } });
+        assert_eq!(saved["robot"]["subjects"], json!([subject]));
+        assert_eq!(saved["secrets"], json!([]));
+    }
+
+    /// An administrator adds more members than a result page of the audit log has entries.
+    async fn edit_at_the_same_time(&self) {
+        let browser = self.browser;
+        self.tab("policies").await;
+        browser.write("#general [name=description]", ", too late").await;
+        let users = (0..30).map(|number| format!("user-{number}")).chain(["alice".to_owned()]);
+        let members: Vec<_> = users.map(|user| json!({ "user": user, "role": "owner" })).collect();
+        let document = json!({ "projects": [{ "name": self.project, "members": members }] });
+        let apply = self.gateways[1].post("/zot/api/v1/apply").basic("root", "secret");
+        apply
+            .header("content-type", "application/json")
+            .body(document.to_string())
+            .await
+            .expect(200);
+        browser.click("#general button:not([type])").await;
+        browser.shows("#general [role=alert]", "Someone else has changed this").await;
+
+        self.tab("audit").await;
+        browser.shows("td", "user-29").await;
+        browser.click(".pager [rel=next]").await;
+        browser.shows("td", "tags: v*").await;
+        browser.assert_fits().await;
+        let rows = browser.value("document.querySelector('tbody').textContent").await.to_string();
+        assert!(rows.contains("user-4") && !rows.contains("user-5"), "{rows}");
+        assert!(!rows.contains('{'), "{rows}");
     }
 }
 
@@ -261,11 +311,14 @@ async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
     let Some(browser) = Chromium::start().await else { return };
     let administrators =
         json!({ "users": ["root"], "actions": ["read", "create", "update", "delete"] });
+    let provider = Webhook::start(port::free());
+    let issuer = format!("http://127.0.0.1:{}", provider.port());
     let cluster = Cluster::builder()
         .set("/http/auth", json!({ "htpasswd": { "path": PASSWORDS } }))
         .set("/http/accessControl", json!({ "adminPolicy": administrators }))
         .set("/extensions", json!({ "search": {}, "ui": {} }))
         .set("/projects", json!({ "enable": true, "limits": { "webhookHosts": ["127.0.0.1"] } }))
+        .set("/projects/robotIssuers", json!([{ "issuer": issuer, "audiences": ["registry"] }]))
         .start()
         .await;
     for (width, project) in [(1440, "shop"), (390, "mobile")] {
@@ -280,5 +333,14 @@ async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
         team.set_retention(&secret).await;
         team.rotate(&secret).await;
         team.remove_colleague().await;
+        if width == 390 {
+            team.trust_identity_token(&issuer).await;
+            team.edit_at_the_same_time().await;
+        }
     }
+    let operations = cluster.gateways()[0].client();
+    wait::until("the administrator sees the quota", async || {
+        operations.get("/operations").basic("root", "secret").await.text().contains("project shop")
+    })
+    .await;
 }

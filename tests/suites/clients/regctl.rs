@@ -3,7 +3,13 @@
 
 use std::fs;
 
-use zot_tests::{Sandbox, wait};
+use serde_json::json;
+use tokio::time::timeout;
+use zot_tests::{
+    Image, Sandbox, content, in_each_shape,
+    shapes::{Settings, Shape},
+    wait,
+};
 
 use crate::{
     layout::{Layout, Packing},
@@ -81,3 +87,28 @@ async fn a_tag_is_deleted_and_the_other_stays() {
     regctl.run(&format!("manifest delete --force-tag-dereference {repository}:v2")).await;
     assert_eq!(regctl.run(&format!("tag ls {repository}")).await.trim(), "");
 }
+
+async fn a_cache_does_not_throttle_a_pull_and_warns_of_a_deleted_tag(shape: Shape) {
+    let there = Sandbox::start().await;
+    let Some(regctl) = regctl(&there, "").await else { return };
+    // At the limit of scheduled sync, the pull would take longer than the test waits.
+    let image = Image::with_layers(1, vec![content::bytes(1, 8_000_000)]);
+    there.client().push_image("app", "v1", &image).await;
+    let upstream = json!({"urls": [there.url()], "onDemand": true, "pollInterval": "1h", "syncBytesPerSec": "100KB", "content": [{"prefix": "**"}]});
+    let settings = Settings::default().set("/extensions/sync", json!({"registries": [upstream]}));
+    let cache = shape.start(settings).await;
+    regctl.run(&format!("registry set --tls disabled {}", cache.address())).await;
+    let tag = format!("{}/app:v1", cache.address());
+    let pull = format!("image copy {tag} ocidir://pulled:v1");
+    timeout(wait::PATIENCE, regctl.run(&pull)).await.expect("the pull is not throttled");
+    wait::until_logged(&format!("copied {} of", image.digest()), || cache.logs()).await;
+    let headers = regctl.run(&format!("manifest head --format raw-headers {tag}")).await;
+    assert!(headers.contains("Last-Modified: "), "{headers}");
+
+    there.client().delete("/v2/app/manifests/v1").await.expect(202);
+    wait::until("regctl shows the warning", async || {
+        regctl.warnings(&format!("manifest get {tag}")).await.contains("app:v1 was deleted at")
+    })
+    .await;
+}
+in_each_shape!(cache, a_cache_does_not_throttle_a_pull_and_warns_of_a_deleted_tag);

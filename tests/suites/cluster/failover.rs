@@ -9,7 +9,7 @@ use crate::start::{print_note, repositories, shared, spread};
 
 /// Pushes an image to every repository.
 async fn push_to_all(client: &Client, image: &Image) {
-    // The DynamoDB that all tests share may have just started. Its first answers are slow.
+    // The servers that all tests share may have just started. Their first answers are slow.
     let client = &client.patient();
     join_all(
         repositories().iter().map(|repository| client.push_image(repository, "before", image)),

@@ -3,7 +3,7 @@
 
 use zot_tests::{Client, Cluster, Image};
 
-use crate::start::{repositories, shared};
+use crate::start::{repositories, shared_with_dynamodb};
 
 /// Returns all names on the pages at `path`.
 async fn pages(client: &Client, path: &str, key: &str) -> Vec<String> {
@@ -52,7 +52,7 @@ async fn lists_are_complete(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn catalog_and_tags_are_complete_through_any_gateway() {
-    let Some(builder) = shared().await else { return };
+    let Some(builder) = shared_with_dynamodb().await else { return };
     lists_are_complete(&builder.start().await).await;
 }
 

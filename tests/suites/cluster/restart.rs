@@ -3,7 +3,7 @@
 use zot_services::port;
 use zot_tests::{Client, Cluster, Image, wait};
 
-use crate::start::{repositories, shared};
+use crate::start::{repositories, shared_with_dynamodb};
 
 async fn everything_is_there_after_a_restart(mut cluster: Cluster) {
     for killed in [true, false] {
@@ -31,7 +31,7 @@ async fn everything_is_there_after_a_restart(mut cluster: Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_with_shared_storage_starts_again() {
-    let Some(builder) = shared().await else { return };
+    let Some(builder) = shared_with_dynamodb().await else { return };
     everything_is_there_after_a_restart(builder.start().await).await;
 }
 

@@ -20,9 +20,15 @@ pub(crate) fn repositories() -> Vec<String> {
     (0..REPOSITORIES).map(|number| format!("team-{number}/app")).collect()
 }
 
-/// Prepares a cluster with shared storage. If it cannot run, reports that this test is skipped, and
-/// returns `None`.
+/// Prepares a cluster with S3, PostgreSQL and Redis. If it cannot run, reports that this test is
+/// skipped, and returns `None`.
 pub(crate) async fn shared() -> Option<Builder> {
+    shared_endpoints().await?;
+    Some(Cluster::builder().shared_with_redis(&Services::shared_with_postgresql().await))
+}
+
+/// Like [`shared`], with DynamoDB instead of PostgreSQL.
+pub(crate) async fn shared_with_dynamodb() -> Option<Builder> {
     Some(Cluster::builder().shared(&shared_endpoints().await?))
 }
 

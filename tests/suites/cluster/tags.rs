@@ -7,7 +7,10 @@ use serde_json::json;
 use zot_services::{HttpProxy, Mood};
 use zot_tests::{Client, Cluster, Image, cluster::Builder, sandbox::OUTAGE};
 
-use crate::start::{print_note, shared, shared_endpoints};
+use crate::start::{print_note, shared_endpoints, shared_with_dynamodb};
+
+/// The last of 240 pushes waits for all others, and the DynamoDB emulator is slow on a busy machine.
+const PUSHED_WITHIN: Duration = Duration::from_secs(180);
 
 /// Pushes `count` manifests with different tags to one repository concurrently, and checks all tags
 /// through every gateway.
@@ -37,7 +40,7 @@ async fn push_at_once(cluster: &Cluster, count: usize) {
         // If the store is slower than the clients, they may have to retry.
         async move {
             let tried = client
-                .retry(|client| {
+                .retry_within(PUSHED_WITHIN, |client| {
                     client.put_manifest(repository, &tag(number), &artifact(number).manifest)
                 })
                 .await;
@@ -62,7 +65,7 @@ async fn assert_all_tags(cluster: &Cluster, count: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_24_and_of_240_concurrent_tags_none_is_lost() {
-    let Some(builder) = shared().await else { return };
+    let Some(builder) = shared_with_dynamodb().await else { return };
     let cluster = builder.start().await;
     for count in [24, 240] {
         all_tags_are_present(&cluster, count).await;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use zot_services::DynamoDb;
 use zot_tests::{Client, Cluster, Image, cluster::Services, wait};
 
-use crate::start::{REPOSITORIES, repositories, shared};
+use crate::start::{REPOSITORIES, repositories, shared_with_dynamodb};
 
 /// The node whose configuration is changed.
 const CHANGED: usize = 2;
@@ -63,7 +63,7 @@ async fn refuses(cluster: &mut Cluster, mistake: &Mistake) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_another_store_acknowledges_nothing_and_says_which_setting_is_wrong() {
-    let Some(builder) = shared().await else { return };
+    let Some(builder) = shared_with_dynamodb().await else { return };
     let mut cluster = builder.sized(1, 3).tolerate_errors("storage").start().await;
     cluster.all_nodes_up().await;
     Services::shared().await.s3.lock().await.create_bucket("elsewhere");

@@ -1,6 +1,14 @@
 //! Checks the Helm chart with Helm itself, and what it makes with kubeconform.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{
+    cell::RefCell,
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Mutex,
+    thread,
+};
 
 use serde_json::{Value, json};
 use zot_tests::{sandbox, skip::skip};
@@ -77,16 +85,21 @@ cluster:
     cluster: {redis: {url: "redis://redis:6379"}}
 "#;
 
-/// The chart with a Helm that renders it.
+/// The objects that kubeconform has accepted, as JSON. Most are the same in many tests.
+static VALID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// The chart with a Helm that renders it. Dropping it fails the test if an object was invalid.
 struct Chart {
     helm: PathBuf,
     directory: tempfile::TempDir,
+    /// All objects that it has rendered, as JSON.
+    rendered: RefCell<BTreeSet<String>>,
 }
 
 impl Chart {
     fn new(test: &str) -> Option<Self> {
         let helm = find("helm", &format!("helm::{test}"))?;
-        Some(Self { helm, directory: tempfile::tempdir().unwrap() })
+        Some(Self { helm, directory: tempfile::tempdir().unwrap(), rendered: RefCell::default() })
     }
 
     fn command(&self, action: &[&str], values: &str) -> Command {
@@ -104,7 +117,7 @@ impl Chart {
     /// Renders the chart with more options of `helm template`.
     fn objects_with(&self, options: &[&str], values: &str) -> Vec<Value> {
         let objects = documents(&run(self.command(&["template", "my"], values).args(options)));
-        self.assert_valid(&objects);
+        self.rendered.borrow_mut().extend(objects.iter().map(Value::to_string));
         objects
     }
 
@@ -114,22 +127,36 @@ impl Chart {
         assert!(!output.status.success(), "accepted: {values}");
         String::from_utf8(output.stderr).unwrap()
     }
+}
 
-    /// Checks every object with kubeconform. An object without a schema fails too.
-    fn assert_valid(&self, objects: &[Value]) {
-        let schemas = installed().join("schemas");
-        if !schemas.is_dir() {
-            return skip("deploy::helm", "kubeconform and its schemas are not installed");
+impl Drop for Chart {
+    fn drop(&mut self) {
+        if !thread::panicking() {
+            assert_valid(self.rendered.take(), &self.directory.path().join("objects.yaml"));
         }
-        let file = self.directory.path().join("objects.yaml");
-        let texts: Vec<String> = objects.iter().map(Value::to_string).collect();
-        fs::write(&file, texts.join("\n---\n")).unwrap();
-        let said = run(Command::new(installed().join("bin/kubeconform"))
-            .args(["-strict", "-summary", "-schema-location"])
-            .arg(schemas.join("{{.ResourceKind}}{{.KindSuffix}}.json"))
-            .arg(&file));
-        assert!(said.contains(&format!("Valid: {},", objects.len())), "{said}");
     }
+}
+
+/// Checks objects with kubeconform. An object without a schema fails too.
+///
+/// Each run, and each of its workers, compiles 2 MB of schemas for each kind. So there is one run
+/// for a test, with one worker.
+fn assert_valid(mut objects: BTreeSet<String>, file: &Path) {
+    objects.retain(|object| !VALID.lock().unwrap().contains(object));
+    if objects.is_empty() {
+        return;
+    }
+    let schemas = installed().join("schemas");
+    if !schemas.is_dir() {
+        return skip("deploy::helm", "kubeconform and its schemas are not installed");
+    }
+    fs::write(file, Vec::from_iter(objects.iter().map(String::as_str)).join("\n---\n")).unwrap();
+    let said = run(Command::new(installed().join("bin/kubeconform"))
+        .args(["-strict", "-summary", "-n", "1", "-schema-location"])
+        .arg(schemas.join("{{.ResourceKind}}{{.KindSuffix}}.json"))
+        .arg(file));
+    assert!(said.contains(&format!("Valid: {},", objects.len())), "{said}");
+    VALID.lock().unwrap().extend(objects);
 }
 
 fn of_kind<'a>(objects: &'a [Value], kind: &str) -> &'a Value {

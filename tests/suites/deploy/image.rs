@@ -20,7 +20,7 @@ fn what_is_sent_to_the_builder_holds_every_crate_and_nothing_else() {
         .map(|member| member.split('/').next().unwrap())
         .filter(|folder| *folder != ".");
     let needed: BTreeSet<&str> =
-        folders.chain(["Cargo.toml", "Cargo.lock", "src", "deploy/skeleton"]).collect();
+        folders.chain([".cargo", "Cargo.toml", "Cargo.lock", "src", "deploy/skeleton"]).collect();
     assert_eq!(sent, needed);
 }
 

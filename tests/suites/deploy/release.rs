@@ -34,7 +34,8 @@ impl ReleaseDirectory {
             skip(&format!("deploy::release::{test}"), "the tools for a release are not installed");
             return None;
         }
-        let directory = Self(TempDir::new().unwrap());
+        // `TMPDIR` may be below /dev/shm, which the sandbox of `tests/release` hides.
+        let directory = Self(TempDir::new_in("/tmp").unwrap());
         fs::create_dir_all(directory.program("")).unwrap();
         Some(directory)
     }
@@ -53,6 +54,7 @@ impl ReleaseDirectory {
         command
             .env("PATH", format!("{}:{}", tools.display(), env::var("PATH").unwrap()))
             .env("COSIGN_PASSWORD", "of this test")
+            .env_remove("TMPDIR")
             .current_dir(self.0.path());
         command
     }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use zot_services::{Process, docker_registry::DockerRegistry, port};
 use zot_tests::{Client, client::Trust, sandbox, skip::skip, wait};
 
-/// The settings of every test, as the Helm chart writes them. Variables add the rest.
+/// The settings of every test: those of the twuni chart, without its debug port. Variables add the rest.
 const CONFIG: &str = "version: 0.1
 log:
   fields:

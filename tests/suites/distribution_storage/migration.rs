@@ -7,6 +7,7 @@ use zot_services::{DockerRegistry, docker_registry::DistributionRelease, skip::s
 use zot_tests::{Client, Sandbox, distribution_tree::TreeBuilder, sandbox};
 
 use super::{assert_image, large, report};
+use crate::command::seen_on_a_terminal;
 
 /// Starts Distribution in the root directory of a registry, with a first set of images.
 async fn start_old(test: &str, zot: &Sandbox) -> Option<(DockerRegistry, Client)> {
@@ -73,6 +74,30 @@ fn with_the_configuration_of_distribution_the_equivalent_one_is_printed() {
     let migrated = report(sandbox::run(&["migrate", file.to_str().unwrap(), "--json"]));
     assert_eq!(migrated["equalTags"], 1);
     assert_eq!(migrated["configuration"]["storage"]["rootDirectory"], json!(root));
+}
+
+#[test]
+fn a_terminal_shows_a_progress_bar_and_then_only_the_report() {
+    const TEST: &str = "distribution_storage::migration::a_terminal_shows_a_progress_bar";
+    const ERASE_LINE: &str = "\x1b[2K";
+    let zot = Sandbox::builder().prepare();
+    for name in ["one", "other"] {
+        TreeBuilder::new(zot.root()).image(name, "v1", &large(1));
+    }
+    let piped = zot.run_with("migrate", &["--dry-run"]);
+    assert!(piped.code == Some(0) && !piped.stderr.contains(ERASE_LINE), "{piped:?}");
+    let file = zot.config_file();
+    let arguments = ["migrate", file.to_str().unwrap(), "--dry-run"];
+    let Some(seen) = seen_on_a_terminal(TEST, &arguments) else { return };
+    let (frames, rest) = seen.rsplit_once(ERASE_LINE).unwrap_or_else(|| panic!("{seen:?}"));
+    assert!(rest.ends_with(&piped.stdout) && !rest.contains(" left"), "{seen:?}");
+    let is_partly_filled = |frame: &str| {
+        ["█", "░", " % reading Distribution's storage, ", " left"]
+            .iter()
+            .all(|it| frame.contains(it))
+    };
+    assert!(frames.contains("listing Distribution's repositories"), "{seen:?}");
+    assert!(frames.split(ERASE_LINE).any(is_partly_filled), "{seen:?}");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::{
 };
 
 use serde_json::Value;
-use zot_tests::{Client, Image, Reply, content, digest_of, sandbox::Output};
+use zot_tests::{Client, Image, Reply, Sandbox, content, digest_of, sandbox::Output};
 
 /// The arguments that release a tree which was written a moment ago.
 const RELEASE: [&str; 4] = ["--release", "storage", "--source-stopped", "--json"];
@@ -55,4 +55,15 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, String> {
         }
     }
     found
+}
+
+#[test]
+fn verify_warns_of_a_root_without_repositories() {
+    let root = tempfile::tempdir().unwrap();
+    let builder = Sandbox::builder().set("/storage/distributionRoot", root.path().to_str());
+    let registry = builder.prepare();
+    let warns = || registry.run("verify").stdout.contains("so nothing is adopted");
+    assert!(warns());
+    fs::create_dir_all(root.path().join("docker/registry/v2/repositories/app/_manifests")).unwrap();
+    assert!(!warns());
 }

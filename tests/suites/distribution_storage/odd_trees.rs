@@ -1,6 +1,10 @@
 //! Trees that are damaged, hostile, large, or of another kind.
 
-use std::{fs, os::unix::fs::symlink, time::Duration};
+use std::{
+    fs,
+    os::unix::fs::{MetadataExt as _, symlink},
+    time::Duration,
+};
 
 use serde_json::{Value, json};
 use zot_tests::{Image, Sandbox, digest_of, distribution_tree::TreeBuilder, wait};
@@ -87,6 +91,8 @@ async fn damage_is_reported_and_costs_nothing_else() {
     zot.restart().await;
     let client = zot.client();
     assert_image(&client, "app", "v1", &large(1)).await;
+    let names = fs::metadata(tree.data(&digest_of(layer(&large(1))))).unwrap().nlink();
+    assert!(names > 1, "the layer was copied");
     assert_eq!(client.tags("app").await, ["early", "v1"]);
     let early = client.get_manifest("app", "early").await.expect(200);
     assert_eq!(early.header("content-type"), "application/vnd.oci.image.manifest.v1+json");
@@ -102,8 +108,10 @@ async fn damage_is_reported_and_costs_nothing_else() {
     tree.image("gone-layer", "v1", &large(13));
     assert!(kinds(&report(zot.run_with("migrate", &["--json"])), "gone-layer").is_empty());
     assert_image(&client, "gone-layer", "v1", &large(13)).await;
-    let refused = zot.run_with("migrate", &["--release", "storage"]);
-    assert!(refused.code == Some(1) && refused.stderr.contains("--force"), "{refused:?}");
+    for arguments in [&["--release", "storage", "--dry-run"][..], &["--release", "storage"]] {
+        let refused = zot.run_with("migrate", arguments);
+        assert!(refused.code == Some(1) && refused.stderr.contains("--force"), "{refused:?}");
+    }
     assert!(tree.data(&large(1).digest()).exists());
     report(
         zot.run_with("migrate", &["--release", "storage", "--force", "--source-stopped", "--json"]),
@@ -147,6 +155,16 @@ async fn metadata_that_is_lost_before_the_layouts_are_written_loses_no_image() {
     fs::remove_file(zot.root().join("_zot/metadata.redb")).unwrap();
     zot.restart().await;
     assert_image(&zot.client(), "app", "v1", &large(1)).await;
+}
+
+#[tokio::test]
+async fn a_root_directory_inside_the_tree_causes_a_warning() {
+    let mut zot = Sandbox::builder().prepare();
+    TreeBuilder::new(zot.root()).image("app", "v1", &Image::small(1));
+    let inside = zot.root().join("docker/registry");
+    zot.set("/storage/rootDirectory", json!(inside));
+    zot.restart().await;
+    wait::until_logged("the directory that contains `docker/registry/v2`", || zot.logs()).await;
 }
 
 #[tokio::test]

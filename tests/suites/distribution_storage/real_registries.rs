@@ -107,6 +107,19 @@ fn s3_section(driver: &Value) -> Value {
     json!({"s3": section})
 }
 
+/// Starts the registry, and kills it as soon as it has adopted a part of the images.
+async fn kill_during_adoption(zot: &mut Sandbox) {
+    zot.spawn();
+    let client = zot.client();
+    wait::until("a part is adopted", async || {
+        let Ok(reply) = client.get("/readyz").try_send().await else { return false };
+        let text = reply.text();
+        reply.status == 200 || (text.contains("Distribution's") && !text.contains(" 0 % done"))
+    })
+    .await;
+    zot.kill9();
+}
+
 async fn rebuild(zot: &mut Sandbox) {
     assert!(zot.terminate().await.success());
     assert_eq!(crate::rebuild::rebuild(zot)["damaged"], 0);
@@ -129,6 +142,7 @@ async fn take_turns(test: &str, release: DistributionRelease, is_in_bucket: bool
     let mut zot = builder.prepare();
     let (old, tree) = (OldStorage::fill(release, driver).await, zot.root().join("docker"));
     let before = files(&tree);
+    kill_during_adoption(&mut zot).await;
     zot.restart().await;
     change(&zot.client()).await;
     old.assert_adopted(&zot.client()).await;

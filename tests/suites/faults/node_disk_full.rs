@@ -101,9 +101,11 @@ async fn a_node_that_cannot_write_its_log_finishes_the_requests_under_way_before
     cluster.all_nodes_up().await;
     let client = cluster.gateway(0).client();
     let uploads = join_all((0..UPLOADS).map(|number| Upload::begin(&client, number))).await;
-    disk.fill(0);
     let ends = "this process has to exit, finishing in-flight requests";
     wait::until("the node has to end", async || {
+        // The log reuses its free pages before it needs a block, and ext4 returns reserved ones.
+        disk.fill(0);
+        cluster.write_to_logs().await;
         !cluster.node(STRUCK).logs().with_message(ends).is_empty()
     })
     .await;

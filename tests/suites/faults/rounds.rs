@@ -9,6 +9,14 @@ use zot_services::SeededRandom;
 const FACTOR: &str = "ZOT_FAULTS_FACTOR";
 /// The environment variable with the printed seed of a run to repeat.
 const SEED: &str = "ZOT_FAULTS_SEED";
+/// The environment variable that selects a full run.
+const FULL: &str = "ZOT_TEST_FULL";
+
+/// Returns whether this is a full run, which takes longer and gives the published figures. Its
+/// clusters use DynamoDB for every fault but those of PostgreSQL.
+pub(crate) fn is_full_run() -> bool {
+    env::var_os(FULL).is_some_and(|value| value == "1")
+}
 
 /// The rounds of one test.
 #[derive(Debug)]

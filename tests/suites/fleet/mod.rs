@@ -125,7 +125,9 @@ async fn administrators_see_what_the_cache_saves_and_which_tags_only_it_has(shap
     there.client().delete("/v2/app/manifests/v1").await.expect(202);
     let warning = async || {
         let served = client.get_manifest(APP, "v1").await.expect(200);
-        assert!(served.body == image.manifest.bytes);
+        assert!(
+            served.body == image.manifest.bytes && served.headers.contains_key("last-modified")
+        );
         served.all("warning").concat()
     };
     wait::until("clients are warned", async || {
@@ -154,15 +156,15 @@ async fn scheduled_sync_keeps_to_its_bandwidth_and_clients_do_not(shape: Shape) 
     let limited = json!({"pollInterval": "1h", "syncBytesPerSec": "100KB"});
     let registry = shape.start(cache(&[upstream(&there.url(), limited)])).await;
     let (client, layer) = (registry.client(), digest_of(&image.layers[0]));
-    let has_fetched = async |size: &str| {
+    let has_fetched = async |sizes: &[&str]| {
         let page = operations_page(&client).await;
-        page.split("Cache savings").nth(1).is_some_and(|table| table.contains(size))
+        let table = page.split("Cache savings").nth(1).unwrap_or_default();
+        sizes.iter().any(|size| table.contains(size))
     };
-    wait::until("the layer is on its way", async || {
-        has_fetched(" kB<").await || has_fetched(" MB<").await
-    })
-    .await;
-    assert!(!has_fetched(">12.0 MB<").await && client.catalog().await.is_empty());
+    // A cluster may begin after half a minute. The upstream's log is cheaper to poll than the page.
+    wait::until_logged("/v2/app/manifests/", || there.logs()).await;
+    wait::until("the layer is on its way", async || has_fetched(&[" kB<", " MB<"]).await).await;
+    assert!(!has_fetched(&[">12.0 MB<"]).await && client.catalog().await.is_empty());
     let is_whole = async {
         assert!(client.get_blob(APP, &layer).await.expect(200).body == image.layers[0]);
     };

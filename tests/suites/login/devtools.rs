@@ -79,20 +79,20 @@ impl Page {
             session: None,
             asked: 0,
         };
-        let target = page.ask("Target.createTarget", &json!({"url": "about:blank"}));
-        let attached = page.ask(
+        let target = page.send_command("Target.createTarget", &json!({"url": "about:blank"}));
+        let attached = page.send_command(
             "Target.attachToTarget",
             &json!({"targetId": target["targetId"], "flatten": true}),
         );
         page.session = attached["sessionId"].as_str().map(str::to_owned);
         // The page's security policy must not block the test's expressions.
-        page.ask("Page.setBypassCSP", &json!({"enabled": true}));
+        page.send_command("Page.setBypassCSP", &json!({"enabled": true}));
         page
     }
 
     /// Opens a URL, as if the user typed it.
     pub(super) fn visit(&mut self, url: &str) {
-        self.ask("Page.navigate", &json!({"url": url}));
+        self.send_command("Page.navigate", &json!({"url": url}));
     }
 
     /// Returns the value of an expression in the page. Waits for it if it is a promise.
@@ -108,16 +108,19 @@ impl Page {
 
     fn evaluate_within(&mut self, expression: &str, patience: Duration) -> Option<Value> {
         let wish = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
-        Some(self.ask_within("Runtime.evaluate", &wish, patience)?["result"]["value"].clone())
+        Some(
+            self.send_command_within("Runtime.evaluate", &wish, patience)?["result"]["value"]
+                .clone(),
+        )
     }
 
-    fn ask(&mut self, method: &str, parameters: &Value) -> Value {
-        self.ask_within(method, parameters, PATIENCE)
+    fn send_command(&mut self, method: &str, parameters: &Value) -> Value {
+        self.send_command_within(method, parameters, PATIENCE)
             .unwrap_or_else(|| panic!("no answer to {method}"))
     }
 
     /// Sends a command and returns its result. Ignores events.
-    fn ask_within(
+    fn send_command_within(
         &mut self,
         method: &str,
         parameters: &Value,

@@ -115,10 +115,14 @@ in_each_shape!(a_login_begins_on_one_gateway_and_ends_on_another, |registry| asy
     assert_eq!(browser.cookie("user"), Some("alice@example.org"));
     let before = browser.cookie("session").unwrap().to_owned();
     for gateway in [&registry.one, &registry.other] {
-        browser.ask(gateway, "GET", "/v2/", true).await.expect(200);
-        browser.clone().ask(gateway, "GET", "/v2/", false).await.expect_error(401, "UNAUTHORIZED");
+        browser.send_request(gateway, "GET", "/v2/", true).await.expect(200);
+        browser
+            .clone()
+            .send_request(gateway, "GET", "/v2/", false)
+            .await
+            .expect_error(401, "UNAUTHORIZED");
         Browser::default()
-            .ask(gateway, "GET", "/v2/", true)
+            .send_request(gateway, "GET", "/v2/", true)
             .await
             .expect_error(401, "UNAUTHORIZED");
     }
@@ -135,7 +139,10 @@ in_each_shape!(a_login_begins_on_one_gateway_and_ends_on_another, |registry| asy
     assert!(browser.log_out(&registry.one).await);
     assert!(!copy.clone().log_out(&registry.other).await);
     assert_eq!((browser.cookie("session"), browser.cookie("user")), (None, None));
-    copy.clone().ask(&registry.one, "GET", "/v2/", true).await.expect_error(401, "UNAUTHORIZED");
+    copy.clone()
+        .send_request(&registry.one, "GET", "/v2/", true)
+        .await
+        .expect_error(401, "UNAUTHORIZED");
 });
 
 in_each_shape!(logging_out_everywhere_ends_the_sessions_of_all_browsers, |registry| async move {
@@ -148,15 +155,15 @@ in_each_shape!(logging_out_everywhere_ends_the_sessions_of_all_browsers, |regist
     }
     bob.log_in(gateways, "bob").await;
     for gateway in gateways {
-        other.ask(gateway, "GET", "/v2/", true).await.expect(200);
+        other.send_request(gateway, "GET", "/v2/", true).await.expect(200);
     }
     let everywhere = format!("{LOGOUT}?everywhere=true");
     Browser::default()
-        .ask(&registry.one, "POST", &everywhere, true)
+        .send_request(&registry.one, "POST", &everywhere, true)
         .await
         .expect_error(401, "UNAUTHORIZED");
     let left = one.clone();
-    let reply = one.ask(&registry.one, "POST", &everywhere, true).await.expect(200).json();
+    let reply = one.send_request(&registry.one, "POST", &everywhere, true).await.expect(200).json();
     assert!(reply["endSessionUrl"].is_string(), "{reply}");
     assert_eq!((one.cookie("session"), one.cookie("user")), (None, None));
 
@@ -165,19 +172,20 @@ in_each_shape!(logging_out_everywhere_ends_the_sessions_of_all_browsers, |regist
     for browser in [&left, &other] {
         browser
             .clone()
-            .ask(&registry.one, "GET", "/v2/", true)
+            .send_request(&registry.one, "GET", "/v2/", true)
             .await
             .expect_error(401, "UNAUTHORIZED");
     }
-    let is_out =
-        async || other.clone().ask(&registry.other, "GET", "/v2/", true).await.status == 401;
+    let is_out = async || {
+        other.clone().send_request(&registry.other, "GET", "/v2/", true).await.status == 401
+    };
     zot_tests::wait::until("the other gateway knows", is_out).await;
-    bob.ask(&registry.other, "GET", "/v2/", true).await.expect(200);
+    bob.send_request(&registry.other, "GET", "/v2/", true).await.expect(200);
     // After a new login, both gateways accept the session at once.
     other.forget_provider();
     other.log_in(gateways, "alice").await;
     for gateway in gateways {
-        other.ask(gateway, "GET", "/v2/", true).await.expect(200);
+        other.send_request(gateway, "GET", "/v2/", true).await.expect(200);
     }
 });
 
@@ -188,7 +196,7 @@ in_each_shape!(a_group_that_is_gone_at_the_next_login_grants_nothing, |registry|
     let mut browser = Browser::default();
     browser.log_in([&registry.one, &registry.other], "alice:devs,ops").await;
     browser
-        .ask(&registry.one, "GET", "/v2/team/app/tags/list", true)
+        .send_request(&registry.one, "GET", "/v2/team/app/tags/list", true)
         .await
         .expect_error(404, "NAME_UNKNOWN");
     if registry.sandbox.is_some() {
@@ -202,11 +210,11 @@ in_each_shape!(a_group_that_is_gone_at_the_next_login_grants_nothing, |registry|
     browser.forget_provider();
     browser.log_in([&registry.one, &registry.other], "alice:ops").await;
     browser
-        .ask(&registry.one, "GET", "/v2/team/app/tags/list", true)
+        .send_request(&registry.one, "GET", "/v2/team/app/tags/list", true)
         .await
         .expect_error(403, "DENIED");
     browser
-        .ask(&registry.other, "GET", "/v2/team/app/tags/list", true)
+        .send_request(&registry.other, "GET", "/v2/team/app/tags/list", true)
         .await
         .expect_error(403, "DENIED");
 });
@@ -226,7 +234,8 @@ in_each_shape!(what_was_tampered_with_on_the_way_is_no_login, |registry| async m
         let location = browser.begin(&registry.one).await;
         let callback =
             browser.log_in_at_provider(&replaced(&location, parameter, value), "alice").await;
-        let reply = browser.ask(&registry.other, "GET", &callback, false).await.expect(401);
+        let reply =
+            browser.send_request(&registry.other, "GET", &callback, false).await.expect(401);
         assert!(reply.text().contains("rejected the response"), "{parameter}: {}", reply.text());
         assert_eq!(browser.cookie("session"), None);
     }
@@ -239,12 +248,12 @@ in_each_shape!(what_was_tampered_with_on_the_way_is_no_login, |registry| async m
         ("made up", replaced(&callback.replace("?state=", "?x=&state="), "state", &"A".repeat(43))),
     ] {
         let mut stranger = if state == "made up" { browser.clone() } else { Browser::default() };
-        let reply = stranger.ask(&registry.other, "GET", &path, false).await;
+        let reply = stranger.send_request(&registry.other, "GET", &path, false).await;
         assert_eq!((reply.status.as_u16(), stranger.cookie("session")), (401, None), "{state}");
     }
-    browser.ask(&registry.other, "GET", &callback, false).await.expect(302);
+    browser.send_request(&registry.other, "GET", &callback, false).await.expect(302);
     let mut again = browser.clone();
-    again.ask(&registry.one, "GET", &callback, false).await.expect(401);
+    again.send_request(&registry.one, "GET", &callback, false).await.expect(401);
 });
 
 in_each_shape!(an_address_that_nobody_verified_is_no_name, |registry| async move {
@@ -253,7 +262,7 @@ in_each_shape!(an_address_that_nobody_verified_is_no_name, |registry| async move
     let mut browser = Browser::default();
     let location = browser.begin(&registry.one).await;
     let callback = browser.log_in_at_provider(&location, "unverified").await;
-    let reply = browser.ask(&registry.other, "GET", &callback, false).await.expect(401);
+    let reply = browser.send_request(&registry.other, "GET", &callback, false).await.expect(401);
     assert!(reply.text().contains("has not verified the email address"), "{}", reply.text());
     assert_eq!(reply.header("content-type"), "text/html; charset=utf-8");
 });
@@ -271,7 +280,7 @@ async fn a_provider_that_is_away_stops_logins_only_and_is_asked_again() {
         .await;
     let client = sandbox.client();
     let mut browser = Browser::default();
-    let reply = browser.ask(&client, "GET", LOGIN, false).await.expect(503);
+    let reply = browser.send_request(&client, "GET", LOGIN, false).await.expect(503);
     assert!(
         reply.text().contains("is not responding") && !reply.header("retry-after").is_empty(),
         "{}",
@@ -287,7 +296,7 @@ async fn a_provider_that_is_away_stops_logins_only_and_is_asked_again() {
     let location = browser.begin(&client).await;
     let callback = browser.log_in_at_provider(&location, "alice").await;
     provider.kill();
-    let reply = browser.ask(&client, "GET", &callback, false).await;
+    let reply = browser.send_request(&client, "GET", &callback, false).await;
     assert_eq!((reply.status.as_u16(), browser.cookie("session")), (503, None));
 }
 
@@ -343,8 +352,8 @@ async fn a_login_goes_on_over_a_changed_configuration_and_sessions_at_rest_are_s
         zot_tests::wait::until("the file was taken up", taken_up).await;
     };
     reload(1).await;
-    browser.ask(&client, "GET", &callback, false).await.expect(302);
-    browser.ask(&client, "GET", "/v2/", true).await.expect(200);
+    browser.send_request(&client, "GET", &callback, false).await.expect(302);
+    browser.send_request(&client, "GET", "/v2/", true).await.expect(200);
 
     // The stored session is unreadable without the key, and invalid with another key.
     let kept: Vec<_> = std::fs::read_dir(sandbox.root().join("_zot/sessions"))
@@ -355,13 +364,14 @@ async fn a_login_goes_on_over_a_changed_configuration_and_sessions_at_rest_are_s
     assert!(!std::fs::read(session).unwrap().windows(5).any(|bytes| bytes == b"alice"));
     write("fedcba9876543210fedcba9876543210");
     reload(2).await;
-    let is_out = async || browser.clone().ask(&client, "GET", "/v2/", true).await.status == 401;
+    let is_out =
+        async || browser.clone().send_request(&client, "GET", "/v2/", true).await.status == 401;
     zot_tests::wait::until("the session does not open any more", is_out).await;
     browser.forget_provider();
     let location = browser.begin(&client).await;
     let callback = browser.log_in_at_provider(&location, "alice").await;
-    browser.ask(&client, "GET", &callback, false).await.expect(302);
-    browser.ask(&client, "GET", "/v2/", true).await.expect(200);
+    browser.send_request(&client, "GET", &callback, false).await.expect(302);
+    browser.send_request(&client, "GET", "/v2/", true).await.expect(200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -375,14 +385,15 @@ async fn a_redis_that_forgot_everything_makes_browsers_log_in_again() {
     let redis = registry.redis.as_mut().unwrap();
     redis.kill();
     assert_eq!(
-        browser.clone().ask(&registry.one, "GET", "/v2/", true).await.status,
+        browser.clone().send_request(&registry.one, "GET", "/v2/", true).await.status,
         503,
         "whether there is a session cannot be told"
     );
     registry.one.get("/livez").await.expect(200);
     redis.restart().await;
-    let answers =
-        async || browser.clone().ask(&registry.one, "GET", "/v2/", true).await.status != 503;
+    let answers = async || {
+        browser.clone().send_request(&registry.one, "GET", "/v2/", true).await.status != 503
+    };
     assert!(
         zot_tests::wait::within(zot_tests::wait::PATIENCE, answers).await,
         "Redis is asked again"
@@ -407,9 +418,9 @@ async fn no_log_holds_what_a_login_is_made_of() {
     let (client, mut browser) = (sandbox.client(), Browser::default());
     let location = browser.begin(&client).await;
     let callback = browser.log_in_at_provider(&location, "alice").await;
-    browser.ask(&client, "GET", &callback, false).await.expect(302);
+    browser.send_request(&client, "GET", &callback, false).await.expect(302);
     let session = browser.cookie("session").unwrap().to_owned();
-    browser.ask(&client, "GET", "/v2/", true).await;
+    browser.send_request(&client, "GET", "/v2/", true).await;
     browser.log_out(&client).await;
     let parameters = callback
         .split(['?', '&'])

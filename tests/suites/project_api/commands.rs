@@ -113,7 +113,7 @@ async fn a_team_manages_itself(shape: Shape) {
     terminal.shows(ALICE, preview, "Tags removed: 1, kept: 1.");
     let team = format!("{team}    {RETENTION}\n");
     terminal.write("team.yaml", &team);
-    terminal.shows(ALICE, "apply team.yaml", r#"+ retention: {"keepTags":[{"patterns":["^v"]}]}"#);
+    terminal.shows(ALICE, "apply team.yaml", "+ retention: keepTags: (patterns: ^v)\n");
 
     let second = terminal.json(ALICE, "robot rotate team ci --grace 1h");
     let rotated = (robot.0, second["secret"].as_str().unwrap());
@@ -187,8 +187,8 @@ async fn every_command_works(terminal: &Terminal, registry: &Registry, hook: &We
         (ALICE, "robot delete web pull", "Deleted robot pull."),
         (ALICE, &add_webhook, "Added webhook chat."),
         (ALICE, "webhook set web chat --format harbor", "Saved webhook chat."),
-        (ALICE, "webhook list web", "harbor"),
         (ALICE, "webhook test web chat", "Test event delivered"),
+        (ALICE, "webhook list web", "harbor  -      -             delivered: 200 OK"),
         (ALICE, "webhook remove web chat", "Removed webhook chat."),
         (ROOT, "sink list", "NUMBER"),
         (ROOT, "audit --actor alice --action webhook --since 1h --limit 1", "webhook.remove"),

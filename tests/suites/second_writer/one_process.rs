@@ -30,7 +30,16 @@ async fn assert_staging_stays_out(production: &Sandbox, storage: &Value, server:
     let staging = eager(storage).set(&format!("/storage/cacheDriver/{}", server.0), server.1);
     let mut staging = staging.tolerate_errors(OTHER_DATABASE).prepare();
     let named = format!("{OTHER_DATABASE}: process {} on host", production.pid());
-    assert_fails_with(&staging.run("verify"), &named);
+    // A database that has just started may respond too late, which `verify` only warns of.
+    wait::until("`verify` reaches the database", async || {
+        let output = staging.run("verify");
+        let is_reached = !output.stdout.contains("did not respond");
+        if is_reached {
+            assert_fails_with(&output, &named);
+        }
+        is_reached
+    })
+    .await;
     staging.spawn();
     assert!(!staging.ended().await.success());
     assert!(staging.logs().text().contains(&named), "{}", staging.logs());

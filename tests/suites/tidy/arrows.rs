@@ -28,6 +28,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-project-commands",
             "zot-rpc",
             "zot-runtime",
+            "zot-timing",
         ],
     ),
     (
@@ -323,60 +324,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("zot-simulation", &[]),
 ];
 
-/// Libraries for one purpose, and the crates that may use them.
-const KEPT_APART: &[(&str, &[&str])] = &[
-    ("async-graphql", &["zot-search"]),
-    ("aws-sdk-dynamodb", &["zot-dynamodb"]),
-    ("aws-sdk-s3", &["zot-s3"]),
-    ("consistent_hash", &["zot-cluster"]),
-    ("coset", &["zot-trust"]),
-    ("fearless_simd", &["zot-sha256"]),
-    ("globset", &["zot-config"]),
-    ("openraft", &["zot-consensus"]),
-    ("redis", &["zot-redis"]),
-    ("tokio-postgres", &["zot-postgresql"]),
-    ("axum", &["zot-gateway"]),
-    (
-        "clap",
-        &["zot", "zot-gateway", "zot-node", "zot-process", "zot-project-commands", "zot-tests"],
-    ),
-    ("hyper", &["zot-bucket", "zot-gateway", "zot-process", "zot-tests"]),
-    (
-        "hyper-util",
-        &["zot-bucket", "zot-gateway", "zot-process", "zot-rpc", "zot-s3", "zot-sync", "zot-tests"],
-    ),
-    ("indicatif", &["zot", "zot-project-commands"]),
-    ("opentelemetry", &["zot-process", "zot-traces"]),
-    ("prometheus", &["zot-metrics"]),
-    ("redb", &["zot-consensus", "zot-storage"]),
-    ("serde-saphyr", &["zot-config"]),
-    ("tonic", &["zot-proto", "zot-rpc"]),
-    ("tracing-subscriber", &["zot-runtime"]),
-    (
-        "anyhow",
-        &["zot", "zot-gateway", "zot-node", "zot-process", "zot-project-commands", "zot-tests"],
-    ),
-];
-
-/// Forbidden packages, by the start of `name vVERSION`: other TLS libraries, and old major versions
-/// of common packages.
-const BANNED: [&str; 9] = [
-    "openssl ",
-    "openssl-sys ",
-    "native-tls ",
-    "ring ",
-    "hyper v0.14",
-    "http v0.2",
-    "rustls v0.21",
-    "rustls v0.22",
-    "tokio v0.",
-];
-
-/// Libraries of which only one version is allowed. Two versions would have incompatible types and
-/// separate pools.
-const SINGLE: [&str; 9] =
-    ["aws-lc-rs", "bytes", "h2", "http", "hyper", "rustls", "serde_json", "tokio", "tracing"];
-
 /// Returns the metadata of our crates.
 fn packages() -> Vec<Value> {
     let metadata: Value =
@@ -386,7 +333,7 @@ fn packages() -> Vec<Value> {
 }
 
 /// Returns the direct dependencies with which the library or binary of each of our crates is built.
-fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+pub(super) fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let mut all = BTreeMap::new();
     for package in packages() {
         let dependencies = package["dependencies"]
@@ -400,21 +347,6 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
         all.insert(package["name"].as_str().unwrap().to_owned(), names);
     }
     all
-}
-
-/// Returns all packages that are built for the workspace, with tests, as `name vVERSION`.
-fn built() -> BTreeSet<String> {
-    let tree = cargo(&[
-        "tree",
-        "--workspace",
-        "--offline",
-        "--locked",
-        "--prefix=none",
-        "--format={p}",
-        "--edges=normal,build,dev",
-    ]);
-    let name_and_version = |line: &str| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
-    tree.lines().map(name_and_version).collect()
 }
 
 #[test]
@@ -456,36 +388,4 @@ fn proto_depends_on_nothing_else_in_the_tree() {
         }
     }
     assert_nothing("dependencies that lead out of proto/", &wrong);
-}
-
-#[test]
-fn each_concern_has_its_libraries_to_itself() {
-    let mut wrong = Vec::new();
-    for &(library, allowed) in KEPT_APART {
-        for (name, dependencies) in dependencies() {
-            if dependencies.contains(library) && !allowed.contains(&name.as_str()) {
-                wrong.push(format!("{name} → {library}, which only {allowed:?} may use"));
-            }
-        }
-    }
-    assert_nothing("libraries kept apart", &wrong);
-}
-
-#[test]
-fn nothing_banned_is_built() {
-    let built = built();
-    let banned =
-        |package: &&String| BANNED.iter().any(|start| format!("{package} ").starts_with(start));
-    let wrong: Vec<String> = built.iter().filter(banned).cloned().collect();
-    assert_nothing("banned packages", &wrong);
-}
-
-#[test]
-fn what_everything_shares_is_built_in_one_version() {
-    let built = built();
-    let versions =
-        |name: &str| built.iter().filter(|package| package.split(' ').next() == Some(name)).count();
-    let wrong: Vec<String> =
-        SINGLE.into_iter().filter(|name| versions(name) > 1).map(str::to_owned).collect();
-    assert_nothing("packages of several versions", &wrong);
 }

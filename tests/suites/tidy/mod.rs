@@ -4,6 +4,7 @@ mod arrows;
 mod building_blocks;
 mod circles;
 mod documents;
+mod libraries;
 mod movers;
 mod sources;
 mod words;

@@ -45,15 +45,12 @@ fn nothing_is_left_for_later_or_switched_off() {
         ["#[ig", "nore"],
         ["#[should_", "panic"],
     ];
+    let signs = signs.map(|halves| halves.concat());
     let mut wrong = Vec::new();
     for (path, text) in sources() {
-        for (number, line) in text.lines().enumerate() {
-            wrong.extend(
-                signs
-                    .iter()
-                    .filter(|sign| line.contains(&sign.concat()))
-                    .map(|sign| format!("{path}:{}: {}", number + 1, sign.concat())),
-            );
+        let present = signs.iter().filter(|sign| text.contains(sign.as_str()));
+        for (at, sign) in present.flat_map(|sign| text.match_indices(sign.as_str())) {
+            wrong.push(format!("{path}:{}: {sign}", text[..at].matches('\n').count() + 1));
         }
     }
     assert_nothing("signs of unfinished work", &wrong);
@@ -117,6 +114,23 @@ fn no_file_names_the_machine_it_was_written_on() {
         );
     }
     assert_nothing("paths of this machine", &wrong);
+}
+
+#[test]
+fn a_target_without_a_test_binary_has_no_tests() {
+    let (sources, mut wrong) = (sources(), Vec::new());
+    for (manifest, text) in texts() {
+        let Some(package) = manifest.strip_suffix("Cargo.toml") else { continue };
+        for section in text.split("\n[").filter(|section| section.contains("\ntest = false")) {
+            let part = if section.starts_with("lib]") { "src/" } else { "src/main.rs" };
+            let tested = sources.iter().filter(|(path, source)| {
+                path.starts_with(&format!("{package}{part}"))
+                    && ["#[test]", "::test", "cfg(test)"].iter().any(|sign| source.contains(sign))
+            });
+            wrong.extend(tested.map(|(path, _)| format!("{path}: {manifest}")));
+        }
+    }
+    assert_nothing("tests that would never run; remove `test = false`", &wrong);
 }
 
 #[test]

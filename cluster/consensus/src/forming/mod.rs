@@ -124,8 +124,9 @@ impl ConsensusNode {
             if address == self.options.address {
                 return (address, Ok(self.own_hello()));
             }
-            let answer = self.outbound.call(&address, None, ConsensusRequest::Hello, within).await;
-            (address, answer.and_then(as_hello))
+            let response =
+                self.outbound.call(&address, None, ConsensusRequest::Hello, within).await;
+            (address, response.and_then(as_hello))
         };
         let seeds: Seeds = join_all(addresses.into_iter().map(ask)).await;
         let ours = self.outbound.cluster();
@@ -184,13 +185,13 @@ impl ConsensusNode {
     async fn request_join_via(&self, address: &str) -> Result<(), ConsensusError> {
         let request = || ConsensusRequest::Lead(self.join_request(false));
         let within = self.timings().operation;
-        let answer = match self.outbound.call(address, None, request(), within).await {
+        let response = match self.outbound.call(address, None, request(), within).await {
             Err(ConsensusError::NotLeader { leader: Some(leader) }) => {
                 self.outbound.call(&leader.address, Some(leader.id), request(), within).await
             }
             other => other,
         };
-        match answer {
+        match response {
             // Until there is another leader, members name the last one. It may have lost its
             // directory, and may even have been at this address.
             Err(ConsensusError::OtherNode | ConsensusError::NotLeader { .. }) => {
@@ -233,8 +234,8 @@ impl ConsensusNode {
     }
 }
 
-fn as_hello(answer: ConsensusResponse) -> Result<NodeDescription, ConsensusError> {
-    match answer {
+fn as_hello(response: ConsensusResponse) -> Result<NodeDescription, ConsensusError> {
+    match response {
         ConsensusResponse::Hello(hello) => Ok(hello),
         _ => Err(ConsensusError::Malformed("the response does not match the request".to_owned())),
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use zot_cluster::{ContentLossPolicy, MemberState, NodeId};
 
-use super::network::{Cluster, PATIENCE, address, all_up, is};
+use super::network::{Cluster, PATIENCE, address, all_up, is, is_joint};
 use crate::{ClusterParticipation, raft::Membership};
 
 /// How long a message takes. A test can then see which nodes have heard of a change before any of
@@ -18,10 +18,6 @@ type Stage = fn(&Membership, NodeId) -> bool;
 
 const JOINS: Stage = |membership, id| membership.get_node(&id).is_some() && !is_joint(membership);
 const JOINT: Stage = |membership, _| is_joint(membership);
-
-fn is_joint(membership: &Membership) -> bool {
-    membership.get_joint_config().len() > 1
-}
 
 /// Three nodes whose messages take a while; the leader first.
 async fn slow_cluster() -> (Cluster, [usize; 3]) {

@@ -9,7 +9,7 @@ use std::{
 
 use crate::{
     BeforeWrites, ClusterParticipation, Consensus, ConsensusOpenError, ConsensusOptions,
-    ConsensusTimings, ConsensusTransport, TransportError,
+    ConsensusTimings, ConsensusTransport, TransportError, raft::Membership,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -171,6 +171,17 @@ impl Cluster {
         for node in 1..=nodes {
             self.until(node, |view| all_up(view, nodes)).await;
         }
+        // A node that missed the forming is up before the change that makes it a voter has ended.
+        // Until then, the cluster cannot lose another one.
+        let is_changing = |node: &Consensus| {
+            node.0.applied.with(|agreed| is_joint(agreed.membership.membership()))
+        };
+        let settling = async {
+            while self.nodes.values().any(is_changing) {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, settling).await.expect("the membership settles");
         self
     }
 
@@ -357,6 +368,11 @@ impl Cluster {
         let (leader, _) = votes.into_iter().find(|(_, count)| count * 2 > self.nodes.len())?;
         self.running().into_iter().find(|node| self.id(*node) == leader)
     }
+}
+
+/// Returns whether a membership is in the middle of a change.
+pub(crate) fn is_joint(membership: &Membership) -> bool {
+    membership.get_joint_config().len() > 1
 }
 
 /// Returns whether a view has this many members, all of them up.

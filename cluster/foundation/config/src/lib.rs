@@ -44,7 +44,7 @@ pub use repository_pattern::{
 };
 pub use setting::duration::{CheckInterval, PeerTimeout, duration};
 pub use setting::json_form::{JsonForm, join_problems};
-pub use setting::restriction::Restriction;
+pub use setting::restriction::RestrictingSetting;
 pub use setting::secret::Secret;
 pub use setting::size::{ByteSize, SpaceShare};
 pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json, read_document};
@@ -202,9 +202,7 @@ impl Config {
     /// be running.
     #[must_use]
     pub fn check_environment(&self, part: ServerProgram) -> Vec<ConfigProblem> {
-        let report = ConfigReport::default();
-        environment::check(self, part, &report);
-        report.into_parts().0
+        ConfigReport::problems_of(|report| environment::check(self, part, report))
     }
 
     /// The paths of all settings that `other` has another value for, also those of secrets.

@@ -50,7 +50,7 @@ pub(crate) fn check_regexes(regexes: &[String], path: &KeyPath, report: &ConfigR
 }
 
 /// The reason alone. The whole error also draws the place in the expression, over several lines.
-fn reason(error: &regex::Error) -> String {
+pub(crate) fn reason(error: &regex::Error) -> String {
     let text = error.to_string();
     let last = text.lines().last().unwrap_or_default();
     last.strip_prefix("error: ").unwrap_or(last).to_owned()

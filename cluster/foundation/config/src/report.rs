@@ -47,6 +47,13 @@ pub(crate) struct ConfigReport {
 }
 
 impl ConfigReport {
+    /// Runs a check by itself, and returns its problems without its warnings.
+    pub(crate) fn problems_of(check: impl FnOnce(&Self)) -> Vec<ConfigProblem> {
+        let report = Self::default();
+        check(&report);
+        report.problems.into_inner()
+    }
+
     /// Adds the problem that a value cannot be read. Later checks use the default instead, so that
     /// they find other problems too.
     pub(crate) fn unreadable(&self, path: &KeyPath, message: impl Into<String>) {

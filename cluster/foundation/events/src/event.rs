@@ -1,9 +1,8 @@
 //! An event and its JSON form.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use serde::Serialize;
 use serde_json::Value;
+use zot_timing::printable_time;
 
 /// The version of the specification.
 pub(crate) const SPEC_VERSION: &str = "1.0";
@@ -11,9 +10,6 @@ pub(crate) const SPEC_VERSION: &str = "1.0";
 pub(crate) const SOURCE: &str = "zotregistry.dev";
 /// The media type of the data.
 pub(crate) const DATA_TYPE: &str = "application/json";
-
-/// The last time that can be written as a date, in milliseconds since the Unix epoch.
-const TIME_MAX_MS: u64 = 253_402_300_799_999;
 
 /// An event.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,10 +46,7 @@ impl CloudEvent {
 
     /// The time, as RFC 3339 writes it.
     pub fn time(&self) -> String {
-        humantime::format_rfc3339_millis(
-            UNIX_EPOCH + Duration::from_millis(self.unix_ms.min(TIME_MAX_MS)),
-        )
-        .to_string()
+        humantime::format_rfc3339_millis(printable_time(self.unix_ms)).to_string()
     }
 
     /// The event with its attributes as one JSON document.

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The most bytes of a response that are read, so that the connection can be used again.
-const ANSWER_BYTES_MAX: usize = 16 * 1024;
+const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
 /// The media type of Distribution's notifications, as release 2 sends it. Release 3 has the same
 /// body under `v2`, which older receivers refuse.
@@ -166,12 +166,12 @@ impl CloudEventSink for HttpSink {
         let request =
             self.authorized(self.client.post(self.address.clone())).headers(headers).body(body);
         // The address may hold secrets.
-        let mut answer =
+        let mut response =
             request.send().await.map_err(|error| SendError::failed(error.without_url()))?;
-        let (status, pause, mut read) = (answer.status(), retry_after(answer.headers()), 0);
-        while let Ok(Some(piece)) = answer.chunk().await {
+        let (status, pause, mut read) = (response.status(), retry_after(response.headers()), 0);
+        while let Ok(Some(piece)) = response.chunk().await {
             read += piece.len();
-            if read > ANSWER_BYTES_MAX {
+            if read > RESPONSE_BYTES_MAX {
                 break;
             }
         }

@@ -22,7 +22,7 @@ pub use claim_keys::claim_keys;
 pub use ready::ready;
 pub use reference::ReferenceCommand;
 pub use serve::{ServerProcess, serve};
-pub use services::AnsweringServices;
+pub use services::ReachableServices;
 pub use shutdown_steps::{ShutdownDeadline, ShutdownStep};
 pub use temporary::provide_temporary_directory;
 pub use tls::{http_tls_files, plane_tls_files};

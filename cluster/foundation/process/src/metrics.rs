@@ -80,7 +80,7 @@ async fn accept(listener: TcpListener, path: Arc<str>) {
             Ok((connection, _)) => {
                 let path = Arc::clone(&path);
                 tokio::spawn(async move {
-                    answer(connection, &path).await;
+                    serve_scrapes(connection, &path).await;
                     drop(place);
                 });
             }
@@ -93,7 +93,7 @@ async fn accept(listener: TcpListener, path: Arc<str>) {
 }
 
 /// Serves the requests of a connection.
-async fn answer(connection: TcpStream, path: &str) {
+async fn serve_scrapes(connection: TcpStream, path: &str) {
     let service =
         service_fn(async |request: Request<_>| Ok::<_, Infallible>(respond(&request, path)));
     let mut builder = http1::Builder::new();

@@ -22,9 +22,9 @@ pub fn ready(path: &Path, ask: impl AsyncFnOnce(Config) -> anyhow::Result<()>) -
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let asked = runtime.context("start a thread").and_then(|runtime| {
-        let answer =
+        let response =
             runtime.block_on(async { tokio::time::timeout(RESPONSE_TIMEOUT, ask(config)).await });
-        answer.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {RESPONSE_TIMEOUT:?}")))
+        response.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {RESPONSE_TIMEOUT:?}")))
     });
     match asked {
         Ok(()) => ExitCode::SUCCESS,

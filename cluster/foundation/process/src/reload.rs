@@ -127,8 +127,10 @@ impl ConfigWatcher {
 
 /// The old configuration with the new settings that need no restart.
 fn taken_up(old: &Config, new: &Config) -> Config {
-    let HttpConfig { auth, access_control, realm, read_only, allow_delete, headers, .. } =
-        new.http.clone();
+    let HttpConfig { realm, read_only, allow_delete, headers, .. } = new.http.clone();
+    // The rules of a file without projects may open theirs, so they wait for the restart too.
+    let access = if old.projects.enable && !new.projects.enable { old } else { new };
+    let HttpConfig { auth, access_control, .. } = access.http.clone();
     let log = LogConfig { level: new.log.level, ..old.log.clone() };
     // Switching projects on or off needs a restart.
     let projects = if new.projects.enable == old.projects.enable { new } else { old };
@@ -215,6 +217,16 @@ mod tests {
             (taken.http.port, taken.http.realm.as_str(), &taken.storage),
             (1, "here", &old.storage)
         );
+    }
+
+    #[test]
+    fn a_file_that_has_lost_its_projects_does_not_open_them() {
+        let old = config(
+            r#"{"storage": {"rootDirectory": "/a"}, "projects": {"enable": true},
+                "http": {"accessControl": {"repositories": {"open/**": {"anonymousPolicy": ["read"]}}}}}"#,
+        );
+        let taken = taken_up(&old, &config(r#"{"storage": {"rootDirectory": "/a"}}"#));
+        assert!(taken.projects.enable && taken.http.access_control == old.http.access_control);
     }
 
     #[test]

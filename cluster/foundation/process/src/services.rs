@@ -13,13 +13,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The services that `verify` may ask.
 #[derive(Debug, Default)]
-pub struct AnsweringServices {
+pub struct ReachableServices {
     settings: BTreeSet<KeyPath>,
     silent: BTreeSet<KeyPath>,
     offline: bool,
 }
 
-impl AnsweringServices {
+impl ReachableServices {
     /// No service may be asked.
     pub(crate) fn offline() -> Self {
         Self { offline: true, ..Self::default() }
@@ -31,7 +31,7 @@ impl AnsweringServices {
     }
 
     /// Whether the service of this section may be asked: none of its addresses is silent.
-    pub fn may_ask(&self, section: &KeyPath) -> bool {
+    pub fn may_connect(&self, section: &KeyPath) -> bool {
         !self.offline && !self.silent.iter().any(|setting| setting.is_within(section))
     }
 
@@ -43,12 +43,14 @@ impl AnsweringServices {
 
 /// Connects to every service. A service that does not respond is only a warning, because it may run
 /// when the registry starts.
-pub(crate) async fn ask(services: Vec<ExternalService>) -> (AnsweringServices, Vec<ConfigWarning>) {
+pub(crate) async fn probe(
+    services: Vec<ExternalService>,
+) -> (ReachableServices, Vec<ConfigWarning>) {
     let asked: Vec<_> = services
         .into_iter()
         .map(|service| (service.path, tokio::spawn(connect(service.address))))
         .collect();
-    let (mut answering, mut warnings) = (AnsweringServices::default(), Vec::new());
+    let (mut answering, mut warnings) = (ReachableServices::default(), Vec::new());
     for (path, connected) in asked {
         match connected.await.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(()) => {
@@ -96,9 +98,11 @@ mod tests {
         let services = vec![service("a", &listening), service("b", &closed)];
         let address = services[1].address.clone();
         drop(closed);
-        let (answering, warnings) = ask(services).await;
+        let (answering, warnings) = probe(services).await;
         assert!(answering.is_at(&KeyPath::of("a")) && !answering.is_at(&KeyPath::of("b")));
-        assert!(answering.may_ask(&KeyPath::of("a")) && !answering.may_ask(&KeyPath::of("b")));
+        assert!(
+            answering.may_connect(&KeyPath::of("a")) && !answering.may_connect(&KeyPath::of("b"))
+        );
         assert_eq!(
             warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
             [format!("b: {address} does not respond: connection refused")]

@@ -9,7 +9,7 @@ use zot_runtime::telemetry::LogGuard;
 
 use crate::{
     output,
-    services::{self, AnsweringServices},
+    services::{self, ReachableServices},
     tls, traces,
 };
 
@@ -60,7 +60,7 @@ pub struct VerifyArguments {
 pub fn verify(
     arguments: &VerifyArguments,
     part: ServerProgram,
-    understood: impl AsyncFnOnce(&Config, &AnsweringServices) -> ConfigFindings,
+    understood: impl AsyncFnOnce(&Config, &ReachableServices) -> ConfigFindings,
 ) -> ExitCode {
     let path = &arguments.config;
     let Some(logs) = output::logs() else { return ExitCode::FAILURE };
@@ -101,15 +101,15 @@ fn check(
     config: &Config,
     part: ServerProgram,
     offline: bool,
-    understood: impl AsyncFnOnce(&Config, &AnsweringServices) -> ConfigFindings,
+    understood: impl AsyncFnOnce(&Config, &ReachableServices) -> ConfigFindings,
 ) -> ConfigFindings {
     let (mut found, silent) =
         match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime.block_on(async {
                 let (answering, silent) = if offline {
-                    (AnsweringServices::offline(), Vec::new())
+                    (ReachableServices::offline(), Vec::new())
                 } else {
-                    services::ask(config.services(part)).await
+                    services::probe(config.services(part)).await
                 };
                 let mut found = understood(config, &answering).await;
                 found.warnings.extend(traces::check(config));

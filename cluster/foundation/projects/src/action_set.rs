@@ -12,11 +12,6 @@ impl ProjectActions {
     /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// All actions.
-    pub fn all() -> Self {
-        Self::of(&ProjectAction::ALL)
-    }
-
     /// The set of these actions.
     pub fn of(actions: &[ProjectAction]) -> Self {
         actions.iter().copied().collect()

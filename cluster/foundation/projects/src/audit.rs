@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zot_config::projects::is_project_name;
-use zot_contract::{ProjectRowRange, ProjectRowWrite, Result};
+use zot_contract::{PROJECT_READS_MAX, ProjectRowRange, ProjectRowWrite, Result};
 use zot_macros::boxed;
 
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     directory::ProjectDirectory,
     layout::{AUDIT, audit_prefix, audit_suffix, decode, encode},
     rows::{StoredRows, range_of},
+    snapshot::ProjectSnapshot,
     time::UtcTime,
 };
 
@@ -34,6 +35,9 @@ const EXAMINED_MAX: usize = 5000;
 
 /// The most transactions whose entries are removed after one commit.
 const TRIMMED_MAX: usize = 16;
+
+/// The transactions that each project keeps after they have left the log of the whole registry.
+const PROJECT_KEPT: usize = 1000;
 
 /// The rows for the entries of one transaction.
 pub(crate) fn audit_rows(
@@ -73,26 +77,60 @@ fn cut(text: &mut String, bytes_max: usize) {
     }
 }
 
-/// Removes some of the entries that are older than the last `size` transactions.
+/// Removes some of the entries that are older than the last `projects.auditLogSize` transactions.
+/// The log of a project that exists keeps its newest ones, however busy the others are.
 #[boxed]
-pub(crate) async fn trim_audit_log(rows: &StoredRows, revision: u64, size: u32) -> Result<()> {
+pub(crate) async fn trim_audit_log(rows: &StoredRows, snapshot: &ProjectSnapshot) -> Result<()> {
+    let (revision, size) = (snapshot.revision(), snapshot.config().audit_log_size);
     if revision <= u64::from(size) {
         return Ok(());
     }
-    let after = audit_suffix(revision - u64::from(size) + 1);
-    let mut range = ProjectRowRange { after, rows_max: TRIMMED_MAX, ..range_of(AUDIT) };
-    let mut deletions = Vec::new();
-    for row in rows.next_page(&mut range).await?.entries {
-        let suffix = row.key.strip_prefix(AUDIT).unwrap_or_default();
+    let oldest = audit_suffix(revision - u64::from(size) + 1);
+    let mut range =
+        ProjectRowRange { after: oldest.clone(), rows_max: TRIMMED_MAX, ..range_of(AUDIT) };
+    let (expired, mut projects) = (rows.next_page(&mut range).await?.entries, BTreeSet::new());
+    for row in &expired {
         let entries: Vec<AuditEntry> = decode(&row.key, &row.value)?;
-        let projects: BTreeSet<&str> = entries.iter().map(|entry| entry.project.as_str()).collect();
-        for project in projects.into_iter().filter(|project| is_project_name(project)) {
-            deletions.push(ProjectRowWrite::delete(audit_prefix(Some(project)) + suffix));
-        }
-        // Last, because only this row leads to the copies.
-        deletions.push(ProjectRowWrite::delete(row.key.clone()));
+        projects.extend(entries.into_iter().map(|entry| entry.project));
     }
+    let mut keys = Vec::new();
+    for project in projects.iter().filter(|project| is_project_name(project)) {
+        let kept = snapshot.project(project).map_or(0, |_| PROJECT_KEPT.min(size as usize));
+        keys.extend(expired_copies(rows, project, kept, &oldest).await?);
+    }
+    // Last, because only these rows lead to the copies.
+    keys.extend(expired.into_iter().map(|row| row.key));
+    let deletions: Vec<ProjectRowWrite> = keys.into_iter().map(ProjectRowWrite::delete).collect();
     rows.write_all(&deletions).await
+}
+
+/// The keys of a project's copies that are older than both its `kept` newest ones and the key that
+/// ends in `oldest`. It stops once it has more than an earlier call can have left.
+#[boxed]
+async fn expired_copies(
+    rows: &StoredRows,
+    project: &str,
+    mut kept: usize,
+    oldest: &str,
+) -> Result<Vec<String>> {
+    let (mut range, mut keys) = (range_of(audit_prefix(Some(project))), Vec::new());
+    while kept > 0 {
+        range.rows_max = kept.min(PROJECT_READS_MAX);
+        let page = rows.next_page(&mut range).await?;
+        if !page.more {
+            return Ok(keys);
+        }
+        kept = kept.saturating_sub(page.entries.len());
+    }
+    range.after = range.after.as_str().max(oldest).to_owned();
+    range.rows_max = PROJECT_READS_MAX;
+    loop {
+        let page = rows.next_page(&mut range).await?;
+        keys.extend(page.entries.into_iter().map(|row| row.key));
+        if !page.more || keys.len() > PROJECT_KEPT + TRIMMED_MAX {
+            return Ok(keys);
+        }
+    }
 }
 
 impl AuditQuery {

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    ops::Deref,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -15,7 +16,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use zot_config::projects::ProjectsConfig;
-use zot_contract::{CallContext, Projects, RegistryError, Result};
+use zot_contract::{CallContext, ProjectStorage, RegistryError, Result};
 use zot_macros::boxed;
 
 use crate::{
@@ -85,7 +86,7 @@ impl ProjectDirectory {
     }
 
     /// The directory of a registry in this process.
-    pub fn connected(config: &ProjectsConfig, registry: Arc<dyn Projects>) -> Self {
+    pub fn connected(config: &ProjectsConfig, registry: Arc<dyn ProjectStorage>) -> Self {
         let directory = Self::new(config);
         directory.connect(registry, Arc::new(CallContext::internal));
         directory
@@ -108,7 +109,7 @@ impl ProjectDirectory {
     }
 
     /// Sets the registry that has the rows. Only the first call counts.
-    pub fn connect(&self, registry: Arc<dyn Projects>, context: ProjectCallContext) {
+    pub fn connect(&self, registry: Arc<dyn ProjectStorage>, context: ProjectCallContext) {
         if self.0.follows {
             self.0.rows.get_or_init(|| StoredRows::new(registry, context));
         }
@@ -122,6 +123,12 @@ impl ProjectDirectory {
     /// The last snapshot, however old. Before the first refresh it has only what the file defines.
     pub fn current(&self) -> Arc<ProjectSnapshot> {
         self.0.snapshot.load_full()
+    }
+
+    /// Lends the last snapshot for one decision, unless projects are off. Unlike
+    /// [`Self::current`], it changes no reference count, for which the cores would contend.
+    pub fn lend(&self) -> Option<impl Deref<Target = Arc<ProjectSnapshot>>> {
+        Some(self.0.snapshot.load()).filter(|snapshot| snapshot.config().enable)
     }
 
     /// Receives each new snapshot.
@@ -258,12 +265,15 @@ impl ProjectDirectory {
         Ok(())
     }
 
-    /// Nothing is stored while a node runs a release without projects.
     async fn read_head(&self, rows: &StoredRows) -> Result<JournalPosition> {
+        let had_rows = self.current().revision() > 0;
         match rows.head().await {
-            Err(RegistryError::OlderMember { .. }) if self.current().revision() == 0 => {
-                Ok(JournalPosition::default())
-            }
+            // Nothing is stored while a node runs a release without projects.
+            Err(RegistryError::OlderMember { .. }) if !had_rows => Ok(JournalPosition::default()),
+            // An empty snapshot would open every private project.
+            Ok(head) if head.revision == 0 && had_rows => Err(RegistryError::internal(
+                "the metadata has lost all projects: run `zot restore`",
+            )),
             head => head,
         }
     }

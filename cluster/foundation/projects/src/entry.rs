@@ -8,7 +8,6 @@ use zot_config::{
     http::pull_rules::PullRules,
     projects::{
         Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig,
-        below_project,
     },
 };
 
@@ -177,11 +176,6 @@ impl ProjectEntry {
     /// The name of the project.
     pub fn name(&self) -> &str {
         &self.project.name
-    }
-
-    /// The part of a repository's name below the project, if the repository is in it.
-    pub fn relative<'a>(&self, repository: &'a str) -> Option<&'a str> {
-        below_project(self.name(), repository)
     }
 
     /// The members, each with its patterns.

@@ -14,12 +14,14 @@ mod immutable_tags;
 mod layout;
 mod load;
 mod metrics;
+mod name_map;
 mod patterns;
 mod plan;
 mod restore;
 mod robot;
 mod rows;
 mod snapshot;
+mod stored;
 mod time;
 mod uses;
 mod webhook_id;
@@ -38,13 +40,14 @@ pub use error::ProjectWriteError;
 pub use immutable_tags::ImmutableTagMatcher;
 pub use patterns::RelativePatterns;
 pub use plan::TRANSACTION_RECORDS_MAX;
-pub use restore::{RestoredProjects, StoredProjects, restore_projects, stored_projects};
+pub use restore::{RestoredProjects, restore_projects};
 pub use robot::{
     ROBOT_ENTRIES_MAX, ROBOT_PREFIX, ROBOT_SECRETS_MAX, RobotAccount, RobotScope, RobotSecret,
     RobotSubject, robot_login, split_robot_login,
 };
 pub use rows::ProjectCallContext;
 pub use snapshot::ProjectSnapshot;
+pub use stored::{StoredProjects, WITHOUT_PROJECTS, stored_projects, wait_for_projects};
 pub use time::{InvalidUtcTime, UtcTime};
 pub use zot_config::projects::{
     ImmutableTagRule, Project, ProjectAction, ProjectLimits, ProjectMember, ProjectPullPolicy,

@@ -12,7 +12,7 @@ use std::{
 use serde_json::Value;
 use zot_config::projects::below_project;
 use zot_contract::{
-    CallContext, ProjectRow, ProjectRowRange, ProjectRowWrite, Projects, Result,
+    CallContext, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage, Result,
     project_rows_that_fit,
 };
 use zot_macros::boxed;
@@ -57,33 +57,6 @@ impl std::fmt::Display for RestoredProjects {
     }
 }
 
-/// The projects that a registry in this process has stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StoredProjects {
-    /// Its metadata has never had a project or a role.
-    Never,
-    /// It has no project now.
-    Empty,
-    /// It has at least one project.
-    Present,
-}
-
-/// Finds out whether a registry in this process has stored projects.
-///
-/// # Errors
-/// The rows cannot be read.
-#[boxed]
-pub async fn stored_projects(registry: Arc<dyn Projects>) -> Result<StoredProjects> {
-    let rows = StoredRows::new(registry, Arc::new(CallContext::internal));
-    if rows.head().await?.revision == 0 {
-        return Ok(StoredProjects::Never);
-    }
-    let prefix = RecordKey::Project(String::new()).row();
-    let mut range = ProjectRowRange { rows_max: 1, ..range_of(prefix) };
-    let is_empty = rows.next_page(&mut range).await?.entries.is_empty();
-    Ok(if is_empty { StoredProjects::Empty } else { StoredProjects::Present })
-}
-
 /// The records of a backup. Projects come last: an interrupted restore finds them missing again,
 /// and adds their robots.
 type BackedUpRecords = BTreeMap<RecordKey, RecordRow>;
@@ -95,7 +68,7 @@ type BackedUpRecords = BTreeMap<RecordKey, RecordRow>;
 /// The rows cannot be read or written.
 #[boxed]
 pub async fn restore_projects(
-    registry: Arc<dyn Projects>,
+    registry: Arc<dyn ProjectStorage>,
     backup: &[ProjectRow],
     repositories: Option<&[String]>,
     is_dry_run: bool,

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use zot_config::{
     ConfigProblem, KeyPath,
     projects::{
-        DESCRIPTION_BYTES_MAX, ProjectAction, SHORT_NAME_BYTES_MAX, is_short_name, pattern_problems,
+        DESCRIPTION_BYTES_MAX, ProjectAction, SHORT_NAME_BYTES_MAX, bytes_added_by_braces,
+        is_short_name, pattern_problems,
     },
 };
 
@@ -20,6 +21,9 @@ pub const ROBOT_SECRETS_MAX: usize = 2;
 
 /// The most scopes, and the most identity token subjects, of a robot.
 pub const ROBOT_ENTRIES_MAX: usize = 16;
+
+/// The most bytes that braces may add to all patterns of a robot.
+const BRACE_BYTES_MAX: usize = 16 << 10;
 
 /// An account for a machine, which belongs to a project.
 ///
@@ -162,6 +166,12 @@ impl RobotAccount {
                 KeyPath::of("subjects").index(index).key("subject"),
                 "would match the tokens of other organisations: name yours before the `*`, as in `repo:acme/*`, or add `claims` with an exact value".to_owned(),
             );
+        }
+        let mut patterns = self.scopes.iter().flat_map(|scope| &scope.repositories);
+        if bytes_added_by_braces(&mut patterns) > BRACE_BYTES_MAX {
+            let message = "have too many alternatives in the braces of their patterns: use wildcards, or list the names as patterns of their own".to_owned();
+            problems.push(ConfigProblem { path: KeyPath::of("scopes"), message });
+            return problems;
         }
         for (index, scope) in self.scopes.iter().enumerate().take(ROBOT_ENTRIES_MAX) {
             let path = KeyPath::of("scopes").index(index);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use zot_contract::{
     BoxError, CallContext, ListPage, PROJECT_READS_MAX, PROJECT_WRITES_MAX, ProjectRow,
-    ProjectRowCondition, ProjectRowRange, ProjectRowWrite, Projects, RegistryError, Result,
+    ProjectRowCondition, ProjectRowRange, ProjectRowWrite, ProjectStorage, RegistryError, Result,
     UserName,
 };
 use zot_macros::boxed;
@@ -17,13 +17,13 @@ pub type ProjectCallContext = Arc<dyn Fn() -> CallContext + Send + Sync>;
 
 /// The rows of one registry.
 pub(crate) struct StoredRows {
-    registry: Arc<dyn Projects>,
+    registry: Arc<dyn ProjectStorage>,
     context: ProjectCallContext,
     keeper: UserName,
 }
 
 impl StoredRows {
-    pub(crate) fn new(registry: Arc<dyn Projects>, context: ProjectCallContext) -> Self {
+    pub(crate) fn new(registry: Arc<dyn ProjectStorage>, context: ProjectCallContext) -> Self {
         Self { registry, context, keeper: UserName::of_projects() }
     }
 

@@ -1,14 +1,12 @@
 //! All projects, roles and robots at one revision.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
+    collections::BTreeSet,
     sync::{Arc, OnceLock},
 };
 
 use zot_config::projects::{
-    PROJECT_COMPONENTS_MAX, Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectsConfig,
-    below_project,
+    PROJECT_COMPONENTS_MAX, ProjectMember, ProjectRole, ProjectVisibility, ProjectsConfig,
 };
 
 use crate::{
@@ -16,11 +14,12 @@ use crate::{
     change::ProjectChange,
     entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry},
     layout::JournalPosition,
-    robot::robot_login,
+    name_map::NameMap,
+    robot::{robot_login, split_robot_login},
 };
 
 /// A map that snapshots share until one of them changes it.
-type SharedMap<T> = Arc<BTreeMap<Arc<str>, Arc<T>>>;
+type SharedMap<T> = Arc<NameMap<T>>;
 
 /// All projects, roles and robots at one revision, with those of the file. It never changes, and
 /// no method does I/O.
@@ -30,10 +29,9 @@ pub struct ProjectSnapshot {
     config: Arc<ProjectsConfig>,
     projects: SharedMap<ProjectEntry>,
     roles: SharedMap<RoleEntry>,
-    /// By login name, so the robots of a project are neighbours.
+    /// By login name, which begins with the name of the project.
     robots: SharedMap<RobotEntry>,
     widest_visibility: OnceLock<ProjectVisibility>,
-    robots_by_issuer: OnceLock<Arc<BTreeMap<String, Vec<Arc<RobotEntry>>>>>,
 }
 
 impl ProjectSnapshot {
@@ -45,11 +43,11 @@ impl ProjectSnapshot {
             ProjectRole::built_in().into_iter().map(|role| (role, RecordSource::BuiltIn));
         let of_file = config.roles.iter().map(|role| (role.clone(), RecordSource::File));
         let roles = built_in.chain(of_file).map(|(role, source)| {
-            (Arc::from(role.name.as_str()), Arc::new(RoleEntry::new(role, info(source), &config)))
+            (Arc::from(role.name.as_str()), RoleEntry::new(role, info(source), &config))
         });
         let projects = config.fixed.iter().map(|project| {
             let entry = ProjectEntry::new(project.clone(), info(RecordSource::File), &config);
-            (Arc::from(project.name.as_str()), Arc::new(entry))
+            (Arc::from(project.name.as_str()), entry)
         });
         Self {
             position: JournalPosition::default(),
@@ -57,7 +55,6 @@ impl ProjectSnapshot {
             roles: Arc::new(roles.collect()),
             robots: Arc::default(),
             widest_visibility: OnceLock::new(),
-            robots_by_issuer: OnceLock::new(),
             config: Arc::new(config),
         }
     }
@@ -78,8 +75,7 @@ impl ProjectSnapshot {
 
     /// A copy for another position, to which its changes are then applied.
     pub(crate) fn successor(&self, position: JournalPosition) -> Self {
-        let (widest_visibility, robots_by_issuer) = (OnceLock::new(), OnceLock::new());
-        Self { position, widest_visibility, robots_by_issuer, ..self.clone() }
+        Self { position, widest_visibility: OnceLock::new(), ..self.clone() }
     }
 
     pub(crate) fn position(&self) -> &JournalPosition {
@@ -110,7 +106,7 @@ impl ProjectSnapshot {
         match change {
             ProjectChange::PutProject(project) => {
                 let entry = ProjectEntry::new(*project, info, &self.config);
-                Arc::make_mut(&mut self.projects).insert(entry.name().into(), Arc::new(entry));
+                Arc::make_mut(&mut self.projects).insert(entry.name().into(), entry);
             }
             ProjectChange::DeleteProject(name) => {
                 Arc::make_mut(&mut self.projects).remove(name.as_str());
@@ -118,17 +114,17 @@ impl ProjectSnapshot {
             ProjectChange::PutRole(role) => {
                 let name = Arc::from(role.name.as_str());
                 let entry = RoleEntry::new(role, info, &self.config);
-                Arc::make_mut(&mut self.roles).insert(name, Arc::new(entry));
+                Arc::make_mut(&mut self.roles).insert(name, entry);
             }
             ProjectChange::DeleteRole(name) => {
                 Arc::make_mut(&mut self.roles).remove(name.as_str());
             }
             ProjectChange::PutRobot { project, robot } => {
                 let entry = RobotEntry::new(&project, robot, info, &self.config);
-                Arc::make_mut(&mut self.robots).insert(entry.login.clone(), Arc::new(entry));
+                Arc::make_mut(&mut self.robots).insert(Arc::clone(&entry.login), entry);
             }
             ProjectChange::DeleteRobot { project, name } => {
-                Arc::make_mut(&mut self.robots).remove(robot_login(&project, &name).as_str());
+                Arc::make_mut(&mut self.robots).remove(&robot_login(&project, &name));
             }
         }
     }
@@ -157,9 +153,6 @@ impl ProjectSnapshot {
     /// The project of a repository, and the part of its name below the project. Projects overlap
     /// only if the file adds one, and the longer name wins then.
     pub fn project_of<'a>(&self, repository: &'a str) -> Option<(&Arc<ProjectEntry>, &'a str)> {
-        if self.projects.is_empty() {
-            return None;
-        }
         let ends = repository.match_indices('/').map(|(end, _)| end).chain([repository.len()]);
         let mut found = None;
         for end in ends.take(PROJECT_COMPONENTS_MAX) {
@@ -173,12 +166,7 @@ impl ProjectSnapshot {
     /// Another project that would share repositories with a project of this name.
     pub fn overlapping(&self, name: &str) -> Option<&Arc<ProjectEntry>> {
         let mut parents = name.match_indices('/').filter_map(|(end, _)| self.project(&name[..end]));
-        parents.next().or_else(|| {
-            let first = format!("{name}/");
-            let after = (Bound::Included(first.as_str()), Bound::Unbounded);
-            let (_, child) = self.projects.range::<str, _>(after).next()?;
-            below_project(name, child.name()).map(|_| child)
-        })
+        parents.next().or_else(|| self.projects.with_prefix(format!("{name}/")).next())
     }
 
     /// The widest visibility of any project.
@@ -216,15 +204,6 @@ impl ProjectSnapshot {
         })
     }
 
-    /// The personal namespace that a user would get. Whether it may be created is not checked.
-    pub fn personal_project(&self, user: &str) -> Option<Project> {
-        Some(Project {
-            personal_of: Some(user.to_owned()),
-            members: vec![ProjectMember::of_user(user, ProjectRole::OWNER)],
-            ..Project::named(&self.config.personal.name_of(user)?)
-        })
-    }
-
     /// The robot with this login name.
     pub fn robot(&self, login: &str) -> Option<&Arc<RobotEntry>> {
         self.robots.get(login).filter(|robot| self.has_project_of(robot))
@@ -243,15 +222,12 @@ impl ProjectSnapshot {
     /// Whether a robot's project exists, and is no later one of the same name. So deleting a
     /// project revokes all its robots at once, although their rows need several transactions.
     fn has_project_of(&self, robot: &RobotEntry) -> bool {
-        let project = self.project(&robot.project);
+        let project = split_robot_login(&robot.login).and_then(|(name, _)| self.project(name));
         project.is_some_and(|it| it.info.created_revision <= robot.info.created_revision)
     }
 
-    fn robot_rows_of<'a>(&'a self, project: &'a str) -> impl Iterator<Item = &'a Arc<RobotEntry>> {
-        let first = robot_login(project, "");
-        let after =
-            self.robots.range::<str, _>((Bound::Included(first.as_str()), Bound::Unbounded));
-        after.map(|(_, robot)| robot).take_while(move |robot| robot.project == project)
+    fn robot_rows_of(&self, project: &str) -> impl Iterator<Item = &Arc<RobotEntry>> {
+        self.robots.with_prefix(robot_login(project, ""))
     }
 
     /// The first deletions of the robots that deleted projects have left.
@@ -264,22 +240,5 @@ impl ProjectSnapshot {
             name: robot.robot.name.clone(),
         };
         orphans.map(deletion).collect()
-    }
-
-    /// The robots that accept identity tokens of an issuer.
-    pub fn robots_of_issuer(&self, issuer: &str) -> &[Arc<RobotEntry>] {
-        let index = self.robots_by_issuer.get_or_init(|| {
-            let mut index = BTreeMap::<String, Vec<Arc<RobotEntry>>>::new();
-            for robot in self.robots() {
-                for subject in &robot.robot.subjects {
-                    let robots = index.entry(subject.issuer.clone()).or_default();
-                    if !robots.last().is_some_and(|last| Arc::ptr_eq(last, robot)) {
-                        robots.push(robot.clone());
-                    }
-                }
-            }
-            Arc::new(index)
-        });
-        index.get(issuer).map(Vec::as_slice).unwrap_or_default()
     }
 }

@@ -104,10 +104,9 @@ impl ProjectDirectory {
         }
         let planned = plan(base, author, transaction)?;
         write_once(rows, &planned).await?;
-        let (revision, size) = (planned.position.revision, base.config().audit_log_size);
         // It is committed, whatever fails from here on: the caller may hold the only copy of a secret.
         let snapshot = self.refresh().await.unwrap_or_else(|_| Arc::new(planned.snapshot));
-        let trimmed = trim_audit_log(rows, revision, size).await;
+        let trimmed = trim_audit_log(rows, &snapshot).await;
         let removed = rows.write_all(&unused).await;
         if let Err(error) = trimmed.and(removed) {
             tracing::warn!(error = describe(&error), "could not remove old rows of the projects");

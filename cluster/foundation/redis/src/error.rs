@@ -152,26 +152,26 @@ mod tests {
 
     #[test]
     fn a_server_that_is_not_the_primary_breaks_the_link() {
-        for answer in [
+        for response in [
             "-READONLY You can't write against a read only replica.\r\n",
             "-ERR Error running script (call to f_1): @user_script:1: @user_script: 1: -READONLY You can't write against a read only replica.\r\n",
             "-MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.\r\n",
             "-NOREPLICAS Not enough good replicas to write.\r\n",
         ] {
-            assert!(breaks(&said(answer)), "{answer}");
+            assert!(breaks(&said(response)), "{response}");
             assert!(
                 matches!(
-                    RedisCommandError::of("write", said(answer)),
+                    RedisCommandError::of("write", said(response)),
                     RedisCommandError::Unreachable { .. }
                 ),
-                "{answer}"
+                "{response}"
             );
         }
-        for answer in [
+        for response in [
             "-WRONGTYPE Operation against a key holding the wrong kind of value\r\n",
             "-ERR READONLY is no command\r\n",
         ] {
-            assert!(!breaks(&said(answer)), "{answer}");
+            assert!(!breaks(&said(response)), "{response}");
         }
     }
 }

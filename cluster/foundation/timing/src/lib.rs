@@ -1,12 +1,15 @@
 //! Exponential backoff, jitter, small caches, and a stopwatch for leases. All of them work with
-//! paused Tokio time, and repeat exactly in a seeded simulation.
+//! paused Tokio time, and repeat exactly in a seeded simulation. `unix_time.rs` converts times of
+//! the wall clock.
 
 mod backoff;
 mod cache;
 mod sized_cache;
 mod stopwatch;
+mod unix_time;
 
 pub use backoff::{ExponentialBackoff, jitter, jitter_by, random_fraction};
 pub use cache::ExpiringCache;
 pub use sized_cache::SizedCache;
 pub use stopwatch::LeaseStopwatch;
+pub use unix_time::{milliseconds, now_unix_ms, printable_time, unix_ms};

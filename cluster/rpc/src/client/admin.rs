@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
-    QuotaStatus, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
+    CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest, QuotaStatus,
+    RegistryAdministration, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
     WebhookDelivery,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -13,7 +13,7 @@ use super::RemoteRegistry;
 use crate::legacy_paths::{AdminClient, with_fallback};
 
 #[async_trait::async_trait]
-impl Administration for RemoteRegistry {
+impl RegistryAdministration for RemoteRegistry {
     async fn answer_site(
         &self,
         cx: &CallContext,
@@ -25,7 +25,7 @@ impl Administration for RemoteRegistry {
         let call = |mut client: AdminClient| async move {
             client.answer_site(self.request(message.clone())).await
         };
-        Ok(self.answer(with_fallback(&self.calls, call)).await?.answer)
+        Ok(self.await_response(with_fallback(&self.calls, call)).await?.answer)
     }
 
     async fn check_upstream_access(
@@ -44,7 +44,7 @@ impl Administration for RemoteRegistry {
         let call = |mut client: AdminClient| async move {
             client.check_upstream_access(self.request(message.clone())).await
         };
-        let response = self.answer(with_fallback(&self.calls, call)).await?;
+        let response = self.await_response(with_fallback(&self.calls, call)).await?;
         Ok(match (response.is_granted, response.is_not_found) {
             (true, _) => UpstreamAccess::Granted,
             (false, true) => UpstreamAccess::NotFound,
@@ -61,7 +61,7 @@ impl Administration for RemoteRegistry {
         let (context, repository) = (Some(cx.into()), repository.to_string());
         let message = v1::TestWebhookRequest { context, repository, webhook };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        let response = self.answer(client.test_webhook(self.request(message))).await?;
+        let response = self.await_response(client.test_webhook(self.request(message))).await?;
         Ok(response.delivery.map(WebhookDelivery::try_from).transpose()?)
     }
 
@@ -75,7 +75,8 @@ impl Administration for RemoteRegistry {
         let message =
             v1::ListWebhookDeliveriesRequest { context: Some(cx.into()), webhook, entries_max };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        let response = self.answer(client.list_webhook_deliveries(self.request(message))).await?;
+        let response =
+            self.await_response(client.list_webhook_deliveries(self.request(message))).await?;
         let entries = response.deliveries.into_iter().map(WebhookDelivery::try_from);
         Ok(ListPage { entries: entries.collect::<std::result::Result<_, _>>()?, more: false })
     }
@@ -94,7 +95,9 @@ impl Administration for RemoteRegistry {
         let call = |mut client: AdminClient| async move {
             client.accept_image(self.request(message.clone())).await
         };
-        self.answer(with_fallback(&self.calls, call)).await.map(|v1::AcceptImageResponse {}| ())
+        self.await_response(with_fallback(&self.calls, call))
+            .await
+            .map(|v1::AcceptImageResponse {}| ())
     }
 
     async fn renew_lease(
@@ -109,7 +112,11 @@ impl Administration for RemoteRegistry {
             renewal: Some(renewal.into()),
         };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        Ok(self.answer(client.renew_lease(self.request(message))).await?.grant.map(Into::into))
+        Ok(self
+            .await_response(client.renew_lease(self.request(message)))
+            .await?
+            .grant
+            .map(Into::into))
     }
 
     async fn revoke_lease(
@@ -121,7 +128,7 @@ impl Administration for RemoteRegistry {
         let (context, repository) = (Some(cx.into()), repository.to_string());
         let message = v1::RevokeLeaseRequest { context, repository, holder, rows };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        Ok(self.answer(client.revoke_lease(self.request(message))).await?.is_revoked)
+        Ok(self.await_response(client.revoke_lease(self.request(message))).await?.is_revoked)
     }
 
     async fn describe_tags(
@@ -134,7 +141,7 @@ impl Administration for RemoteRegistry {
         let tags = tags.iter().map(ToString::to_string).collect();
         let message = v1::DescribeTagsRequest { context, repository, tags };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        Ok(self.answer(client.describe_tags(self.request(message))).await?.try_into()?)
+        Ok(self.await_response(client.describe_tags(self.request(message))).await?.try_into()?)
     }
 
     async fn preview_retention(
@@ -149,7 +156,10 @@ impl Administration for RemoteRegistry {
         let mut client = AdminServiceClient::new(self.calls.clone());
         // The node reads the whole repository.
         let patient = self.patient();
-        Ok(patient.answer(client.preview_retention(patient.request(message))).await?.try_into()?)
+        Ok(patient
+            .await_response(client.preview_retention(patient.request(message)))
+            .await?
+            .try_into()?)
     }
 
     async fn get_quotas(
@@ -160,6 +170,6 @@ impl Administration for RemoteRegistry {
         let (context, repository) = (Some(cx.into()), repository.to_string());
         let message = v1::GetQuotasRequest { context, repository };
         let mut client = AdminServiceClient::new(self.calls.clone());
-        Ok(self.answer(client.get_quotas(self.request(message))).await?.try_into()?)
+        Ok(self.await_response(client.get_quotas(self.request(message))).await?.try_into()?)
     }
 }

@@ -63,8 +63,8 @@ impl Blobs for RemoteRegistry {
             digest: digest.to_string(),
             ..request.into()
         };
-        if let Some(answer) = self.lanes.read_blob(&message).await {
-            return answer;
+        if let Some(response) = self.lanes.read_blob(&message).await {
+            return response;
         }
         match self.begin(message).await? {
             (Some(Part::Header(v1::ReadBlobHeader { size })), parts) => {
@@ -96,7 +96,10 @@ impl Blobs for RemoteRegistry {
             from: from.map(ToString::to_string),
         };
         let patient = self.patient();
-        Ok(patient.answer(patient.blobs().mount_blob(patient.request(message))).await?.mounted)
+        Ok(patient
+            .await_response(patient.blobs().mount_blob(patient.request(message)))
+            .await?
+            .mounted)
     }
 
     async fn delete_blob(
@@ -110,7 +113,7 @@ impl Blobs for RemoteRegistry {
             repository: repository.to_string(),
             digest: digest.to_string(),
         };
-        self.answer(self.blobs().delete_blob(self.request(message)))
+        self.await_response(self.blobs().delete_blob(self.request(message)))
             .await
             .map(|v1::DeleteBlobResponse {}| ())
     }
@@ -123,10 +126,10 @@ impl RemoteRegistry {
     async fn begin(&self, message: v1::ReadBlobRequest) -> Result<(Option<Part>, Parts)> {
         let mut client = self.blob_streams();
         let call = timeout(READ_IDLE_MAX, client.read_blob(message)).await;
-        let answer = call
+        let response = call
             .map_err(|_| status::overdue(READ_IDLE_MAX))?
             .map_err(|refusal| status::error(&refusal))?;
-        let mut parts = answer.into_inner();
+        let mut parts = response.into_inner();
         Ok((next(&mut parts).await?, parts))
     }
 }

@@ -18,7 +18,7 @@ impl Catalog for RemoteRegistry {
         let message =
             v1::ListRepositoriesRequest { context: Some(cx.into()), page: Some(page.into()) };
         Ok(self
-            .answer(self.catalog().list_repositories(self.request(message)))
+            .await_response(self.catalog().list_repositories(self.request(message)))
             .await?
             .try_into()?)
     }
@@ -34,7 +34,10 @@ impl Catalog for RemoteRegistry {
             repository: repository.to_string(),
             page: Some(page.into()),
         };
-        Ok(self.answer(self.catalog().list_tags(self.request(message))).await?.try_into()?)
+        Ok(self
+            .await_response(self.catalog().list_tags(self.request(message)))
+            .await?
+            .try_into()?)
     }
 
     async fn list_referrers(
@@ -61,7 +64,8 @@ impl RemoteRegistry {
         &self,
         message: v1::ListReferrersRequest,
     ) -> Result<ListPage<Descriptor>> {
-        let mut parts = self.answer(self.catalog().list_referrers(self.request(message))).await?;
+        let mut parts =
+            self.await_response(self.catalog().list_referrers(self.request(message))).await?;
         let mut entries = Vec::new();
         while let Some(part) = parts.message().await.map_err(|refusal| status::error(&refusal))? {
             for descriptor in part.descriptors {

@@ -18,7 +18,7 @@ use crate::{
     convert::{WireForm, parse_state, parse_view},
     proof::RequestProver,
     server::VIEW_REPEATED_EVERY,
-    status::{Answer, plane_error, plane_overdue},
+    status::{RpcResult, plane_error, plane_overdue},
 };
 
 /// How long a call without a stream may take.
@@ -50,8 +50,9 @@ impl ClusterClient {
         &self,
     ) -> Result<BoxStream<'static, Result<ClusterView, PlaneError>>, PlaneError> {
         let mut client = self.client.clone();
-        let views =
-            self.answer(client.watch_views(self.prover.request(v1::WatchViewsRequest {}))).await?;
+        let views = self
+            .await_response(client.watch_views(self.prover.request(v1::WatchViewsRequest {})))
+            .await?;
         let next = async |mut views: tonic::Streaming<v1::View>| {
             let message = timeout(VIEW_IDLE_MAX, views.message())
                 .await
@@ -72,7 +73,7 @@ impl ClusterClient {
     ) -> Result<BoxStream<'static, Result<RegistryChanges, PlaneError>>, PlaneError> {
         let mut client = self.client.clone();
         let asked = client.watch_changes(self.prover.request(v1::WatchChangesRequest {}));
-        let changes = self.answer(asked).await?;
+        let changes = self.await_response(asked).await?;
         let next = async |mut changes: tonic::Streaming<v1::Changes>| {
             let message = timeout(VIEW_IDLE_MAX, changes.message())
                 .await
@@ -90,7 +91,9 @@ impl ClusterClient {
     #[boxed]
     pub async fn status(&self) -> Result<ClusterState, PlaneError> {
         let status = self
-            .answer(self.client.clone().status(self.prover.request(v1::StatusRequest::default())))
+            .await_response(
+                self.client.clone().status(self.prover.request(v1::StatusRequest::default())),
+            )
             .await?;
         parse_state(status).map_err(|error| PlaneError::Unavailable(error.into()))
     }
@@ -100,14 +103,14 @@ impl ClusterClient {
     #[boxed]
     pub async fn probe_stores(&self) -> Result<Vec<String>, PlaneError> {
         let request = self.prover.request(v1::StatusRequest { probe_stores: true });
-        Ok(self.answer(self.client.clone().status(request)).await?.store_failures)
+        Ok(self.await_response(self.client.clone().status(request)).await?.store_failures)
     }
 
     /// Returns what the node does in the background.
     #[boxed]
     pub async fn activity(&self) -> Result<BackgroundActivity, PlaneError> {
         let request = self.prover.request(v1::ActivityRequest {});
-        self.answer(self.client.clone().activity(request)).await.map(WireForm::from_message)
+        self.await_response(self.client.clone().activity(request)).await.map(WireForm::from_message)
     }
 
     /// Reports the last changes in the audit log of this gateway.
@@ -116,22 +119,24 @@ impl ClusterClient {
         let changes = changes.into_message();
         let content = v1::AuditedChanges { changes }.encode_to_vec().into();
         let request = self.prover.request(v1::AuditReport { content });
-        let answer = self.answer(self.client.clone().report_audit(request)).await;
-        answer.map(|v1::AuditReportResponse {}| ())
+        let response = self.await_response(self.client.clone().report_audit(request)).await;
+        response.map(|v1::AuditReportResponse {}| ())
     }
 
     /// Moves a member's repositories to the others. It finishes requests in progress.
     #[boxed]
     pub async fn drain(&self, node: NodeId) -> Result<(), PlaneError> {
         let request = self.prover.request(v1::DrainRequest { node: node.0 });
-        self.answer(self.client.clone().drain(request)).await.map(|v1::DrainResponse {}| ())
+        self.await_response(self.client.clone().drain(request)).await.map(|v1::DrainResponse {}| ())
     }
 
     /// Gives a draining member its share again.
     #[boxed]
     pub async fn undrain(&self, node: NodeId) -> Result<(), PlaneError> {
         let request = self.prover.request(v1::UndrainRequest { node: node.0 });
-        self.answer(self.client.clone().undrain(request)).await.map(|v1::UndrainResponse {}| ())
+        self.await_response(self.client.clone().undrain(request))
+            .await
+            .map(|v1::UndrainResponse {}| ())
     }
 
     /// Removes a member from the cluster.
@@ -141,18 +146,23 @@ impl ClusterClient {
             node: node.0,
             loss_accepted: loss == ContentLossPolicy::Accepted,
         });
-        self.answer(self.client.clone().remove(request)).await.map(|v1::RemoveResponse {}| ())
+        self.await_response(self.client.clone().remove(request))
+            .await
+            .map(|v1::RemoveResponse {}| ())
     }
 
     /// Has the node invite the one at `address` to its cluster.
     #[boxed]
     pub async fn join(&self, address: &str) -> Result<(), PlaneError> {
         let request = self.prover.request(v1::JoinRequest { address: address.to_owned() });
-        self.answer(self.client.clone().join(request)).await.map(|v1::JoinResponse {}| ())
+        self.await_response(self.client.clone().join(request)).await.map(|v1::JoinResponse {}| ())
     }
 
-    async fn answer<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T, PlaneError> {
-        let answer = timeout(DEADLINE, call).await.map_err(|_| plane_overdue(DEADLINE))?;
-        answer.map(Response::into_inner).map_err(|refusal| plane_error(&refusal))
+    async fn await_response<T>(
+        &self,
+        call: impl Future<Output = RpcResult<T>>,
+    ) -> Result<T, PlaneError> {
+        let response = timeout(DEADLINE, call).await.map_err(|_| plane_overdue(DEADLINE))?;
+        response.map(Response::into_inner).map_err(|refusal| plane_error(&refusal))
     }
 }

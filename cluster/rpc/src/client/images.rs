@@ -22,7 +22,10 @@ impl Images for RemoteRegistry {
             repository: repository.to_string(),
             page: Some(page.into()),
         };
-        Ok(self.answer(self.images().list_images(self.request(message))).await?.try_into()?)
+        Ok(self
+            .await_response(self.images().list_images(self.request(message)))
+            .await?
+            .try_into()?)
     }
 
     async fn list_past_tags(
@@ -37,7 +40,8 @@ impl Images for RemoteRegistry {
             repository: repository.to_string(),
             tag,
         };
-        let past = self.answer(self.images().list_past_tags(self.request(message))).await?.tags;
+        let past =
+            self.await_response(self.images().list_past_tags(self.request(message))).await?.tags;
         Ok(past.into_iter().map(PastTag::try_from).collect::<std::result::Result<_, _>>()?)
     }
 
@@ -56,7 +60,7 @@ impl Images for RemoteRegistry {
             whole,
         };
         Ok(self
-            .answer(self.images().find_scans(self.request(message)))
+            .await_response(self.images().find_scans(self.request(message)))
             .await?
             .scans
             .into_iter()
@@ -76,8 +80,10 @@ impl Images for RemoteRegistry {
             repository: repository.to_string(),
             digests,
         };
-        let described =
-            self.answer(self.images().describe_images(self.request(message))).await?.descriptions;
+        let described = self
+            .await_response(self.images().describe_images(self.request(message)))
+            .await?
+            .descriptions;
         let images = described
             .into_iter()
             .map(|description| description.image.map(DescribedImage::try_from).transpose());

@@ -60,7 +60,7 @@ impl Manifests for RemoteRegistry {
         };
         let patient = self.patient();
         Ok(patient
-            .answer(patient.manifests().put_manifest(patient.request(message)))
+            .await_response(patient.manifests().put_manifest(patient.request(message)))
             .await?
             .try_into()?)
     }
@@ -78,7 +78,7 @@ impl Manifests for RemoteRegistry {
             reference: reference.to_string(),
             refuse_collisions: collisions == ManifestCollisionPolicy::Refused,
         };
-        self.answer(self.manifests().delete_manifest(self.request(message)))
+        self.await_response(self.manifests().delete_manifest(self.request(message)))
             .await
             .map(|v1::DeleteManifestResponse {}| ())
     }
@@ -100,7 +100,7 @@ impl Manifests for RemoteRegistry {
         };
         let patient = self.patient();
         patient
-            .answer(patient.manifests().restore_past_tag(patient.request(message)))
+            .await_response(patient.manifests().restore_past_tag(patient.request(message)))
             .await
             .map(|v1::RestorePastTagResponse {}| ())
     }

@@ -37,7 +37,7 @@ use crate::{
     InvalidAddress, MESSAGE_BYTES_MAX, NodeDialer,
     lanes::LanePool,
     proof::RequestProver,
-    status::{self, Answer, UNNAMED_NODE, UnreachablePeer},
+    status::{self, RpcResult, UNNAMED_NODE, UnreachablePeer},
 };
 
 pub use cluster::ClusterClient;
@@ -113,7 +113,7 @@ impl RemoteRegistry {
     /// Returns whether the process responds within a time and accepts calls of this one. It does
     /// not use its stores for that.
     #[boxed]
-    pub async fn answers(&self, within: Duration) -> bool {
+    pub async fn responds_within(&self, within: Duration) -> bool {
         let mut client = ClusterServiceClient::new(self.calls.clone());
         match timeout(within, client.watch_views(self.prover.request(v1::WatchViewsRequest {})))
             .await
@@ -168,20 +168,23 @@ impl RemoteRegistry {
         &self,
         message: Q,
         question: fn(Q) -> Question,
-        call: impl AsyncFnOnce(Request<Q>) -> Answer<A>,
+        call: impl AsyncFnOnce(Request<Q>) -> RpcResult<A>,
     ) -> Result<A, RegistryError> {
-        match timeout(self.deadline, self.lanes.answer(question(message.clone()))).await {
+        match timeout(self.deadline, self.lanes.send_request(question(message.clone()))).await {
             Ok(Some(answer)) => answer.map_err(|error| self.named(error)),
-            Ok(None) => self.answer(call(self.request(message))).await,
+            Ok(None) => self.await_response(call(self.request(message))).await,
             Err(_) => Err(status::overdue(self.deadline)),
         }
     }
 
     /// Returns the response to a call without a stream, or an error at its deadline.
-    async fn answer<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T, RegistryError> {
-        let answer =
+    async fn await_response<T>(
+        &self,
+        call: impl Future<Output = RpcResult<T>>,
+    ) -> Result<T, RegistryError> {
+        let response =
             timeout(self.deadline, call).await.map_err(|_| status::overdue(self.deadline))?;
-        answer.map(Response::into_inner).map_err(|refusal| self.named(status::error(&refusal)))
+        response.map(Response::into_inner).map_err(|refusal| self.named(status::error(&refusal)))
     }
 
     /// Adds the address of the node to the error of an older release, which does not say it.

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use tonic::transport::Channel;
 use zot_contract::{
-    CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, Projects, RegistryError,
-    Result, UserName,
+    CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage,
+    RegistryError, Result, UserName,
 };
 use zot_proto::v1::{self, project_service_client::ProjectServiceClient};
 
 use super::RemoteRegistry;
 use crate::{
     MESSAGE_BYTES_MAX,
-    status::{Answer, is_unknown_method},
+    status::{RpcResult, is_unknown_method},
 };
 
 impl RemoteRegistry {
@@ -19,24 +19,27 @@ impl RemoteRegistry {
         ProjectServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Like `answer`, but tells a node of a release without projects from one that fails.
-    async fn answer_about_projects<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T> {
+    /// Like `await_response`, but tells a node of a release without projects from one that fails.
+    async fn await_project_response<T>(
+        &self,
+        call: impl Future<Output = RpcResult<T>>,
+    ) -> Result<T> {
         let mut is_older = false;
         let noting = async {
-            let answer = call.await;
-            is_older = answer.as_ref().is_err_and(is_unknown_method);
-            answer
+            let response = call.await;
+            is_older = response.as_ref().is_err_and(is_unknown_method);
+            response
         };
-        let answer = self.answer(noting).await;
+        let response = self.await_response(noting).await;
         if is_older {
             return Err(RegistryError::OlderMember { member: self.address.to_string() });
         }
-        answer
+        response
     }
 }
 
 #[async_trait::async_trait]
-impl Projects for RemoteRegistry {
+impl ProjectStorage for RemoteRegistry {
     async fn get_project_rows(
         &self,
         cx: &CallContext,
@@ -48,7 +51,7 @@ impl Projects for RemoteRegistry {
             keeper: keeper.to_string(),
             keys: keys.to_vec(),
         });
-        let found = self.answer_about_projects(self.projects().get_project_rows(request)).await?;
+        let found = self.await_project_response(self.projects().get_project_rows(request)).await?;
         Ok(found.values.into_iter().map(|value| (!value.is_empty()).then_some(value)).collect())
     }
 
@@ -65,7 +68,7 @@ impl Projects for RemoteRegistry {
             after: range.after.clone(),
             rows_max: range.limit() as u32,
         });
-        let page = self.answer_about_projects(self.projects().list_project_rows(request)).await?;
+        let page = self.await_project_response(self.projects().list_project_rows(request)).await?;
         Ok(ListPage { entries: page.rows.into_iter().map(Into::into).collect(), more: page.more })
     }
 
@@ -80,7 +83,7 @@ impl Projects for RemoteRegistry {
             keeper: keeper.to_string(),
             writes: writes.iter().map(Into::into).collect(),
         });
-        let done = self.answer_about_projects(self.projects().write_project_rows(request)).await?;
+        let done = self.await_project_response(self.projects().write_project_rows(request)).await?;
         Ok(done.is_written)
     }
 }

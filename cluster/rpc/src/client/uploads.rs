@@ -19,7 +19,7 @@ use zot_proto::{
 use super::RemoteRegistry;
 use crate::{
     PIECE_BYTES_MAX,
-    status::{self, Answer},
+    status::{self, RpcResult},
 };
 
 #[async_trait::async_trait]
@@ -35,7 +35,7 @@ impl Uploads for RemoteRegistry {
             repository: repository.to_string(),
             algorithm: algorithm.to_string(),
         };
-        let opened = self.answer(self.uploads().open_upload(self.request(message))).await?;
+        let opened = self.await_response(self.uploads().open_upload(self.request(message))).await?;
         Ok(parse("upload", &opened.upload)?)
     }
 
@@ -50,7 +50,7 @@ impl Uploads for RemoteRegistry {
             repository: repository.to_string(),
             upload: upload.to_string(),
         };
-        Ok(self.answer(self.uploads().upload_status(self.request(message))).await?.into())
+        Ok(self.await_response(self.uploads().upload_status(self.request(message))).await?.into())
     }
 
     async fn append_upload(
@@ -66,7 +66,7 @@ impl Uploads for RemoteRegistry {
         let parts = stream::once(future::ready(header)).chain(body.map(Part::Body));
         let messages = parts.map(|part| v1::AppendUploadRequest { part: Some(part) });
         breakage
-            .answer(self.upload_streams().append_upload(messages).await)
+            .check_response(self.upload_streams().append_upload(messages).await)
             .map(Into::into)
             .map_err(|error| self.named(error))
     }
@@ -87,7 +87,7 @@ impl Uploads for RemoteRegistry {
         let parts = stream::once(future::ready(header)).chain(body.map(Part::Body));
         let messages = parts.map(|part| v1::FinishUploadRequest { part: Some(part) });
         breakage
-            .answer(self.upload_streams().finish_upload(messages).await)
+            .check_response(self.upload_streams().finish_upload(messages).await)
             .map(|v1::FinishUploadResponse {}| ())
             .map_err(|error| self.named(error))
     }
@@ -103,7 +103,7 @@ impl Uploads for RemoteRegistry {
             repository: repository.to_string(),
             upload: upload.to_string(),
         };
-        self.answer(self.uploads().cancel_upload(self.request(message)))
+        self.await_response(self.uploads().cancel_upload(self.request(message)))
             .await
             .map(|v1::CancelUploadResponse {}| ())
     }
@@ -162,8 +162,8 @@ impl SharedBodyError {
         Part::Broken(text)
     }
 
-    fn answer<T>(&self, answer: Answer<T>) -> Result<T> {
-        let error = match answer.map(Response::into_inner) {
+    fn check_response<T>(&self, response: RpcResult<T>) -> Result<T> {
+        let error = match response.map(Response::into_inner) {
             Ok(message) => return Ok(message),
             Err(refusal) => status::error(&refusal),
         };

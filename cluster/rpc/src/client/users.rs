@@ -13,13 +13,13 @@ impl Users for RemoteRegistry {
     async fn find_user(&self, cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
         let message = v1::FindUserRequest { context: Some(cx.into()), user: user.to_string() };
         let v1::FindUserResponse { found } =
-            self.answer(self.users().find_user(self.request(message))).await?;
+            self.await_response(self.users().find_user(self.request(message))).await?;
         Ok(found.map(FoundUser::try_from).transpose()?)
     }
 
     async fn list_users(&self, cx: &CallContext, page: &PageRequest) -> Result<ListPage<UserName>> {
         let message = v1::ListUsersRequest { context: Some(cx.into()), page: Some(page.into()) };
-        Ok(self.answer(self.users().list_users(self.request(message))).await?.try_into()?)
+        Ok(self.await_response(self.users().list_users(self.request(message))).await?.try_into()?)
     }
 
     async fn save_user(
@@ -37,7 +37,7 @@ impl Users for RemoteRegistry {
             expected,
             record: Some(record.into()),
         };
-        self.answer(self.users().save_user(self.request(message)))
+        self.await_response(self.users().save_user(self.request(message)))
             .await
             .map(|v1::SaveUserResponse {}| ())
     }

@@ -145,7 +145,7 @@ impl LaneConnection {
     }
 
     /// Waits until a response begins. A plain lane leaves the data of a large blob in the kernel.
-    pub(super) async fn begin_answer(&mut self, is_blob: bool) -> io::Result<()> {
+    pub(super) async fn wait_for_response(&mut self, is_blob: bool) -> io::Result<()> {
         if is_blob && self.is_plain() && self.bytes.is_empty() {
             self.fill_up_to(BEGINNING_BYTES).await
         } else {
@@ -271,12 +271,12 @@ mod tests {
     async fn of_a_large_blob_all_bytes_stay_with_the_system_and_a_small_one_comes_whole() {
         let ((mut lane, mut far), pipes) = (plain().await, PipePool::default());
         for size in [1, 1000, 100_000_usize] {
-            let mut answer = BytesMut::new();
-            FrameKind::Header.put_message(&v1::ReadBlobHeader { size: size as u64 }, &mut answer);
-            FrameKind::Data.put(size as u32, &mut answer);
-            answer.resize(answer.len() + size, b'x');
+            let mut response = BytesMut::new();
+            FrameKind::Header.put_message(&v1::ReadBlobHeader { size: size as u64 }, &mut response);
+            FrameKind::Data.put(size as u32, &mut response);
+            response.resize(response.len() + size, b'x');
             let read = async {
-                lane.begin_answer(true).await.unwrap();
+                lane.wait_for_response(true).await.unwrap();
                 let header = lane.header(0).await.unwrap();
                 lane.message(header.length).await.unwrap();
                 let mut missing = lane.header(size as u64).await.unwrap().length;
@@ -293,7 +293,7 @@ mod tests {
                     );
                 }
             };
-            tokio::join!(read, far.write_all(&answer)).1.unwrap();
+            tokio::join!(read, far.write_all(&response)).1.unwrap();
         }
     }
 

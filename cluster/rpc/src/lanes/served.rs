@@ -28,7 +28,7 @@ use super::{
 use crate::{
     PIECE_BYTES_MAX, PlaneConnection,
     server::GrpcRegistry,
-    status::{Answer, Refusal, details, disbelief, refusal},
+    status::{Refusal, RpcResult, details, disbelief, refusal},
 };
 
 /// The most lanes that this process serves, for all others together. Further requests go over gRPC.
@@ -92,7 +92,7 @@ impl ServerLane {
                 return Ok(());
             };
             match question(request) {
-                Ok(question) => self.answer(question).await?,
+                Ok(question) => self.handle_request(question).await?,
                 Err(malformed) => self.refuse(&malformed.into(), BytesMut::new()).await?,
             }
         }
@@ -125,7 +125,7 @@ impl ServerLane {
         timeout(REQUEST_WITHIN, request).await?.map(Some)
     }
 
-    async fn answer(&mut self, question: Question) -> io::Result<()> {
+    async fn handle_request(&mut self, question: Question) -> io::Result<()> {
         let served = self.served.clone();
         match question {
             Question::ReadBlob(asked) => self.blob(served.fetch(asked)).await,
@@ -142,11 +142,11 @@ impl ServerLane {
     /// Responds with a message.
     async fn message<M: Message>(
         &mut self,
-        answer: impl Future<Output = Answer<M>>,
+        response: impl Future<Output = RpcResult<M>>,
     ) -> io::Result<()> {
         let mut bytes = BytesMut::new();
-        match self.alive_while(answer).await? {
-            Ok(answer) => FrameKind::Answer.put_message(answer.get_ref(), &mut bytes),
+        match self.alive_while(response).await? {
+            Ok(response) => FrameKind::Answer.put_message(response.get_ref(), &mut bytes),
             Err(refusal) => return self.refuse(&refusal, bytes).await,
         }
         self.inbound.write(bytes).await

@@ -325,7 +325,7 @@ impl Node {
     }
 }
 
-async fn ask(lane: &mut DuplexStream, digest: &str) {
+async fn request_blob(lane: &mut DuplexStream, digest: &str) {
     let asked = v1::ReadBlobRequest { digest: digest.to_owned(), ..question() };
     let mut bytes = BytesMut::new();
     FrameKind::Request.put_message(
@@ -366,7 +366,7 @@ async fn what_is_no_beginning_is_closed_and_holds_up_nobody() {
         while connection.read(&mut [0; 64]).await.is_ok_and(|read| read > 0) {}
     }
     let mut lane = node.lane().await;
-    ask(&mut lane, &digest.to_string()).await;
+    request_blob(&mut lane, &digest.to_string()).await;
     assert_eq!(heard(&mut lane).await.0, FrameKind::Header as u8);
     assert_eq!(heard(&mut lane).await, (FrameKind::Data as u8, b"abc".to_vec()));
     for connection in silent.iter_mut().chain([&mut slow]) {
@@ -392,7 +392,7 @@ async fn a_lane_that_does_not_keep_to_its_language_is_closed() {
     let mut lane = node.lane().await;
     assert_eq!(closed(&mut lane).await.as_secs(), 5, "no request");
     let mut lane = node.lane().await;
-    ask(&mut lane, &Digest::sha256(b"absent").to_string()).await;
+    request_blob(&mut lane, &Digest::sha256(b"absent").to_string()).await;
     heard(&mut lane).await;
     assert_eq!(closed(&mut lane).await.as_secs(), 60, "no further request");
 }
@@ -402,7 +402,7 @@ async fn a_request_that_makes_no_sense_is_refused_and_the_lane_goes_on() {
     let node = Node::start(Arc::new(MemoryRegistry::default()));
     let mut lane = node.lane().await;
     for digest in ["not a digest".to_owned(), Digest::sha256(b"absent").to_string()] {
-        ask(&mut lane, &digest).await;
+        request_blob(&mut lane, &digest).await;
         let (kind, content) = heard(&mut lane).await;
         assert_eq!(kind, FrameKind::Refused as u8);
         let details = v1::Details::decode(&content[..]).unwrap();
@@ -414,7 +414,7 @@ async fn a_request_that_makes_no_sense_is_refused_and_the_lane_goes_on() {
 async fn a_node_that_stops_closes_the_lanes_that_rest() {
     let node = Node::start(Arc::new(MemoryRegistry::default()));
     let mut lanes = [node.lane().await, node.lane().await];
-    ask(&mut lanes[0], &Digest::sha256(b"absent").to_string()).await;
+    request_blob(&mut lanes[0], &Digest::sha256(b"absent").to_string()).await;
     assert_eq!(heard(&mut lanes[0]).await.0, FrameKind::Refused as u8);
     node.stop.cancel();
     for lane in &mut lanes {

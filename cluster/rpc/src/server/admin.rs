@@ -8,22 +8,22 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Answer, refusal};
+use crate::status::{RpcResult, refusal};
 
 #[tonic::async_trait]
 impl AdminService for GrpcRegistry {
-    async fn answer_site(&self, request: Request<v1::SiteMessage>) -> Answer<v1::SiteAnswer> {
+    async fn answer_site(&self, request: Request<v1::SiteMessage>) -> RpcResult<v1::SiteAnswer> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
-        let answer = self.registry.answer_site(&cx, &repository, asked.message).await;
-        Ok(Response::new(v1::SiteAnswer { answer: answer.map_err(|error| refusal(&error))? }))
+        let response = self.registry.answer_site(&cx, &repository, asked.message).await;
+        Ok(Response::new(v1::SiteAnswer { answer: response.map_err(|error| refusal(&error))? }))
     }
 
     async fn check_upstream_access(
         &self,
         request: Request<v1::CheckUpstreamAccessRequest>,
-    ) -> Answer<v1::CheckUpstreamAccessResponse> {
+    ) -> RpcResult<v1::CheckUpstreamAccessResponse> {
         let asked = request.into_inner();
         let probe = match (&asked.manifest, &asked.blob) {
             (Some(reference), _) => UpstreamProbe::Manifest(parse("reference", reference)?),
@@ -43,7 +43,7 @@ impl AdminService for GrpcRegistry {
     async fn test_webhook(
         &self,
         request: Request<v1::TestWebhookRequest>,
-    ) -> Answer<v1::TestWebhookResponse> {
+    ) -> RpcResult<v1::TestWebhookResponse> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
@@ -55,7 +55,7 @@ impl AdminService for GrpcRegistry {
     async fn list_webhook_deliveries(
         &self,
         request: Request<v1::ListWebhookDeliveriesRequest>,
-    ) -> Answer<v1::ListWebhookDeliveriesResponse> {
+    ) -> RpcResult<v1::ListWebhookDeliveriesResponse> {
         let asked = request.into_inner();
         let cx = required("context", asked.context)?;
         let page = zot_contract::PageRequest::first(asked.entries_max as usize);
@@ -68,7 +68,7 @@ impl AdminService for GrpcRegistry {
     async fn accept_image(
         &self,
         request: Request<v1::AcceptImageRequest>,
-    ) -> Answer<v1::AcceptImageResponse> {
+    ) -> RpcResult<v1::AcceptImageResponse> {
         let asked = request.into_inner();
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
@@ -81,7 +81,7 @@ impl AdminService for GrpcRegistry {
     async fn renew_lease(
         &self,
         request: Request<v1::RenewLeaseRequest>,
-    ) -> Answer<v1::RenewLeaseResponse> {
+    ) -> RpcResult<v1::RenewLeaseResponse> {
         let asked = request.into_inner();
         let repository = parse("repository", &asked.repository)?;
         let (cx, renewal) =
@@ -94,7 +94,7 @@ impl AdminService for GrpcRegistry {
     async fn revoke_lease(
         &self,
         request: Request<v1::RevokeLeaseRequest>,
-    ) -> Answer<v1::RevokeLeaseResponse> {
+    ) -> RpcResult<v1::RevokeLeaseResponse> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
@@ -107,7 +107,7 @@ impl AdminService for GrpcRegistry {
     async fn describe_tags(
         &self,
         request: Request<v1::DescribeTagsRequest>,
-    ) -> Answer<v1::TagStatuses> {
+    ) -> RpcResult<v1::TagStatuses> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
@@ -120,7 +120,7 @@ impl AdminService for GrpcRegistry {
     async fn preview_retention(
         &self,
         request: Request<v1::PreviewRetentionRequest>,
-    ) -> Answer<v1::RetentionPreview> {
+    ) -> RpcResult<v1::RetentionPreview> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
@@ -132,7 +132,7 @@ impl AdminService for GrpcRegistry {
     async fn get_quotas(
         &self,
         request: Request<v1::GetQuotasRequest>,
-    ) -> Answer<v1::QuotaStatuses> {
+    ) -> RpcResult<v1::QuotaStatuses> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);

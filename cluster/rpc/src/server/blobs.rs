@@ -10,20 +10,20 @@ use zot_proto::{
     v1::{self, blob_service_server::BlobService, read_blob_response::Part},
 };
 
-use super::{Answers, GrpcRegistry};
+use super::{GrpcRegistry, ResponseStream};
 use crate::{
     PIECE_BYTES_MAX,
-    status::{Answer, Refusal, refusal},
+    status::{Refusal, RpcResult, refusal},
 };
 
 #[tonic::async_trait]
 impl BlobService for GrpcRegistry {
-    type ReadBlobStream = Answers<v1::ReadBlobResponse>;
+    type ReadBlobStream = ResponseStream<v1::ReadBlobResponse>;
 
     async fn stat_blob(
         &self,
         request: Request<v1::StatBlobRequest>,
-    ) -> Answer<v1::StatBlobResponse> {
+    ) -> RpcResult<v1::StatBlobResponse> {
         let asked = request.into_inner();
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
@@ -39,7 +39,7 @@ impl BlobService for GrpcRegistry {
     async fn read_blob(
         &self,
         request: Request<v1::ReadBlobRequest>,
-    ) -> Answer<Self::ReadBlobStream> {
+    ) -> RpcResult<Self::ReadBlobStream> {
         match self.fetch(request.into_inner()).await?.0 {
             FetchedBlob::Here(body) => Ok(Response::new(messages(body))),
             FetchedBlob::Elsewhere(url) => {
@@ -53,7 +53,7 @@ impl BlobService for GrpcRegistry {
     async fn mount_blob(
         &self,
         request: Request<v1::MountBlobRequest>,
-    ) -> Answer<v1::MountBlobResponse> {
+    ) -> RpcResult<v1::MountBlobResponse> {
         let asked = request.into_inner();
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
@@ -70,7 +70,7 @@ impl BlobService for GrpcRegistry {
     async fn delete_blob(
         &self,
         request: Request<v1::DeleteBlobRequest>,
-    ) -> Answer<v1::DeleteBlobResponse> {
+    ) -> RpcResult<v1::DeleteBlobResponse> {
         let asked = request.into_inner();
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
@@ -103,7 +103,7 @@ impl GrpcRegistry {
 }
 
 /// Responds with the header of a blob, then with its bytes in pieces that fit a message.
-fn messages(body: BlobBody) -> Answers<v1::ReadBlobResponse> {
+fn messages(body: BlobBody) -> ResponseStream<v1::ReadBlobResponse> {
     let header = Part::Header(v1::ReadBlobHeader { size: body.size });
     let data = body.in_memory().flat_map(|bytes| stream::iter(pieces(bytes)));
     let parts = stream::once(future::ready(Ok(header))).chain(data);
@@ -111,7 +111,7 @@ fn messages(body: BlobBody) -> Answers<v1::ReadBlobResponse> {
 }
 
 /// Responds with one message, which says where the blob is.
-fn single(part: Part) -> Answers<v1::ReadBlobResponse> {
+fn single(part: Part) -> ResponseStream<v1::ReadBlobResponse> {
     stream::once(future::ready(Ok(v1::ReadBlobResponse { part: Some(part) }))).boxed()
 }
 

@@ -10,20 +10,20 @@ use zot_proto::{
     v1::{self, catalog_service_server::CatalogService},
 };
 
-use super::{Answers, GrpcRegistry};
+use super::{GrpcRegistry, ResponseStream};
 use crate::{
     PIECE_BYTES_MAX,
-    status::{Answer, refusal},
+    status::{RpcResult, refusal},
 };
 
 #[tonic::async_trait]
 impl CatalogService for GrpcRegistry {
-    type ListReferrersStream = Answers<v1::ReferrersPart>;
+    type ListReferrersStream = ResponseStream<v1::ReferrersPart>;
 
     async fn list_repositories(
         &self,
         request: Request<v1::ListRepositoriesRequest>,
-    ) -> Answer<v1::Page> {
+    ) -> RpcResult<v1::Page> {
         let asked = request.into_inner();
         let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
         let page =
@@ -31,7 +31,7 @@ impl CatalogService for GrpcRegistry {
         Ok(Response::new(page.into()))
     }
 
-    async fn list_tags(&self, request: Request<v1::ListTagsRequest>) -> Answer<v1::Page> {
+    async fn list_tags(&self, request: Request<v1::ListTagsRequest>) -> RpcResult<v1::Page> {
         let asked = request.into_inner();
         let repository = parse("repository", &asked.repository)?;
         let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
@@ -46,7 +46,7 @@ impl CatalogService for GrpcRegistry {
     async fn list_referrers(
         &self,
         request: Request<v1::ListReferrersRequest>,
-    ) -> Answer<Self::ListReferrersStream> {
+    ) -> RpcResult<Self::ListReferrersStream> {
         let asked = request.into_inner();
         let (repository, subject) =
             (parse("repository", &asked.repository)?, parse("subject", &asked.subject)?);

@@ -14,12 +14,12 @@ use zot_cluster::{ClusterView, NodeId};
 use zot_contract::RegistryChanges;
 use zot_proto::v1::{self, cluster_service_server::ClusterService};
 
-use super::Answers;
+use super::ResponseStream;
 use crate::{
     ClusterPlane, PlaneError,
     convert::{WireForm, loss_policy, state_message, view_message},
     proof::{self, ProvableMessage},
-    status::{Answer, Refusal},
+    status::{Refusal, RpcResult},
 };
 
 /// How often an unchanged view is repeated.
@@ -48,10 +48,10 @@ impl ServedCluster {
 
 #[tonic::async_trait]
 impl ClusterService for ServedCluster {
-    type WatchViewsStream = Answers<v1::View>;
-    type WatchChangesStream = Answers<v1::Changes>;
+    type WatchViewsStream = ResponseStream<v1::View>;
+    type WatchChangesStream = ResponseStream<v1::Changes>;
 
-    async fn peer(&self, request: Request<v1::PeerMessage>) -> Answer<v1::PeerMessage> {
+    async fn peer(&self, request: Request<v1::PeerMessage>) -> RpcResult<v1::PeerMessage> {
         let content = self.plane.peer(self.admitted(request)?.content).await?;
         Ok(Response::new(v1::PeerMessage { content }))
     }
@@ -59,7 +59,7 @@ impl ClusterService for ServedCluster {
     async fn watch_views(
         &self,
         request: Request<v1::WatchViewsRequest>,
-    ) -> Answer<Self::WatchViewsStream> {
+    ) -> RpcResult<Self::WatchViewsStream> {
         self.admitted(request)?;
         let views = repeated(self.plane.views()).map(|view| Ok(view_message(&view)));
         Ok(Response::new(views.take_until(self.stop.clone().cancelled_owned()).boxed()))
@@ -68,21 +68,21 @@ impl ClusterService for ServedCluster {
     async fn watch_changes(
         &self,
         request: Request<v1::WatchChangesRequest>,
-    ) -> Answer<Self::WatchChangesStream> {
+    ) -> RpcResult<Self::WatchChangesStream> {
         self.admitted(request)?;
         let changes =
             interrupted(self.plane.changes()).map(|changes| Ok(v1::Changes::from(changes)));
         Ok(Response::new(changes.take_until(self.stop.clone().cancelled_owned()).boxed()))
     }
 
-    async fn status(&self, request: Request<v1::StatusRequest>) -> Answer<v1::ClusterStatus> {
+    async fn status(&self, request: Request<v1::StatusRequest>) -> RpcResult<v1::ClusterStatus> {
         let probes = self.admitted(request)?.probe_stores;
         let store_failures = if probes { self.plane.probe_stores().await } else { Vec::new() };
         let status = state_message(self.plane.status().await?);
         Ok(Response::new(v1::ClusterStatus { store_failures, ..status }))
     }
 
-    async fn activity(&self, request: Request<v1::ActivityRequest>) -> Answer<v1::NodeActivity> {
+    async fn activity(&self, request: Request<v1::ActivityRequest>) -> RpcResult<v1::NodeActivity> {
         self.admitted(request)?;
         Ok(Response::new(self.plane.activity().await.into_message()))
     }
@@ -90,7 +90,7 @@ impl ClusterService for ServedCluster {
     async fn report_audit(
         &self,
         request: Request<v1::AuditReport>,
-    ) -> Answer<v1::AuditReportResponse> {
+    ) -> RpcResult<v1::AuditReportResponse> {
         let report = v1::AuditedChanges::decode(self.admitted(request)?.content);
         let reason = |error: prost::DecodeError| PlaneError::Refused { reason: error.to_string() };
         let changes = report.map_err(reason)?.changes;
@@ -98,23 +98,26 @@ impl ClusterService for ServedCluster {
         Ok(Response::new(v1::AuditReportResponse {}))
     }
 
-    async fn drain(&self, request: Request<v1::DrainRequest>) -> Answer<v1::DrainResponse> {
+    async fn drain(&self, request: Request<v1::DrainRequest>) -> RpcResult<v1::DrainResponse> {
         self.plane.drain(NodeId(self.admitted(request)?.node)).await?;
         Ok(Response::new(v1::DrainResponse {}))
     }
 
-    async fn undrain(&self, request: Request<v1::UndrainRequest>) -> Answer<v1::UndrainResponse> {
+    async fn undrain(
+        &self,
+        request: Request<v1::UndrainRequest>,
+    ) -> RpcResult<v1::UndrainResponse> {
         self.plane.undrain(NodeId(self.admitted(request)?.node)).await?;
         Ok(Response::new(v1::UndrainResponse {}))
     }
 
-    async fn remove(&self, request: Request<v1::RemoveRequest>) -> Answer<v1::RemoveResponse> {
+    async fn remove(&self, request: Request<v1::RemoveRequest>) -> RpcResult<v1::RemoveResponse> {
         let request = self.admitted(request)?;
         self.plane.remove(NodeId(request.node), loss_policy(&request)).await?;
         Ok(Response::new(v1::RemoveResponse {}))
     }
 
-    async fn join(&self, request: Request<v1::JoinRequest>) -> Answer<v1::JoinResponse> {
+    async fn join(&self, request: Request<v1::JoinRequest>) -> RpcResult<v1::JoinResponse> {
         self.plane.join(&self.admitted(request)?.address).await?;
         Ok(Response::new(v1::JoinResponse {}))
     }

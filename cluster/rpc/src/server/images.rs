@@ -7,11 +7,14 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Answer, refusal};
+use crate::status::{RpcResult, refusal};
 
 #[tonic::async_trait]
 impl ImageService for GrpcRegistry {
-    async fn list_images(&self, request: Request<v1::ListImagesRequest>) -> Answer<v1::ImagePage> {
+    async fn list_images(
+        &self,
+        request: Request<v1::ListImagesRequest>,
+    ) -> RpcResult<v1::ImagePage> {
         let asked = request.into_inner();
         let repository = parse("repository", &asked.repository)?;
         let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
@@ -26,7 +29,7 @@ impl ImageService for GrpcRegistry {
     async fn list_past_tags(
         &self,
         request: Request<v1::ListPastTagsRequest>,
-    ) -> Answer<v1::PastTags> {
+    ) -> RpcResult<v1::PastTags> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
@@ -39,7 +42,10 @@ impl ImageService for GrpcRegistry {
         Ok(Response::new(v1::PastTags { tags: past.into_iter().map(Into::into).collect() }))
     }
 
-    async fn find_scans(&self, request: Request<v1::FindScansRequest>) -> Answer<v1::FoundScans> {
+    async fn find_scans(
+        &self,
+        request: Request<v1::FindScansRequest>,
+    ) -> RpcResult<v1::FoundScans> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);
@@ -61,7 +67,7 @@ impl ImageService for GrpcRegistry {
     async fn describe_images(
         &self,
         request: Request<v1::DescribeImagesRequest>,
-    ) -> Answer<v1::DescribeImagesResponse> {
+    ) -> RpcResult<v1::DescribeImagesResponse> {
         let asked = request.into_inner();
         let (cx, repository) =
             (required("context", asked.context)?, parse("repository", &asked.repository)?);

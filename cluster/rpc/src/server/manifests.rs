@@ -8,14 +8,14 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Answer, refusal};
+use crate::status::{RpcResult, refusal};
 
 #[tonic::async_trait]
 impl ManifestService for GrpcRegistry {
     async fn stat_manifest(
         &self,
         request: Request<v1::StatManifestRequest>,
-    ) -> Answer<v1::ManifestInfo> {
+    ) -> RpcResult<v1::ManifestInfo> {
         let asked = request.into_inner();
         let (repository, reference) =
             (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
@@ -32,7 +32,7 @@ impl ManifestService for GrpcRegistry {
     async fn get_manifest(
         &self,
         request: Request<v1::GetManifestRequest>,
-    ) -> Answer<v1::StoredManifest> {
+    ) -> RpcResult<v1::StoredManifest> {
         let asked = request.into_inner();
         let (repository, reference) =
             (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
@@ -49,7 +49,7 @@ impl ManifestService for GrpcRegistry {
     async fn put_manifest(
         &self,
         request: Request<v1::PutManifestRequest>,
-    ) -> Answer<v1::PushedManifest> {
+    ) -> RpcResult<v1::PushedManifest> {
         let asked = request.into_inner();
         let repository = parse("repository", &asked.repository)?;
         let (cx, push) = (required("context", asked.context)?, required("manifest", asked.push)?);
@@ -64,7 +64,7 @@ impl ManifestService for GrpcRegistry {
     async fn delete_manifest(
         &self,
         request: Request<v1::DeleteManifestRequest>,
-    ) -> Answer<v1::DeleteManifestResponse> {
+    ) -> RpcResult<v1::DeleteManifestResponse> {
         let asked = request.into_inner();
         let (repository, reference) =
             (parse("repository", &asked.repository)?, parse("reference", &asked.reference)?);
@@ -84,7 +84,7 @@ impl ManifestService for GrpcRegistry {
     async fn restore_past_tag(
         &self,
         request: Request<v1::RestorePastTagRequest>,
-    ) -> Answer<v1::RestorePastTagResponse> {
+    ) -> RpcResult<v1::RestorePastTagResponse> {
         let asked = request.into_inner();
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);

@@ -30,7 +30,7 @@ use crate::{ClusterPlane, MESSAGE_BYTES_MAX, status::Refusal};
 pub(crate) use self::cluster::VIEW_REPEATED_EVERY;
 
 /// The response stream of a call.
-type Answers<T> = BoxStream<'static, Result<T, Refusal>>;
+type ResponseStream<T> = BoxStream<'static, Result<T, Refusal>>;
 
 /// The services of the internal plane.
 #[derive(Clone)]

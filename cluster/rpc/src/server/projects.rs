@@ -8,14 +8,14 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Answer, refusal};
+use crate::status::{RpcResult, refusal};
 
 #[tonic::async_trait]
 impl ProjectService for GrpcRegistry {
     async fn get_project_rows(
         &self,
         request: Request<v1::GetProjectRowsRequest>,
-    ) -> Answer<v1::GetProjectRowsResponse> {
+    ) -> RpcResult<v1::GetProjectRowsResponse> {
         let asked = request.into_inner();
         let (cx, keeper) = (required("context", asked.context)?, parse("keeper", &asked.keeper)?);
         let found = self.registry.get_project_rows(&cx, &keeper, &asked.keys).await;
@@ -27,7 +27,7 @@ impl ProjectService for GrpcRegistry {
     async fn list_project_rows(
         &self,
         request: Request<v1::ListProjectRowsRequest>,
-    ) -> Answer<v1::ListProjectRowsResponse> {
+    ) -> RpcResult<v1::ListProjectRowsResponse> {
         let v1::ListProjectRowsRequest { context, keeper, prefix, after, rows_max } =
             request.into_inner();
         let (cx, keeper) = (required("context", context)?, parse("keeper", &keeper)?);
@@ -41,7 +41,7 @@ impl ProjectService for GrpcRegistry {
     async fn write_project_rows(
         &self,
         request: Request<v1::WriteProjectRowsRequest>,
-    ) -> Answer<v1::WriteProjectRowsResponse> {
+    ) -> RpcResult<v1::WriteProjectRowsResponse> {
         let asked = request.into_inner();
         let (cx, keeper) = (required("context", asked.context)?, parse("keeper", &asked.keeper)?);
         let writes: Vec<ProjectRowWrite> = asked.writes.into_iter().map(Into::into).collect();

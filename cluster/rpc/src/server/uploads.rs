@@ -19,7 +19,7 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Answer, Refusal, cause, refusal};
+use crate::status::{Refusal, RpcResult, cause, refusal};
 
 /// How long the next piece of a body may take to come. Callers that vanish are noticed sooner,
 /// because they respond to no pings, and callers have limits of their own: this one is for those
@@ -31,7 +31,7 @@ impl UploadService for GrpcRegistry {
     async fn open_upload(
         &self,
         request: Request<v1::OpenUploadRequest>,
-    ) -> Answer<v1::OpenUploadResponse> {
+    ) -> RpcResult<v1::OpenUploadResponse> {
         let asked = request.into_inner();
         let (repository, algorithm) =
             (parse("repository", &asked.repository)?, parse("algorithm", &asked.algorithm)?);
@@ -47,7 +47,7 @@ impl UploadService for GrpcRegistry {
     async fn upload_status(
         &self,
         request: Request<v1::UploadStatusRequest>,
-    ) -> Answer<v1::UploadStatusResponse> {
+    ) -> RpcResult<v1::UploadStatusResponse> {
         let asked = request.into_inner();
         let (repository, upload) =
             (parse("repository", &asked.repository)?, parse("upload", &asked.upload)?);
@@ -63,7 +63,7 @@ impl UploadService for GrpcRegistry {
     async fn append_upload(
         &self,
         request: Request<Streaming<v1::AppendUploadRequest>>,
-    ) -> Answer<v1::UploadStatusResponse> {
+    ) -> RpcResult<v1::UploadStatusResponse> {
         let mut messages = request.into_inner();
         let header = match messages.message().await?.and_then(|message| message.part) {
             Some(append_upload_request::Part::Header(header)) => ChunkHeader::try_from(header)?,
@@ -78,7 +78,7 @@ impl UploadService for GrpcRegistry {
     async fn finish_upload(
         &self,
         request: Request<Streaming<v1::FinishUploadRequest>>,
-    ) -> Answer<v1::FinishUploadResponse> {
+    ) -> RpcResult<v1::FinishUploadResponse> {
         let mut messages = request.into_inner();
         let (header, digest): (ChunkHeader, _) =
             match messages.message().await?.and_then(|message| message.part) {
@@ -103,7 +103,7 @@ impl UploadService for GrpcRegistry {
     async fn cancel_upload(
         &self,
         request: Request<v1::CancelUploadRequest>,
-    ) -> Answer<v1::CancelUploadResponse> {
+    ) -> RpcResult<v1::CancelUploadResponse> {
         let asked = request.into_inner();
         let (repository, upload) =
             (parse("repository", &asked.repository)?, parse("upload", &asked.upload)?);

@@ -8,21 +8,21 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Answer, refusal};
+use crate::status::{RpcResult, refusal};
 
 #[tonic::async_trait]
 impl UserService for GrpcRegistry {
     async fn find_user(
         &self,
         request: Request<v1::FindUserRequest>,
-    ) -> Answer<v1::FindUserResponse> {
+    ) -> RpcResult<v1::FindUserResponse> {
         let asked = request.into_inner();
         let (cx, user) = (required("context", asked.context)?, parse("user", &asked.user)?);
         let found = self.registry.find_user(&cx, &user).await.map_err(|error| refusal(&error))?;
         Ok(Response::new(v1::FindUserResponse { found: found.as_ref().map(v1::FoundUser::from) }))
     }
 
-    async fn list_users(&self, request: Request<v1::ListUsersRequest>) -> Answer<v1::Page> {
+    async fn list_users(&self, request: Request<v1::ListUsersRequest>) -> RpcResult<v1::Page> {
         let asked = request.into_inner();
         let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
         let page = self.registry.list_users(&cx, &page).await.map_err(|error| refusal(&error))?;
@@ -32,7 +32,7 @@ impl UserService for GrpcRegistry {
     async fn save_user(
         &self,
         request: Request<v1::SaveUserRequest>,
-    ) -> Answer<v1::SaveUserResponse> {
+    ) -> RpcResult<v1::SaveUserResponse> {
         let asked = request.into_inner();
         let (cx, user) = (required("context", asked.context)?, parse("user", &asked.user)?);
         let record = required("record", asked.record)?;

@@ -23,7 +23,7 @@ use crate::PlaneError;
 pub use starting::StartingNode;
 
 /// The response of a server.
-pub(crate) type Answer<T> = Result<Response<T>, Refusal>;
+pub(crate) type RpcResult<T> = Result<Response<T>, Refusal>;
 /// An error as gRPC carries it.
 pub(crate) type Refusal = Status;
 

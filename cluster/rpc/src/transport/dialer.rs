@@ -234,8 +234,8 @@ mod tests {
         let call = |_| {
             channel.clone().oneshot(tonic::codegen::http::Request::new(tonic::body::Body::empty()))
         };
-        let answers = futures::future::join_all((0..40).map(call)).await;
-        assert!(answers.iter().all(Result::is_err));
+        let responses = futures::future::join_all((0..40).map(call)).await;
+        assert!(responses.iter().all(Result::is_err));
         let mut dialed = 0;
         while silent.accept().now_or_never().is_some() {
             dialed += 1;

@@ -357,7 +357,9 @@ async fn a_process_that_knows_one_more_secret_is_admitted() {
                 .unwrap(),
             "vote"
         );
-        assert!(RemoteRegistry::dial(&member, &server.address).unwrap().answers(WITHIN).await);
+        assert!(
+            RemoteRegistry::dial(&member, &server.address).unwrap().responds_within(WITHIN).await
+        );
     }
 }
 
@@ -378,6 +380,11 @@ async fn a_process_with_another_secret_is_refused_and_told_why_even_where_proofs
             matches!(refused, Err(PeerError::Disbelieved { why: UntrustedCaller::Seal, .. })),
             "{refused:?}"
         );
-        assert!(!RemoteRegistry::dial(&stranger, &server.address).unwrap().answers(WITHIN).await);
+        assert!(
+            !RemoteRegistry::dial(&stranger, &server.address)
+                .unwrap()
+                .responds_within(WITHIN)
+                .await
+        );
     }
 }

@@ -44,7 +44,7 @@ async fn where_a_blob_is_comes_over_the_wire() {
     let client = SuiteClient::new(&registry, "a");
     let digest = client.push_blob("abc").await;
     match registry
-        .fetch_blob(&client.cx, &client.repository, &digest, &BlobRequest::whole())
+        .fetch_blob(&client.cx, &client.repository, &digest, &BlobRequest::full_blob())
         .await
         .unwrap()
     {

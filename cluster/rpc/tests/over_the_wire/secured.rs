@@ -78,7 +78,7 @@ impl Identity {
     }
 }
 
-async fn ask(remote: &RemoteRegistry) -> Result<()> {
+async fn try_call(remote: &RemoteRegistry) -> Result<()> {
     remote.list_repositories(&CallContext::internal(), &PageRequest::first(1)).await.map(drop)
 }
 
@@ -106,12 +106,12 @@ async fn strangers_are_refused_at_either_end() {
     let node = Identity::new(&ours, &ours, "127.0.0.1");
     let server = node.serve().await;
     let plain = RemoteRegistry::dial(&NodeDialer::plain(), &server.address).unwrap();
-    assert_unreachable(&ask(&plain).await);
+    assert_unreachable(&try_call(&plain).await);
     let stranger = Identity::new(&theirs, &ours, "gateway");
-    assert_unreachable(&ask(&stranger.dial(&server)).await);
+    assert_unreachable(&try_call(&stranger.dial(&server)).await);
     let suspicious = Identity::new(&ours, &theirs, "gateway");
-    assert_unreachable(&ask(&suspicious.dial(&server)).await);
-    ask(&node.dial(&server)).await.unwrap();
+    assert_unreachable(&try_call(&suspicious.dial(&server)).await);
+    try_call(&node.dial(&server)).await.unwrap();
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn a_node_must_be_who_was_dialed() {
     let authority = authority();
     let server = Identity::new(&authority, &authority, "another-node").serve().await;
     let gateway = Identity::new(&authority, &authority, "gateway");
-    assert_unreachable(&ask(&gateway.dial(&server)).await);
+    assert_unreachable(&try_call(&gateway.dial(&server)).await);
 }
 
 #[tokio::test]
@@ -136,7 +136,7 @@ async fn a_dialer_without_an_authority_connects_to_nobody() {
     let server = node.serve().await;
     let tls = Arc::new(TlsSource::load(files).unwrap());
     let remote = RemoteRegistry::dial(&NodeDialer::secured(tls), &server.address).unwrap();
-    assert_unreachable(&ask(&remote).await);
+    assert_unreachable(&try_call(&remote).await);
 }
 
 #[tokio::test]
@@ -146,11 +146,11 @@ async fn an_exchanged_authority_counts_for_the_next_connection() {
         (Identity::new(&old, &old, "127.0.0.1"), Identity::new(&old, &old, "gateway"));
     let server = node.serve().await;
     let remote = gateway.dial(&server);
-    ask(&remote).await.unwrap();
+    try_call(&remote).await.unwrap();
     node.exchange(&new, &new, "127.0.0.1");
-    ask(&remote).await.unwrap();
-    assert_unreachable(&ask(&gateway.dial(&server)).await);
+    try_call(&remote).await.unwrap();
+    assert_unreachable(&try_call(&gateway.dial(&server)).await);
     gateway.exchange(&new, &new, "gateway");
     let fresh = gateway.dial(&server);
-    tokio::time::timeout(HANG, ask(&fresh)).await.unwrap().unwrap();
+    tokio::time::timeout(HANG, try_call(&fresh)).await.unwrap().unwrap();
 }

@@ -15,9 +15,7 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
-use zot_timing::jitter;
-
-use crate::now::now_unix_ms;
+use zot_timing::{jitter, now_unix_ms};
 
 pub(crate) use htpasswd_accounts::HtpasswdAccounts;
 pub use logins::GroupRecorder;
@@ -70,7 +68,7 @@ impl UserRecordStore {
 
     /// Makes the context for calls to the registry with `internal`.
     #[must_use]
-    pub fn asking_as(self, internal: Internal) -> Self {
+    pub fn with_internal_context(self, internal: Internal) -> Self {
         Self { internal, ..self }
     }
 

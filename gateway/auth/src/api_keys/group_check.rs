@@ -9,17 +9,13 @@ use zot_runtime::{
     tasks::{BackgroundTasks, DeduplicatedTasks},
     telemetry::chain,
 };
-use zot_timing::ExpiringCache;
+use zot_timing::{ExpiringCache, now_unix_ms};
 
 use crate::{
     accounts::provider_login,
-    identity::{GroupLookup, StaleGroups},
-    now::now_unix_ms,
+    identity::{GroupLookup, RECENT_LOGIN, StaleGroups},
     sessions::SESSION_LIFE,
 };
-
-/// How long a login at an identity provider confirms its groups: as long as its session lasts.
-const PROVIDER_LOGIN_MS: u64 = SESSION_LIFE.as_secs() * 1000;
 
 /// The longest time that a request waits for the directory.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -70,11 +66,15 @@ impl DirectoryGroups {
             other => other.and_then(|(it, _)| it.groups),
         };
         let (this, name) = (Arc::clone(self), user.clone());
-        let lookup = async move { this.ask(name, last).await };
+        let lookup = async move { this.fetch_groups(name, last).await };
         self.lookups.result(user.clone(), lookup).await.unwrap_or_default()
     }
 
-    async fn ask(&self, user: UserName, last: Option<Arc<HashSet<String>>>) -> ListedGroups {
+    async fn fetch_groups(
+        &self,
+        user: UserName,
+        last: Option<Arc<HashSet<String>>>,
+    ) -> ListedGroups {
         let found = tokio::time::timeout(WAIT_MAX, self.directory.groups_of(user.as_str())).await;
         let listed = match found.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(groups) => ListedGroups {
@@ -100,11 +100,11 @@ pub(super) async fn stale_groups(
     if record.groups.is_empty() {
         return StaleGroups::default();
     }
-    let listed = match (provider_login::time(record), directory) {
-        (Some(time), _) => {
-            let is_current = now_unix_ms().saturating_sub(time) < PROVIDER_LOGIN_MS;
-            ListedGroups { groups: None, is_current }
-        }
+    let age = provider_login::time(record)
+        .map(|time| Duration::from_millis(now_unix_ms().saturating_sub(time)));
+    let listed = match (age, directory) {
+        // A login at an identity provider confirms its groups for as long as its session lasts.
+        (Some(age), _) => ListedGroups { groups: None, is_current: age < SESSION_LIFE },
         (None, Some(directory)) => directory.of(user).await,
         (None, None) => ListedGroups::default(),
     };
@@ -114,6 +114,8 @@ pub(super) async fn stale_groups(
             stale.ended.push(group.as_str().into());
         } else if !listed.is_current {
             stale.unconfirmed.push(group.as_str().into());
+        } else if age.is_some_and(|age| age >= RECENT_LOGIN) {
+            stale.aged.push(group.as_str().into());
         }
     }
     stale
@@ -127,11 +129,15 @@ mod tests {
     async fn a_login_at_a_provider_confirms_its_groups_for_a_while() {
         let (user, now) = ("alice".parse().unwrap(), now_unix_ms());
         let mut record = UserRecord { groups: vec!["devs".to_owned()], ..UserRecord::default() };
-        for (login, unconfirmed) in [(Some(now), 0), (Some(now - PROVIDER_LOGIN_MS), 1), (None, 1)]
-        {
-            provider_login::set_time(&mut record, login);
-            let stale = stale_groups(None, &user, &record).await;
-            assert_eq!((stale.ended.len(), stale.unconfirmed.len()), (0, unconfirmed), "{login:?}");
+        for (age, expected) in [
+            (Some(Duration::ZERO), [0, 0, 0]),
+            (Some(RECENT_LOGIN), [0, 0, 1]),
+            (Some(SESSION_LIFE), [0, 1, 0]),
+            (None, [0, 1, 0]),
+        ] {
+            provider_login::set_time(&mut record, age.map(|age| now - age.as_secs() * 1000));
+            let StaleGroups { ended, unconfirmed, aged } = stale_groups(None, &user, &record).await;
+            assert_eq!([ended.len(), unconfirmed.len(), aged.len()], expected, "{age:?}");
         }
     }
 }

@@ -4,9 +4,10 @@
 //! An entry is only a hint: the key counts if it is in the owner's record.
 
 use zot_contract::{GatewayValue, Result, UserName, UserRecord};
+use zot_timing::now_unix_ms;
 
 use super::secret::KeyHash;
-use crate::{accounts::UserRecordStore, now::now_unix_ms};
+use crate::accounts::UserRecordStore;
 
 /// Returns the user who registered a key last.
 pub(super) async fn find(accounts: &UserRecordStore, hash: KeyHash) -> Result<Option<UserName>> {

@@ -25,6 +25,7 @@ use zot_config::Secret;
 use zot_contract::{ApiKey, Result, UserName, UserRecord};
 use zot_macros::boxed;
 use zot_runtime::tasks::BackgroundTasks;
+use zot_timing::now_unix_ms;
 
 use crate::{
     accounts::{HtpasswdAccounts, UserRecordStore},
@@ -32,7 +33,6 @@ use crate::{
         AccessScope, AuthenticatedUser, CredentialKind, CredentialRights, CredentialVerdict,
         PasswordSource,
     },
-    now::now_unix_ms,
 };
 
 pub(crate) use group_check::DirectoryGroups;

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use zot_config::Secret;
 use zot_contract::{ApiKey, BoxError, Result, UserName, UserRecord};
 use zot_macros::boxed;
+use zot_timing::now_unix_ms;
 
 use super::{
     ApiKeys, key_owners,
@@ -22,7 +23,6 @@ use super::{
 use crate::{
     authn::{IssuedToken, PasswordTokens},
     identity::{CredentialVerdict, TokenSource},
-    now::now_unix_ms,
 };
 
 /// How long a token is valid. Ollama gets another one after a 401.

@@ -8,7 +8,7 @@ mod scope;
 mod source;
 mod user_directory;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use serde_json::Value;
 use zot_contract::CallSubject;
@@ -42,7 +42,10 @@ pub struct Identity {
     pub claims: Option<Arc<Value>>,
 }
 
-/// The groups that an API key has only from its owner's last login. They count in
+/// How long after a login its groups may change projects, unless a directory confirms them.
+pub const RECENT_LOGIN: Duration = Duration::from_secs(15 * 60);
+
+/// The groups that a session or an API key has only from an earlier login. They count in
 /// `http.accessControl` like all others.
 #[derive(Debug, Clone, Default)]
 pub struct StaleGroups {
@@ -50,6 +53,9 @@ pub struct StaleGroups {
     pub ended: Vec<Arc<str>>,
     /// Nobody confirms these at the moment. They give only actions on repositories.
     pub unconfirmed: Vec<Arc<str>>,
+    /// A login older than [`RECENT_LOGIN`] named these. They give everything but changes of projects,
+    /// with which a user who has left the group could keep its role.
+    pub aged: Vec<Arc<str>>,
 }
 
 /// A kind of credentials.
@@ -143,6 +149,15 @@ impl Identity {
     pub fn with_confirmed_groups(&self) -> Self {
         let groups = self.groups.iter().filter(|own| self.is_confirmed(own)).cloned().collect();
         Self { groups, ..self.clone() }
+    }
+
+    /// The same client with its aged groups as unconfirmed ones, if it has any.
+    pub fn with_recent_groups(&self) -> Option<Self> {
+        (!self.stale_groups.aged.is_empty()).then(|| {
+            let mut recent = self.clone();
+            recent.stale_groups.unconfirmed.append(&mut recent.stale_groups.aged);
+            recent
+        })
     }
 
     fn is_confirmed(&self, own: &Arc<str>) -> bool {

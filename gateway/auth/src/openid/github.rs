@@ -10,9 +10,9 @@ use url::Url;
 use zot_config::Secret;
 
 use super::{
-    ask::ask,
     error::LoginProviderFailure,
     provider::{AuthorizationParameters, CodeExchangeParameters, LoginProvider, ProviderUser},
+    provider_request::send_to_provider,
 };
 use crate::{egress::Egress, sessions::IdToken};
 
@@ -99,17 +99,17 @@ impl GitHub {
 
     async fn exchange(
         &self,
-        answer: CodeExchangeParameters,
+        response: CodeExchangeParameters,
     ) -> Result<AccessToken, LoginProviderFailure> {
         let mut client = BasicClient::new(self.client.clone()).set_auth_type(AuthType::RequestBody);
         if let Some(secret) = &self.secret {
             client = client.set_client_secret(ClientSecret::new(secret.reveal().to_owned()));
         }
-        let client = client.set_token_uri(self.token.clone()).set_redirect_uri(answer.redirect);
-        let http = |request: HttpRequest| ask(self.egress.clone(), request);
+        let client = client.set_token_uri(self.token.clone()).set_redirect_uri(response.redirect);
+        let http = |request: HttpRequest| send_to_provider(self.egress.clone(), request);
         let said = client
-            .exchange_code(answer.code)
-            .set_pkce_verifier(answer.verifier)
+            .exchange_code(response.code)
+            .set_pkce_verifier(response.verifier)
             .request_async(&http)
             .await;
         let said = said.map_err(|error| match error {
@@ -140,7 +140,7 @@ impl GitHub {
             .header(header::ACCEPT, "application/vnd.github+json")
             .body(Vec::new())
             .map_err(LoginProviderFailure::untrusted)?;
-            let said = ask(self.egress.clone(), request)
+            let said = send_to_provider(self.egress.clone(), request)
                 .await
                 .map_err(LoginProviderFailure::unavailable)?;
             match said.status() {
@@ -182,9 +182,9 @@ impl LoginProvider for GitHub {
 
     async fn user(
         &self,
-        answer: CodeExchangeParameters,
+        response: CodeExchangeParameters,
     ) -> Result<ProviderUser, LoginProviderFailure> {
-        let access = self.exchange(answer).await?;
+        let access = self.exchange(response).await?;
         let emails: Vec<GitHubEmail> = self.list("/user/emails", &access).await?;
         let primary = emails.into_iter().find(|email| email.primary && email.verified);
         let nameless = LoginProviderFailure::Nameless(

@@ -8,7 +8,7 @@ use openidconnect::AccessToken;
 use serde::Deserialize;
 use url::Url;
 
-use super::{ask::get, claims::GROUPS_MAX, error::LoginProviderFailure};
+use super::{claims::GROUPS_MAX, error::LoginProviderFailure, provider_request::get};
 use crate::egress::Egress;
 
 /// The list of the user's groups, at the same origin as the description of the user.

@@ -4,7 +4,6 @@
 //! Each login has a proof key (PKCE), a nonce, and a state that is valid once, for ten minutes, in
 //! the browser that started it.
 
-mod ask;
 mod assertion;
 mod claims;
 mod destination;
@@ -19,6 +18,7 @@ mod oidc;
 mod open;
 mod pending;
 mod provider;
+mod provider_request;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -132,13 +132,13 @@ impl ProviderLogins {
                 source: "the response is from another issuer".into(),
             });
         }
-        let answer = CodeExchangeParameters {
+        let response = CodeExchangeParameters {
             redirect: self.redirect(&name)?,
             code: AuthorizationCode::new(said.one("code").ok_or(LoginError::Unknown)?.to_owned()),
             nonce: Nonce::new(pending.nonce),
             verifier: PkceCodeVerifier::new(pending.verifier),
         };
-        let user = provider.user(answer).await.map_err(|failure| failure.at(&name))?;
+        let user = provider.user(response).await.map_err(|failure| failure.at(&name))?;
         if let Some(accounts) = &self.accounts {
             accounts.remember_provider_groups(&user.name, user.groups.clone()).await;
         }

@@ -12,7 +12,6 @@ use zot_config::Secret;
 use zot_runtime::telemetry::chain;
 
 use super::{
-    ask::{ask, get},
     assertion::{self, PrivateKey},
     claims::{AcceptedEmails, Claims, UserClaimNames},
     discovery::{Metadata, PublishedLogin},
@@ -20,6 +19,7 @@ use super::{
     graph,
     id_token::ExpectedIdToken,
     provider::{AuthorizationParameters, CodeExchangeParameters, LoginProvider, ProviderUser},
+    provider_request::{get, send_to_provider},
     tokens::{Client, ProviderTokens},
 };
 use crate::{
@@ -69,11 +69,11 @@ impl LoginProvider for OpenIdConnect {
 
     async fn user(
         &self,
-        answer: CodeExchangeParameters,
+        response: CodeExchangeParameters,
     ) -> Result<ProviderUser, LoginProviderFailure> {
         let published = self.published().await?;
-        let nonce = answer.nonce.clone();
-        let (access, id_token) = self.exchange(&published.metadata, answer).await?;
+        let nonce = response.nonce.clone();
+        let (access, id_token) = self.exchange(&published.metadata, response).await?;
         let token = self.verified(&published, &id_token, &nonce).await?;
         let place = published.metadata.userinfo_endpoint().map(|place| place.url());
         let info: Claims = match place {
@@ -148,14 +148,14 @@ impl OpenIdConnect {
     async fn exchange(
         &self,
         metadata: &Metadata,
-        answer: CodeExchangeParameters,
+        response: CodeExchangeParameters,
     ) -> Result<(AccessToken, IdToken), LoginProviderFailure> {
         let place = metadata
             .token_endpoint()
             .ok_or_else(|| LoginProviderFailure::untrusted("it publishes no token endpoint"))?;
         let client =
-            self.client(metadata).set_token_uri(place.clone()).set_redirect_uri(answer.redirect);
-        let request = client.exchange_code(answer.code).set_pkce_verifier(answer.verifier);
+            self.client(metadata).set_token_uri(place.clone()).set_redirect_uri(response.redirect);
+        let request = client.exchange_code(response.code).set_pkce_verifier(response.verifier);
         let request = match &self.key {
             Some(key) => {
                 let assertion = key
@@ -167,7 +167,7 @@ impl OpenIdConnect {
             }
             None => request,
         };
-        let http = |request: HttpRequest| ask(self.egress.clone(), request);
+        let http = |request: HttpRequest| send_to_provider(self.egress.clone(), request);
         let ProviderTokens { access_token, id_token } =
             request.request_async(&http).await.map_err(|error| match error {
                 RequestTokenError::Request(error) => LoginProviderFailure::unavailable(error),

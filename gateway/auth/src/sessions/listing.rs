@@ -8,9 +8,10 @@ use http::HeaderMap;
 use tokio::time::Instant;
 use zot_contract::{SessionMark, UserName, UserRecord};
 use zot_runtime::telemetry::chain;
+use zot_timing::now_unix_ms;
 
 use super::{BrowserSessions, PURPOSE, SESSION_LIFE, Session, StoreError, StoreKey};
-use crate::{accounts::UserRecordStore, now::now_unix_ms};
+use crate::accounts::UserRecordStore;
 
 /// The maximum number of sessions of a user that are listed: the newest.
 const LISTED_MAX: usize = 50;

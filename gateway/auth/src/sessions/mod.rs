@@ -33,7 +33,7 @@ use zot_contract::CallSubject;
 use self::{id::CookieSigner, revocation::SessionRevocations};
 use crate::{
     accounts::{HtpasswdAccounts, UserRecordStore},
-    identity::{CredentialKind, CredentialRights, Identity},
+    identity::{CredentialKind, CredentialRights, Identity, RECENT_LOGIN, StaleGroups},
 };
 
 pub(crate) use self::session::IdToken;
@@ -56,8 +56,6 @@ pub const CLIENT: HeaderName = HeaderName::from_static("x-zot-api-client");
 const PAGES: &[u8] = b"zot-ui";
 /// The life of a session.
 pub const SESSION_LIFE: Duration = Duration::from_secs(2 * 60 * 60);
-/// The age up to which another login with the password keeps the session.
-const KEPT_UP_TO: Duration = Duration::from_secs(60 * 60);
 /// The cookie with the session.
 const SESSION: &str = "session";
 /// The cookie that gives the web UI the user's name.
@@ -165,8 +163,8 @@ impl BrowserSessions {
         Ok(vec![self.cookie(SESSION, &shown).set(), self.cookie(USER, &session.user).set()])
     }
 
-    /// Starts a session after a login with a password, unless the request has one of the same
-    /// login.
+    /// Starts a session after a login with a password, unless the request has a recent one of the
+    /// same login.
     ///
     /// # Errors
     /// As [`Self::begin`].
@@ -177,7 +175,7 @@ impl BrowserSessions {
     ) -> Result<Vec<HeaderValue>, StoreError> {
         match self.find(headers).await? {
             SessionLookup::Session(kept)
-                if kept.is_same_login(session) && kept.age() < KEPT_UP_TO =>
+                if kept.is_same_login(session) && kept.age() < RECENT_LOGIN =>
             {
                 Ok(Vec::new())
             }
@@ -260,10 +258,12 @@ impl BrowserSessions {
         headers: &HeaderMap,
     ) -> Result<Option<Identity>, StoreError> {
         let SessionLookup::Session(session) = self.find(headers).await? else { return Ok(None) };
+        let groups: Vec<Arc<str>> = session.groups.iter().map(|it| it.as_str().into()).collect();
+        let aged = if session.age() < RECENT_LOGIN { Vec::new() } else { groups.clone() };
         Ok(Some(Identity {
             subject: CallSubject::User(session.user.into()),
-            groups: session.groups.into_iter().map(Arc::from).collect(),
-            stale_groups: crate::StaleGroups::default(),
+            groups,
+            stale_groups: StaleGroups { aged, ..StaleGroups::default() },
             method: CredentialKind::Session,
             rights: CredentialRights::OfUser,
             claims: None,

@@ -4,9 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{GatewayValue, UserName, UserRecord};
+use zot_timing::now_unix_ms;
 
 use super::{SessionStore, StoreError, StoreKey};
-use crate::{accounts::UserRecordStore, now::now_unix_ms};
+use crate::accounts::UserRecordStore;
 
 /// Stores values in records, which are spread by the first bits of their keys.
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use zot_timing::now_unix_ms;
 
 use super::SESSION_LIFE;
-use crate::now::now_unix_ms;
 
 /// The session of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use http::header::COOKIE;
 use zot_contract::MemoryRegistry;
+use zot_timing::now_unix_ms;
 
 use super::*;
-use crate::now::now_unix_ms;
 
 const LIFE_MS: u64 = SESSION_LIFE.as_secs() * 1000;
 
@@ -147,6 +147,20 @@ async fn a_password_shown_again_keeps_the_session_unless_the_groups_changed() {
         "groups are replaced, not added to"
     );
     assert_eq!(sessions.find(&browser).await.unwrap(), SessionLookup::Stale);
+}
+
+#[tokio::test]
+async fn the_groups_of_a_session_age_until_the_next_login() {
+    let sessions = sessions(None);
+    let aged = async |browser: &HeaderMap| {
+        sessions.identify(browser).await.unwrap().unwrap().stale_groups.aged.len()
+    };
+    let login = || Session::new("alice", alice().groups, LoginMethod::Ldap, None);
+    let begun_unix_ms = now_unix_ms() - RECENT_LOGIN.as_secs() * 1000;
+    let old = Session { begun_unix_ms, ..login() };
+    let browser = sending(&sessions.begin(&HeaderMap::new(), &old).await.unwrap());
+    assert_eq!(aged(&browser).await, 2);
+    assert_eq!(aged(&sending(&sessions.begin_or_keep(&browser, &login()).await.unwrap())).await, 0);
 }
 
 #[tokio::test]

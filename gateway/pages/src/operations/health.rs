@@ -35,8 +35,8 @@ pub(super) fn problems(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
             html! { "Replication with " strong { (site.name) } " is failing: " (site.failure) },
         );
     }
-    for (_, space) in overview.spaces().iter().filter(|(_, space)| percent(space) >= FULL) {
-        problems.push(html! { strong { (space.name) } " is " (percent(space)) " % full." });
+    for (member, space) in overview.spaces().iter().filter(|(_, space)| percent(space) >= FULL) {
+        problems.push(html! { strong { (space.name) } " is " (percent(space)) " % full" @if !member.is_empty() { " on " (member) } "." });
     }
     html! {
         @if problems.is_empty() {
@@ -70,7 +70,7 @@ pub(super) fn spaces(spaces: &[(String, LimitedSpace)]) -> Markup {
                     }
                 }
             }
-            @if spaces.iter().any(|(_, space)| space.is_quota) { p.quiet { "A quota counts each layer once, and deleted images until garbage collection removes them." } }
+            @if spaces.iter().any(|(_, space)| space.is_quota) { p.quiet { "A quota counts each layer once, and deleted images until garbage collection removes them. Of the projects, only the fullest are listed." } }
         }
     }
 }

@@ -42,7 +42,7 @@ fn new_member(path: &str, roles: &[ProjectRole]) -> Markup {
     let content = html! {
         div.fields {
             (field("Kind", "", &html! { select data-renames { option value="user" { "User" } option value="group" { "Group" } } }))
-            (field("Name", "As in the login, LDAP or OIDC", &html! { input name="user" data-renamed autocomplete="off" autocapitalize="none" required; }))
+            (field("Name", "Users find their name and their groups on their account page", &html! { input name="user" data-renamed autocomplete="off" autocapitalize="none" required; }))
             (fields.select("role", "Role", &names))
             (fields.repositories())
         }

@@ -57,7 +57,7 @@ fn signer_fields(signer: FormFields<'_>) -> Markup {
         div.fields {
             (signer.text("issuer", "Issuer", "Such as https://token.actions.githubusercontent.com"))
             (signer.text("identity", "Identity", "An email address or a workflow"))
-            (signer.text("owner", "Source owner", "Optional"))
+            (signer.text("owner", "Source owner", "GitHub needs this or the repository"))
             (signer.text("repository", "Source repository", "Optional"))
             (signer.text("ref", "Branch or tag", "Optional, such as refs/tags/v*"))
         }

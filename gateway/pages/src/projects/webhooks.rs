@@ -34,7 +34,7 @@ pub(super) fn tab(
             } @else { (adding("New webhook", &new_webhook(page))) }
         }
         @if webhooks.is_empty() {
-            div.empty { (icon::WEBHOOK) p { "There are no webhooks yet. A webhook tells another system, such as Argo CD or Flux, about pushes and other events." } }
+            div.empty { (icon::WEBHOOK) p { "There are no webhooks yet. A webhook notifies another system, such as Argo CD or Flux, of pushes and other events." } }
         }
         @for (webhook, deliveries) in webhooks.iter().zip(deliveries) {
             section.panel id={ "webhook-" (webhook.name) } {
@@ -99,6 +99,9 @@ fn summary(webhook: &ProjectWebhook, last: Option<&WebhookDelivery>) -> Markup {
             @else if let Some(last) = last { " " (outcome(last)) }
         }
         p { code { (webhook.url) } }
+        @if let Some(last) = last.filter(|last| webhook.enable && last.outcome != DeliveryOutcome::Delivered) {
+            p.doubtful { "Last delivery: " (last.response) }
+        }
         dl.facts {
             div { dt { "Format" } dd { (format.map_or(webhook.format.as_str(), |(_, text)| *text)) } }
             div { dt { "Events" } dd { @if types.is_empty() { "all" } @else { (types.join(", ")) } } }

@@ -146,7 +146,7 @@ impl ApiCommand for RobotCommand {
             Self::Create(settings) => {
                 anyhow::ensure!(
                     !settings.actions.is_empty(),
-                    "say what the robot may do: `--actions read` pulls, and `--actions read,create,update` also pushes"
+                    "set the robot's permissions: `--actions read` pulls, and `--actions read,create,update` also pushes"
                 );
                 let (RobotName { project, name }, mut keys) = (&settings.robot, settings.keys()?);
                 keys["name"] = json!(name);

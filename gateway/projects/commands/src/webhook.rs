@@ -17,7 +17,7 @@ use crate::{
 /// The subcommands for the webhooks of a project.
 #[derive(Debug, Subcommand)]
 pub enum WebhookCommand {
-    /// List the webhooks of a project.
+    /// List the webhooks of a project, and whether they work.
     List {
         /// The project.
         project: String,
@@ -122,17 +122,7 @@ impl WebhookSettings {
 impl ApiCommand for WebhookCommand {
     fn run(&self, client: &ApiClient) -> anyhow::Result<CommandReport> {
         Ok(match self {
-            Self::List { project } => {
-                let webhooks = client.get(&["projects", project])?["project"]["webhooks"].take();
-                if webhooks.is_null() {
-                    bail!("this needs the action `viewSettings` in the project");
-                }
-                let heading = ["NAME", "URL", "FORMAT", "TYPES", "REPOSITORIES", "ENABLED"];
-                CommandReport::table(webhooks, heading, |webhook| {
-                    ["name", "url", "format", "types", "repositories", "enable"]
-                        .map(|key| cell(&webhook[key]))
-                })
-            }
+            Self::List { project } => list(client, project)?,
             Self::Add { settings, url } => {
                 let WebhookName { project, name } = &settings.webhook;
                 let mut keys = settings.keys(Some(url))?;
@@ -174,6 +164,36 @@ impl ApiCommand for SinkCommand {
             Self::Test { number } => test(client, &["sinks", number, "test"]),
             Self::Deliveries { number } => deliveries(client, &["sinks", number, "deliveries"]),
         }
+    }
+}
+
+/// Lists webhooks. Each gets the key `lastDelivery`, unless its deliveries cannot be read.
+fn list(client: &ApiClient, project: &str) -> anyhow::Result<CommandReport> {
+    let mut webhooks = client.get(&["projects", project])?["project"]["webhooks"].take();
+    let Some(listed) = webhooks.as_array_mut() else {
+        bail!("this needs the action `viewSettings` in the project");
+    };
+    for webhook in listed {
+        let name = webhook["name"].as_str().unwrap_or_default();
+        if let Ok(recent) = client.get(&["projects", project, "webhooks", name, "deliveries"]) {
+            webhook["lastDelivery"] = recent["deliveries"][0].clone();
+        }
+    }
+    let heading = ["NAME", "URL", "FORMAT", "TYPES", "REPOSITORIES", "STATUS"];
+    Ok(CommandReport::table(webhooks, heading, |webhook| {
+        let [name, url, format, types, repositories] =
+            ["name", "url", "format", "types", "repositories"].map(|key| cell(&webhook[key]));
+        [name, url, format, types, repositories, status(webhook)]
+    }))
+}
+
+/// The result of the last delivery, whose response also names a pause.
+fn status(webhook: &Value) -> String {
+    match webhook.get("lastDelivery") {
+        _ if webhook["enable"] == false => "disabled".to_owned(),
+        None => "unknown".to_owned(),
+        Some(Value::Null) => "no deliveries yet".to_owned(),
+        Some(last) => format!("{}: {}", cell(&last["outcome"]), cell(&last["response"])),
     }
 }
 

@@ -97,7 +97,7 @@ pub(super) async fn run(
         }
         O::ListAudit => {
             let query = audit_query(input, input.text("project"))?;
-            render::audit(&service.whole_audit_log(query).await?)
+            render::audit(&service.registry_audit_log(query).await?)
         }
         O::Apply => apply(service, input).await?,
         O::Export => {

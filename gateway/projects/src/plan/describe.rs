@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use zot_config::JsonForm;
 use zot_projects::{
     AuditEntry, Project, ProjectAction, ProjectMember, ProjectRole, ProjectWebhook, RobotAccount,
+    RobotSubject,
 };
 
 use crate::json_merge::compact;
@@ -58,12 +59,12 @@ impl ProjectDifference<'_> {
         let count = self.entries.len();
         for (verb, rules) in [("remove", missing_from(new, old)), ("add", missing_from(old, new))] {
             for rule in rules {
-                self.add(&format!("{key}.{verb}"), "", compact(rule).to_string());
+                self.add(&format!("{key}.{verb}"), "", rule_text(&compact(rule)));
             }
         }
         if old != new && self.entries.len() == count {
             let order: Value = new.iter().map(compact).collect();
-            self.add(&format!("{key}.reorder"), "", order.to_string());
+            self.add(&format!("{key}.reorder"), "", text(&order));
         }
     }
 
@@ -138,6 +139,8 @@ pub(super) fn robot_changes(old: Option<&RobotAccount>, new: &RobotAccount) -> S
         let scopes = scopes.map(|scope| limited(action_names(&scope.actions), &scope.repositories));
         let mut shown = json!(robot);
         shown["scopes"] = scopes.collect::<Vec<_>>().join(" and ").into();
+        let subjects: Vec<String> = robot.subjects.iter().map(subject_text).collect();
+        shown["subjects"] = subjects.join(" and ").into();
         shown
     };
     old.map_or_else(
@@ -146,11 +149,23 @@ pub(super) fn robot_changes(old: Option<&RobotAccount>, new: &RobotAccount) -> S
     )
 }
 
+fn subject_text(RobotSubject { issuer, subject, claims }: &RobotSubject) -> String {
+    let claims = claims.iter().map(|(name, value)| format!(", {name}={value}"));
+    format!("{subject} of {issuer}{}", claims.collect::<String>())
+}
+
+/// The keys of a rule or a policy. One without keys is valid.
+fn rule_text(rule: &Value) -> String {
+    let keys = rule.as_object().into_iter().flatten();
+    let parts: Vec<String> = keys.map(|(key, value)| format!("{key}: {}", text(value))).collect();
+    if parts.is_empty() { "defaults".to_owned() } else { parts.join("; ") }
+}
+
 /// The keys of a record that say something, without its name.
 fn settings(record: &Value) -> String {
     let keys = record.as_object().into_iter().flatten();
     let said = keys.filter(|(key, value)| {
-        *key != "name" && text(value) != "none" && (*key != "disabled" || **value == true)
+        *key != "name" && !is_blank(value) && (*key != "disabled" || **value == true)
     });
     said.map(|(key, value)| format!("{key}: {}", text(value))).collect::<Vec<_>>().join("; ")
 }
@@ -167,12 +182,16 @@ fn transition(old: &Value, new: &Value) -> String {
     format!("{} -> {}", text(old), text(new))
 }
 
+fn is_blank(value: &Value) -> bool {
+    value.is_null() || value.as_str() == Some("") || value.as_array().is_some_and(Vec::is_empty)
+}
+
 fn text(value: &Value) -> String {
     match value {
-        Value::Null => "none".to_owned(),
-        Value::String(text) if text.is_empty() => "none".to_owned(),
-        Value::Array(items) if items.is_empty() => "none".to_owned(),
+        _ if is_blank(value) => "none".to_owned(),
         Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(", "),
+        Value::Object(_) => format!("({})", rule_text(value)),
         other => other.to_string(),
     }
 }

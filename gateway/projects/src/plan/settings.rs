@@ -79,7 +79,7 @@ impl ChangePlan<'_> {
         self.check_visibility(old, &new, rights)?;
         self.check_members(old, &new, rights)?;
         self.check_policies(old, &new)?;
-        refuse_full_names(&new.name, &patterns(old), &patterns(&new))?;
+        refuse_full_names(&new.name, &old.repository_patterns(), &new.repository_patterns())?;
         let mut audit = project_changes(old, &new);
         for entry in audit.iter_mut().filter(|entry| entry.action == "member.remove") {
             let robots = self.snapshot.robots_of(&new.name);
@@ -160,6 +160,11 @@ impl ChangePlan<'_> {
 
     fn check_policies(&self, old: &Project, new: &Project) -> Result<(), ProjectError> {
         for policy in missing_from(&old.pull_policies, &new.pull_policies) {
+            // For the file, this is a warning, which no client of the API would see.
+            if policy.signed_by.iter().any(|signer| signer.trusts_any_caller()) {
+                let reason = "pullPolicies: `signedBy` needs `owner` or `repository` for GitHub, or it trusts any repository that calls a reusable workflow which matches `identity`";
+                return Err(ProjectError::Invalid(reason.to_owned()));
+            }
             if let Some((key, reason)) =
                 self.file.config().missing_extensions(&policy.rules()).pop()
             {
@@ -172,17 +177,6 @@ impl ChangePlan<'_> {
         }
         Ok(())
     }
-}
-
-/// All patterns of repositories in a project.
-fn patterns(project: &Project) -> Vec<&String> {
-    let members = project.members.iter().flat_map(|it| &it.repositories);
-    members
-        .chain(project.retention.iter().flat_map(|it| &it.repositories))
-        .chain(project.immutable_tags.iter().flat_map(|it| &it.repositories))
-        .chain(project.pull_policies.iter().flat_map(|it| &it.repositories))
-        .chain(project.webhooks.iter().flat_map(|it| &it.repositories))
-        .collect()
 }
 
 /// Robots get no management actions from a membership, so they do not count as owners.

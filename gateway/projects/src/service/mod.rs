@@ -9,6 +9,7 @@ mod roles;
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use zot_auth::RECENT_LOGIN;
 use zot_contract::{CallContext, Registry};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
@@ -63,6 +64,8 @@ pub struct ProjectService {
     pub file: FileSettings,
     /// The sender of the request.
     pub caller: ProjectCaller,
+    /// The same without the groups that are too old for changes, if it has such groups.
+    pub writer: Option<ProjectCaller>,
 }
 
 /// The result of a write, or of a dry run.
@@ -143,9 +146,23 @@ impl ProjectService {
         snapshot: &ProjectSnapshot,
         build: PlanBuilder<'_>,
     ) -> Result<PlannedChanges, ProjectError> {
-        let mut plan = ChangePlan::new(snapshot, &self.caller, &self.file);
-        build(&mut plan)?;
-        let planned = plan.finish()?;
+        let plan_as = |caller: &ProjectCaller| {
+            let mut plan = ChangePlan::new(snapshot, caller, &self.file);
+            build(&mut plan)?;
+            plan.finish()
+        };
+        let mut planned = plan_as(&self.caller)?;
+        if let Some(writer) = &self.writer {
+            // With fewer permissions, a plan may also succeed and do less.
+            let changes = |planned: &PlannedChanges| planned.steps.len();
+            let allowed = plan_as(writer).ok().filter(|it| changes(it) == changes(&planned));
+            planned = allowed.ok_or_else(|| {
+                ProjectError::Denied(format!(
+                    "this change needs one of your groups, which your login confirmed more than {} minutes ago: log in again in the browser",
+                    RECENT_LOGIN.as_secs() / 60
+                ))
+            })?;
+        }
         for check in &planned.checks {
             self.verify(check).await?;
         }

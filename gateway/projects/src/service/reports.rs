@@ -60,11 +60,21 @@ impl ProjectService {
     #[boxed]
     pub async fn usage(&self, project: &str) -> Result<Vec<QuotaStatus>, ProjectError> {
         let snapshot = self.snapshot().await?;
-        self.caller.find(&snapshot, project, &self.file)?.1.require(ProjectAction::Read)?;
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require(ProjectAction::Read)?;
         let name = repository(&format!("{project}/x"))?;
         let cx = (self.contexts)(NodeAccess::Repository(&name));
         let mut quotas = self.registry.get_quotas(&cx, &name).await?;
         quotas.retain(|quota| quota.kind != QuotaKind::Repository);
+        // Nodes learn of a new project a moment later.
+        if quotas.iter().all(|quota| quota.kind != QuotaKind::Project) {
+            quotas.push(QuotaStatus {
+                kind: QuotaKind::Project,
+                name: project.to_owned(),
+                limit_bytes: entry.quota.map(|quota| quota.bytes()),
+                used_bytes: None,
+            });
+        }
         Ok(quotas)
     }
 
@@ -126,7 +136,7 @@ impl ProjectService {
     #[boxed]
     pub async fn audit_log(&self, mut query: AuditQuery) -> Result<AuditPage, ProjectError> {
         let snapshot = self.snapshot().await?;
-        let Some(project) = &query.project else { return self.whole_audit_log(query).await };
+        let Some(project) = &query.project else { return self.registry_audit_log(query).await };
         let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
         rights.require(ProjectAction::ViewAuditLog)?;
         query.from_revision = query.from_revision.max(entry.info.created_revision);
@@ -135,7 +145,7 @@ impl ProjectService {
 
     /// A result page of the audit log of all projects, also of deleted ones.
     #[boxed]
-    pub(crate) async fn whole_audit_log(
+    pub(crate) async fn registry_audit_log(
         &self,
         query: AuditQuery,
     ) -> Result<AuditPage, ProjectError> {

@@ -38,13 +38,16 @@ fn config(settings: &[(&str, Value)]) -> Config {
     Config::parse("c.json".as_ref(), &file.to_string()).unwrap().config
 }
 
-/// The caller with a name. `NAME!` uses a key with scopes, and `dave` and `erin` are in `devs`.
+/// The caller with a name. `NAME!` uses a key with scopes, and `dave` and `erin` are in `devs`, which
+/// is an aged group of `NAME~`. `viewer` is an administrator without `update`.
 fn caller(name: &str) -> ProjectCaller {
+    let aged = name.ends_with('~').then(|| Arc::from("devs")).into_iter().collect();
+    let name = name.trim_end_matches('~');
     let user = name.trim_end_matches('!');
     let identity = Identity {
         subject: CallSubject::User(user.into()),
         groups: ["dave", "erin"].contains(&user).then(|| Arc::from("devs")).into_iter().collect(),
-        stale_groups: zot_auth::StaleGroups::default(),
+        stale_groups: zot_auth::StaleGroups { aged, ..zot_auth::StaleGroups::default() },
         method: if user.starts_with("robot+") {
             CredentialKind::Robot
         } else {
@@ -57,8 +60,8 @@ fn caller(name: &str) -> ProjectCaller {
         },
         ..Identity::anonymous()
     };
-    let is_admin = name == "root";
-    ProjectCaller { identity, is_admin, may_administer: is_admin, request: String::new() }
+    let (is_admin, may_administer) = (["root", "viewer"].contains(&name), name == "root");
+    ProjectCaller { identity, is_admin, may_administer, request: String::new() }
 }
 
 impl TestRegistry {
@@ -75,12 +78,14 @@ impl TestRegistry {
 
     /// Sends a request such as `POST /projects?adopt`. The body of an error is its text.
     async fn send(&self, name: &str, request: &str, body: Value) -> (u16, Value) {
+        let recent = caller(name).identity.with_recent_groups();
         let service = ProjectService {
             directory: self.directory.clone(),
             registry: self.registry.clone(),
             contexts: Arc::new(|_: NodeAccess<'_>| CallContext::internal()),
             file: self.file.clone(),
             caller: caller(name),
+            writer: recent.map(|identity| ProjectCaller { identity, ..caller(name) }),
         };
         let (method, target) = request.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));

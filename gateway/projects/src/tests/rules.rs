@@ -152,6 +152,26 @@ async fn a_reused_name_inherits_nothing() {
 }
 
 #[tokio::test]
+async fn a_change_through_a_group_needs_a_recent_login() {
+    let registry = team(&[]).await;
+    let add = "POST /projects/a/members";
+    registry.ok("alice", add, json!({"group": "devs", "role": "owner"})).await;
+    let own = json!({"user": "dave", "role": "owner"});
+    assert!(registry.ok("dave~", "GET /projects/a", NONE).await.to_string().contains("bob"));
+    for (request, body) in [
+        (add, own.clone()),
+        ("POST /projects/a/robots", robot("ci", &["read"])),
+        ("PATCH /projects/a", json!({"visibility": "public"})),
+        ("DELETE /projects/a/members?user=alice", NONE),
+        ("POST /apply?prune=projects", json!({"projects": []})),
+    ] {
+        registry.refuses("dave~", request, body, "log in again").await;
+    }
+    registry.ok("dave", add, own).await;
+    registry.ok("dave~", "POST /projects/a/robots", robot("ci", &["read"])).await;
+}
+
+#[tokio::test]
 async fn the_secrets_of_a_webhook_are_never_shown_or_sent_elsewhere() {
     let registry = team(&[("/projects/limits/webhookHosts", json!(["*.example"]))]).await;
     let hook = json!({"name": "ci", "url": "https://ci.example/path", "secret": "hunter2", "authorization": "hunter3"});
@@ -270,4 +290,63 @@ async fn a_delegate_gains_nothing_outside_the_project_through_a_robot() {
         .ok("root", "POST /projects/b/members", json!({"user": "carol", "role": "owner"}))
         .await;
     registry.ok("carol", &rotate("pull"), NONE).await;
+}
+
+#[tokio::test]
+async fn a_small_request_cannot_describe_huge_patterns() {
+    let registry = team(&[]).await;
+    let keeping = |lists: Vec<Vec<&str>>| {
+        let entries: Vec<Value> = lists.iter().map(|list| json!({"patterns": list})).collect();
+        json!({"retention": [{"keepTags": entries}]})
+    };
+    let usual = vec![r"^v?\d+\.\d+\.\d+(-[\w.]+)?$", r"(?i)^sha-[[:xdigit:]]{40}$", r"^\w{1,128}$"];
+    registry.ok("alice", "PATCH /projects/a", keeping(vec![usual; 4])).await;
+    for (lists, reason) in [
+        (vec![vec![r"(\w{100}){100}"]], "too large to compile"),
+        (vec![vec![r"\w{1000}"]; 32], "too large to compile"),
+        (vec![vec!["a"; 32]; 9], "more than 256 regular expressions"),
+        (vec![vec![r"(?iu:\w)"]], "`u` and `x` are not supported"),
+        (vec![vec!["a", "("]], "keepTags[0].patterns[1]: invalid regular expression"),
+    ] {
+        for request in ["PATCH /projects/a", "POST /projects/a/retention/preview"] {
+            registry.refuses("alice", request, keeping(lists.clone()), reason).await;
+        }
+    }
+    let globs = vec!["{a,b}".repeat(6) + &"*x".repeat(100); 20];
+    let member = json!({"user": "carol", "role": "guest", "repositories": globs});
+    registry.refuses("alice", "POST /projects/a/members", member, "too many alternatives").await;
+    let robot = json!({"name": "ci", "scopes": [{"actions": ["read"], "repositories": globs}]});
+    registry.refuses("alice", "POST /projects/a/robots", robot, "too many alternatives").await;
+}
+
+#[tokio::test]
+async fn a_signer_at_github_must_name_the_caller_of_its_workflow() {
+    let registry = team(&[]).await;
+    let issuer = "https://token.actions.githubusercontent.com";
+    let mut signer = json!({"issuer": issuer, "identity": "https://github.com/acme/*"});
+    let policies = |signer: &Value| json!({"pullPolicies": [{"signedBy": [signer]}]});
+    registry.refuses("alice", "PATCH /projects/a", policies(&signer), "needs `owner`").await;
+    signer["owner"] = "https://github.com/acme".into();
+    registry.refuses("alice", "PATCH /projects/a", policies(&signer), "extensions.trust").await;
+}
+
+#[tokio::test]
+async fn an_administrator_without_update_sees_everything_and_changes_nothing() {
+    let registry = team(&[("/http/accessControl/adminPolicy/actions", json!(["read"]))]).await;
+    registry.ok("alice", "POST /projects/a/robots", robot("ci", &["read"])).await;
+    for request in ["GET /projects/a/robots", "GET /audit", "GET /sinks", "GET /export"] {
+        registry.ok("viewer", request, NONE).await;
+    }
+    for (request, body) in [
+        ("POST /projects", json!({"name": "b"})),
+        ("PATCH /projects/a", json!({"quota": "1GB"})),
+        ("POST /apply", json!({"projects": [{"name": "a", "visibility": "public"}]})),
+        ("POST /projects/a/members", json!({"user": "viewer", "role": "guest"})),
+        ("POST /projects/a/robots/ci/secrets", NONE),
+        ("POST /roles", json!({"name": "new", "actions": ["read"]})),
+        ("POST /sinks/0/test", NONE),
+        ("DELETE /projects/a", NONE),
+    ] {
+        registry.refuses("viewer", request, body, "403").await;
+    }
 }

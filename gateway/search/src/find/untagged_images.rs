@@ -78,11 +78,12 @@ impl ImageSearch {
             return Ok(UntaggedImages::default());
         }
         let _turn = self.asking.acquire().await.map_err(RegistryError::internal)?;
-        let mut answers =
-            stream::iter(names).map(|name| self.ask_for(name, digest)).buffer_unordered(AT_A_TIME);
+        let mut responses = stream::iter(names)
+            .map(|name| self.find_in_repository(name, digest))
+            .buffer_unordered(AT_A_TIME);
         let (mut found, mut failure) = (Vec::new(), None);
-        while let Some((name, answer)) = answers.next().await {
-            match answer {
+        while let Some((name, response)) = responses.next().await {
+            match response {
                 Ok(Some(repository)) => found.push((name, repository)),
                 Ok(None) | Err(RegistryError::NameUnknown { .. }) => {}
                 Err(error) => failure = Some(error),
@@ -94,13 +95,13 @@ impl ImageSearch {
         }
     }
 
-    async fn ask_for(
+    async fn find_in_repository(
         self: &Arc<Self>,
         name: RepositoryName,
         digest: Digest,
     ) -> (RepositoryName, Result<Option<IndexedRepository>>) {
-        let answer = self.read_untagged(&name, digest).await;
-        (name, answer)
+        let response = self.read_untagged(&name, digest).await;
+        (name, response)
     }
 }
 

@@ -29,7 +29,14 @@ fn repository_on(base: fn(u64) -> u64, numbers: &[u64]) -> IndexedRepository {
         let (config, referrers, indexes) = Default::default();
         let summary = ManifestFacts::read(
             digest(number),
-            &DescribedImage { media_type, manifest, config, referrers, indexes },
+            &DescribedImage {
+                media_type,
+                manifest,
+                config,
+                referrers,
+                indexes,
+                index_deleted_unix_ms: 0,
+            },
         );
         (
             digest(number),

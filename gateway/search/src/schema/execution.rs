@@ -36,7 +36,7 @@ const VALUE_BYTES: usize = 3;
 impl ImageSearch {
     /// Executes a query over what the reader may see. Dropping the future stops the work.
     #[boxed]
-    pub async fn answer(
+    pub async fn execute_query(
         self: &Arc<Self>,
         query: GraphqlQuery,
         reader: Arc<dyn ReaderRights>,

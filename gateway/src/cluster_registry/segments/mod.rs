@@ -23,7 +23,7 @@ use tokio::{
 use zot_cluster::{Member, NodeId, RepositoryPlacement};
 use zot_contract::{
     BlobBody, BlobRequest, BlobStream, CallContext, CallEffect, CallRouting, DigestCheck,
-    DigestCheckError, FetchedBlob, OpenedSegment, OutOfReach, RegistryError, Result, SEGMENT_BYTES,
+    DigestCheckError, FetchedBlob, OpenedSegment, RegistryError, Result, SEGMENT_BYTES,
     SegmentRole, first_segment_of, read_segments, segment_number,
 };
 use zot_oci::{ByteRange, Digest, RepositoryName};
@@ -114,11 +114,6 @@ fn read_all(download: &SegmentedDownload) -> BoxFuture<'static, Result<BlobStrea
     async move { Ok(read(&registry, wanted, size).await?.stream) }.boxed()
 }
 
-fn is_database_outage(error: &RegistryError) -> bool {
-    OutOfReach::caused(error)
-        && matches!(error, RegistryError::Unavailable { what: "metadata", .. })
-}
-
 impl SegmentedDownload {
     /// Opens the first segment of the bytes that are missing. A download that has begun outlives a
     /// database outage with the rows that nodes remember.
@@ -127,7 +122,7 @@ impl SegmentedDownload {
         let allows_stale = self.allows_stale.load(Ordering::Relaxed);
         match self.open_with(allows_stale, rest).await {
             // If stale rows did not help, the database may be back.
-            Err(error) if has_begun && is_database_outage(&error) => {
+            Err(error) if has_begun && error.is_database_outage() => {
                 self.allows_stale.store(!allows_stale, Ordering::Relaxed);
                 self.open_with(!allows_stale, rest).await
             }
@@ -185,7 +180,8 @@ impl SegmentedDownload {
             let cx = cx.routed(CallRouting { view, failover: true });
             async move { Ok((node.fetch_blob(&cx, repository, digest, &request).await?, node)) }
         };
-        let fetched = self.registry.ask_by(&placement, cx, candidates, CallEffect::Read, &fetch);
+        let fetched =
+            self.registry.call_candidates(&placement, cx, candidates, CallEffect::Read, &fetch);
         let (FetchedBlob::Here(body), node) = fetched.await? else {
             return Err(RegistryError::internal("a node did not send the bytes of a segment"));
         };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use zot_auth::Identity;
 use zot_cluster::{ClaimSealer, GrantedActions, GrantedRights};
 use zot_contract::{CallContext, Registry};
 use zot_project_service::{FileSettings, NodeAccess, ProjectCaller, ProjectService};
@@ -30,18 +31,22 @@ pub(crate) fn project_service(
             },
         })
     };
-    // An administrator can grant permanent access too, so a stale group of a key makes none.
-    let (policy, confirmed) = (permit.access.policy(), permit.who.with_confirmed_groups());
+    let caller = |identity: Identity| {
+        // An administrator can grant permanent access too, so a stale group makes none.
+        let (policy, confirmed) = (permit.access.policy(), identity.with_confirmed_groups());
+        ProjectCaller {
+            identity,
+            is_admin: policy.is_admin(&confirmed, &permit.asked),
+            may_administer: policy.may_administer(&confirmed, &permit.asked),
+            request: cx.request.to_string(),
+        }
+    };
     ProjectService {
         directory: permit.access.projects().clone(),
         registry: Arc::clone(registry),
         contexts: Arc::new(contexts),
         file: file.clone(),
-        caller: ProjectCaller {
-            identity: permit.who.clone(),
-            is_admin: policy.is_admin(&confirmed, &permit.asked),
-            may_administer: policy.may_administer(&confirmed, &permit.asked),
-            request: cx.request.to_string(),
-        },
+        caller: caller(permit.who.clone()),
+        writer: permit.who.with_recent_groups().map(caller),
     }
 }

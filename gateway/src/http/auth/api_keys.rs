@@ -6,12 +6,10 @@ use axum::{
     response::Response,
 };
 use serde::Serialize;
-use zot_auth::{
-    api_keys::{ApiKeyRequest, ApiKeys, KeyDescription},
-    now_unix_ms,
-};
+use zot_auth::api_keys::{ApiKeyRequest, ApiKeys, KeyDescription};
 use zot_contract::UserName;
 use zot_oci::ErrorCode;
+use zot_timing::now_unix_ms;
 
 use super::{person::user_in_person, public_keys::public_key_logins};
 use crate::http::{

@@ -74,7 +74,7 @@ pub(crate) async fn exchange(
         .access
         .token_endpoint()
         .ok_or_else(|| HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::Unsupported))?;
-    let mut response = answer(call, endpoint, body)
+    let mut response = handle_token_request(call, endpoint, body)
         .await
         .map_err(|refusal| refusal.header(header::PRAGMA, NO_CACHE))?;
     response.headers_mut().insert(header::PRAGMA, NO_CACHE);
@@ -91,7 +91,7 @@ pub(crate) fn was_wrong(head: &Parts, answered: &Result<Response, HttpRefusal>) 
             && (head.headers.contains_key(header::AUTHORIZATION) || head.method == Method::POST)
 }
 
-async fn answer(
+async fn handle_token_request(
     call: &HandlerContext<'_>,
     endpoint: &TokenEndpoint,
     body: RequestBody,
@@ -236,14 +236,14 @@ async fn forward(
 fn token_response(issued: &IssuedToken) -> Response {
     let (token, issued_at) =
         (issued.token.reveal(), humantime::format_rfc3339_seconds(issued.issued_at).to_string());
-    let answer = IssuedTokenResponse {
+    let response = IssuedTokenResponse {
         token,
         access_token: token,
         expires_in: issued.expires_in_seconds,
         issued_at,
     };
     // Strings and numbers always serialise; the fallback only keeps this free of a panic.
-    render::json(JSON, serde_json::to_vec(&answer).unwrap_or_default())
+    render::json(JSON, serde_json::to_vec(&response).unwrap_or_default())
 }
 
 async fn read(headers: &HeaderMap, body: RequestBody) -> Result<FormOrOther, HttpRefusal> {

@@ -9,13 +9,14 @@ mod quota;
 mod render;
 mod request;
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use zot_contract::{RegistryError, UploadId};
 use zot_oci::{Digest, ErrorCode, ManifestReference};
 use zot_rpc::StartingNode;
 use zot_runtime::progress::{SlowTransfer, StalledTransfer};
+use zot_timing::printable_time;
 
 use super::header::value;
 
@@ -26,9 +27,6 @@ const MOVED_RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// The wait before a retry after other requests kept changing the same record.
 const CHANGED_RETRY_AFTER: Duration = Duration::from_secs(2);
-
-/// The last time that can be written as a date, in milliseconds since the Unix epoch.
-const SHOWN_MAX_MS: u64 = 253_402_300_799_999;
 
 /// The reason why a request was refused or failed.
 #[derive(Debug)]
@@ -253,7 +251,7 @@ fn too_new(reference: &ManifestReference, until_unix_ms: Option<u64>) -> HttpRef
     let accept = "an administrator can accept it with `zot sync now --accept`";
     match until_unix_ms {
         Some(until) => {
-            let until = UNIX_EPOCH + Duration::from_millis(until.min(SHOWN_MAX_MS));
+            let until = printable_time(until);
             let until = humantime::format_rfc3339_seconds(until);
             refusal
                 .detail(

@@ -4,7 +4,7 @@ use axum::{
     http::{HeaderValue, Method, header},
     response::Response,
 };
-use zot_contract::{CallContext, OutOfReach, RegistryError};
+use zot_contract::{CallContext, RegistryError};
 use zot_metrics::Counters;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 
@@ -39,7 +39,7 @@ pub(crate) async fn pull(
         return Ok(stale);
     }
     match serve(call, repository, content).await {
-        Err(refusal) if is_outage(&refusal) => {
+        Err(refusal) if refusal.fault().is_some_and(RegistryError::is_database_outage) => {
             call.outages.note_failure(repository);
             let stale =
                 if skips_database { None } else { serve_stale(call, repository, content).await };
@@ -80,11 +80,4 @@ async fn serve(
         (PulledContent::Blob(digest), false) => blobs::get(call, repository, digest).await,
         (PulledContent::Blob(digest), true) => blobs::head(call, repository, digest).await,
     }
-}
-
-fn is_outage(refusal: &HttpRefusal) -> bool {
-    refusal.fault().is_some_and(|error| {
-        OutOfReach::caused(error)
-            && matches!(error, RegistryError::Unavailable { what: "metadata", .. })
-    })
 }

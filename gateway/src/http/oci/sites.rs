@@ -13,14 +13,14 @@ use crate::http::{
 
 /// `POST /v2/<name>/_zot/replication`. Read permission is enough: a message only asks for changes,
 /// or makes this site look for changes at a site that its configuration names.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,
     body: RequestBody,
 ) -> Result<Response, HttpRefusal> {
     let message = body.collect(SITE_MESSAGE_BYTES_MAX).await?;
     match call.registry.answer_site(call.cx, repository, message).await? {
-        Some(answer) => Ok(json(HeaderValue::from_static("application/json"), answer)),
+        Some(response) => Ok(json(HeaderValue::from_static("application/json"), response)),
         None => Err(HttpRefusal::new(StatusCode::NOT_FOUND, ErrorCode::Unsupported)
             .detail("reason", "this registry has no `extensions.replication`")),
     }

@@ -96,9 +96,15 @@ async fn push(
 ) -> Result<Response, HttpRefusal> {
     let upload = call.registry.open_upload(call.cx, repository, digest.algorithm()).await?;
     let pushed = async {
-        let chunk =
-            ask_first(call, repository, upload, body.continued(), body.into_chunk(), Some(&digest))
-                .await?;
+        let chunk = check_before_body(
+            call,
+            repository,
+            upload,
+            body.continued(),
+            body.into_chunk(),
+            Some(&digest),
+        )
+        .await?;
         call.registry.finish_upload(call.cx, repository, upload, chunk, &digest).await
     };
     if let Err(error) = pushed.await {
@@ -145,7 +151,7 @@ pub(crate) async fn append(
 ) -> Result<Response, HttpRefusal> {
     let (continued, chunk) = (body.continued(), chunk(call, body)?);
     let appended = async {
-        let chunk = ask_first(call, repository, upload, continued, chunk, None).await?;
+        let chunk = check_before_body(call, repository, upload, continued, chunk, None).await?;
         call.registry.append_upload(call.cx, repository, upload, chunk).await
     };
     let status = appended.await.map_err(|error| in_session(error, repository, upload))?;
@@ -169,7 +175,8 @@ pub(crate) async fn finish(
         .parse()?;
     let (continued, (lent, chunk)) = (body.continued(), LentBody::of(chunk(call, body)?));
     let finished = async {
-        let chunk = ask_first(call, repository, upload, continued, chunk, Some(&digest)).await?;
+        let chunk =
+            check_before_body(call, repository, upload, continued, chunk, Some(&digest)).await?;
         call.registry.finish_upload(call.cx, repository, upload, chunk, &digest).await
     };
     match finished.await {
@@ -203,7 +210,7 @@ pub(crate) async fn cancel(
 /// 100-continue` then sends nothing that would be refused: a chunk without bytes is refused for the
 /// same reasons, and otherwise changes nothing. A node in another process starts to read a chunk
 /// before it refuses it, so the chunk itself cannot be used to ask.
-async fn ask_first(
+async fn check_before_body(
     call: &HandlerContext<'_>,
     repository: &RepositoryName,
     upload: UploadId,

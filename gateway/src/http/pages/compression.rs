@@ -67,7 +67,11 @@ mod tests {
 
     use super::*;
 
-    async fn answer(encodings: &'static str, kind: &'static str, text: &str) -> (bool, Vec<u8>) {
+    async fn encoded_body(
+        encodings: &'static str,
+        kind: &'static str,
+        text: &str,
+    ) -> (bool, Vec<u8>) {
         let asked = [(header::ACCEPT_ENCODING, HeaderValue::from_static(encodings))];
         let mut page = response(StatusCode::OK, text.to_owned());
         page.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -79,7 +83,7 @@ mod tests {
     #[tokio::test]
     async fn long_texts_are_compressed_for_browsers_that_accept_it() {
         let text = "<li>team/app</li>".repeat(1000);
-        let (is_compressed, bytes) = answer("br, GZIP;q=0.8", "text/html", &text).await;
+        let (is_compressed, bytes) = encoded_body("br, GZIP;q=0.8", "text/html", &text).await;
         let mut read = String::new();
         flate2::read::GzDecoder::new(&bytes[..]).read_to_string(&mut read).unwrap();
         assert!(is_compressed && bytes.len() < text.len() / 5 && read == text);
@@ -89,7 +93,10 @@ mod tests {
             ("gzip", "application/octet-stream", &text),
             ("gzip", "text/html", "short"),
         ] {
-            assert_eq!(answer(encodings, kind, text).await, (false, text.as_bytes().to_vec()));
+            assert_eq!(
+                encoded_body(encodings, kind, text).await,
+                (false, text.as_bytes().to_vec())
+            );
         }
     }
 }

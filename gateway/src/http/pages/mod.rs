@@ -17,8 +17,9 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
     response::Response,
 };
-use zot_auth::{ClientPeer, now_unix_ms, sessions::has_session_cookie};
+use zot_auth::{ClientPeer, sessions::has_session_cookie};
 use zot_pages::{PageFrame, trouble};
+use zot_timing::now_unix_ms;
 
 use super::{
     context::PageSettings,

@@ -190,7 +190,7 @@ impl BrowserRequest<'_> {
     }
 
     #[boxed]
-    pub(super) async fn whole_audit_log(&self) -> Result<Response, ProjectError> {
+    pub(super) async fn registry_audit_log(&self) -> Result<Response, ProjectError> {
         let view = self.audit_view(None).await?;
         Ok(page(StatusCode::OK, zot_pages::audit_log(&self.frame(), &view)))
     }

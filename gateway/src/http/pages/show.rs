@@ -43,7 +43,7 @@ pub(crate) async fn show(
     let (pages, finder) =
         (call.options.pages.as_ref().ok_or_else(unknown)?, call.finder.ok_or_else(unknown)?);
     let visit = BrowserRequest { call, route, pages, finder, parameters: PageParameters::of(call) };
-    let answer = match route {
+    let response = match route {
         PageRoute::Asset(asset) => Ok(asset_file(*asset)),
         PageRoute::Logo => pages.logo.as_ref().map(show_logo).ok_or_else(unknown),
         PageRoute::File(path) => match &pages.directory {
@@ -63,9 +63,9 @@ pub(crate) async fn show(
         PageRoute::Projects => visit.of_projects(visit.project_list().await),
         PageRoute::Project(name, section) => visit.of_projects(visit.project(name, *section).await),
         PageRoute::Roles => visit.of_projects(visit.roles().await),
-        PageRoute::AuditLog => visit.of_projects(visit.whole_audit_log().await),
+        PageRoute::AuditLog => visit.of_projects(visit.registry_audit_log().await),
     };
-    compressed(call.headers(), answer?).await
+    compressed(call.headers(), response?).await
 }
 
 fn asset_file(asset: PageAsset) -> Response {
@@ -222,6 +222,7 @@ impl BrowserRequest<'_> {
             is_own: open.is_own,
         };
         let account = AccountPage {
+            groups: self.call.permit.who.groups.iter().map(ToString::to_string).collect(),
             sessions: open.into_iter().map(session).collect(),
             keys: self.call.access.api_keys().map(|_| keys.collect()),
         };

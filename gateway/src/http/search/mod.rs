@@ -25,7 +25,7 @@ pub(crate) use management::management;
 pub(crate) use reader::SearcherRights;
 
 /// Handles a request to one of the endpoints.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     call: &HandlerContext<'_>,
     extension: ExtensionEndpoint,
     body: RequestBody,
@@ -34,7 +34,7 @@ pub(crate) async fn answer(
         call.finder.ok_or_else(|| HttpRefusal::unroutable(RouteError::Unknown, call.method()))?;
     match (extension, call.method()) {
         (ExtensionEndpoint::Search, &Method::GET | &Method::HEAD | &Method::POST) => {
-            query::answer(call, finder, body).await
+            query::handle(call, finder, body).await
         }
         (ExtensionEndpoint::Management, &Method::GET | &Method::HEAD) => Ok(management::show(call)),
         (ExtensionEndpoint::Preferences, &Method::PUT) => preferences::toggle(call, finder).await,

@@ -24,7 +24,7 @@ use crate::http::{
 const QUERY_BYTES_MAX: u64 = 1 << 20;
 
 /// Executes a query. Clients send it in the URL, or as JSON.
-pub(super) async fn answer(
+pub(super) async fn handle(
     call: &HandlerContext<'_>,
     finder: &SearchExtension,
     body: RequestBody,
@@ -46,7 +46,7 @@ pub(super) async fn answer(
     };
     finder.meet(call.permit.who).await;
     let GraphqlResponse { outcome, json } =
-        finder.search.answer(query, Arc::new(SearcherRights::of(call))).await;
+        finder.search.execute_query(query, Arc::new(SearcherRights::of(call))).await;
     let status = match outcome {
         GraphqlOutcome::Executed => StatusCode::OK,
         GraphqlOutcome::Invalid => StatusCode::UNPROCESSABLE_ENTITY,

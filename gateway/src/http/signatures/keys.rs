@@ -7,9 +7,10 @@ use axum::{
 };
 use serde::Serialize;
 use tokio::time::Instant;
-use zot_auth::{now_unix_ms, sessions::is_from_pages};
+use zot_auth::sessions::is_from_pages;
 use zot_contract::{RegistryError, TrustedKey, UserName, UserRecord};
 use zot_oci::{Digest, ErrorCode};
+use zot_timing::now_unix_ms;
 use zot_trust::{SigningTool, TrustStore, as_text, check};
 
 use crate::{

@@ -65,7 +65,7 @@ async fn governed(policy: AccessPolicy) -> GatewaySandbox {
     GatewaySandbox::with(SandboxSettings { registry, access, ..SandboxSettings::default() }).await
 }
 
-fn asked(
+fn key_request(
     sandbox: &GatewaySandbox,
     method: &str,
     path: &str,
@@ -81,7 +81,7 @@ fn asked(
     request.body(body.into()).unwrap()
 }
 
-async fn ask(
+async fn send_key_request(
     sandbox: &GatewaySandbox,
     method: &str,
     path: &str,
@@ -89,11 +89,11 @@ async fn ask(
     password: &str,
     body: Value,
 ) -> SandboxResponse {
-    sandbox.send(asked(sandbox, method, path, user, password, body.to_string())).await
+    sandbox.send(key_request(sandbox, method, path, user, password, body.to_string())).await
 }
 
 async fn listed(sandbox: &GatewaySandbox, user: &str) -> Vec<Value> {
-    let reply = ask(sandbox, "GET", PATH, user, user, json!(null)).await;
+    let reply = send_key_request(sandbox, "GET", PATH, user, user, json!(null)).await;
     assert_eq!(reply.status, 200, "{reply:?}");
     reply.json()["apiKeys"].as_array().unwrap().clone()
 }
@@ -101,7 +101,7 @@ async fn listed(sandbox: &GatewaySandbox, user: &str) -> Vec<Value> {
 #[tokio::test]
 async fn a_key_is_told_once_used_and_revoked() {
     let sandbox = sandbox().await;
-    let reply = ask(
+    let reply = send_key_request(
         &sandbox,
         "POST",
         PATH,
@@ -123,15 +123,33 @@ async fn a_key_is_told_once_used_and_revoked() {
     );
     made.as_object_mut().unwrap().remove("apiKey");
     assert_eq!(listed(&sandbox, "alice").await, [made.clone()]);
-    assert_eq!(ask(&sandbox, "GET", "/v2/", "alice", &key, json!(null)).await.status, 200);
-    assert_eq!(ask(&sandbox, "GET", "/v2/", "bob", &key, json!(null)).await.status, 401);
+    assert_eq!(
+        send_key_request(&sandbox, "GET", "/v2/", "alice", &key, json!(null)).await.status,
+        200
+    );
+    assert_eq!(
+        send_key_request(&sandbox, "GET", "/v2/", "bob", &key, json!(null)).await.status,
+        401
+    );
 
     let revoke = format!("{PATH}?id={}", made["uuid"].as_str().unwrap());
     assert_eq!(listed(&sandbox, "bob").await, [] as [Value; 0]);
-    assert_eq!(ask(&sandbox, "DELETE", &revoke, "bob", "bob", json!(null)).await.status, 404);
-    assert_eq!(ask(&sandbox, "DELETE", &revoke, "alice", "alice", json!(null)).await.status, 200);
-    assert_eq!(ask(&sandbox, "DELETE", &revoke, "alice", "alice", json!(null)).await.status, 404);
-    assert_eq!(ask(&sandbox, "GET", "/v2/", "alice", &key, json!(null)).await.status, 401);
+    assert_eq!(
+        send_key_request(&sandbox, "DELETE", &revoke, "bob", "bob", json!(null)).await.status,
+        404
+    );
+    assert_eq!(
+        send_key_request(&sandbox, "DELETE", &revoke, "alice", "alice", json!(null)).await.status,
+        200
+    );
+    assert_eq!(
+        send_key_request(&sandbox, "DELETE", &revoke, "alice", "alice", json!(null)).await.status,
+        404
+    );
+    assert_eq!(
+        send_key_request(&sandbox, "GET", "/v2/", "alice", &key, json!(null)).await.status,
+        401
+    );
 }
 
 #[tokio::test]
@@ -145,10 +163,17 @@ async fn nobody_and_no_key_manages_keys() {
             "{method}"
         );
     }
-    let made = ask(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
+    let made = send_key_request(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
     for method in ["GET", "POST", "DELETE"] {
-        let reply =
-            ask(&sandbox, method, PATH, "alice", made["apiKey"].as_str().unwrap(), json!({})).await;
+        let reply = send_key_request(
+            &sandbox,
+            method,
+            PATH,
+            "alice",
+            made["apiKey"].as_str().unwrap(),
+            json!({}),
+        )
+        .await;
         assert_eq!(reply.refusal(), (403, "DENIED".to_owned()), "{method}");
     }
 }
@@ -162,26 +187,32 @@ async fn administrators_revoke_the_keys_of_users_who_left() {
     };
     let rules = AccessControl { admin_policy: admins, ..AccessControl::default() };
     let sandbox = governed(AccessPolicy::compile(&rules).unwrap()).await;
-    let made = ask(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
+    let made = send_key_request(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
     let (id, key) = (made["uuid"].as_str().unwrap(), made["apiKey"].as_str().unwrap());
     let (list, revoke) = (format!("{PATH}?user=alice"), format!("{PATH}?user=alice&id={id}"));
     for (method, path) in [("GET", &list), ("DELETE", &revoke)] {
-        let reply = ask(&sandbox, method, path, "bob", "bob", json!(null)).await;
+        let reply = send_key_request(&sandbox, method, path, "bob", "bob", json!(null)).await;
         assert_eq!(reply.refusal(), (403, "DENIED".to_owned()), "{method}");
     }
-    let listed = ask(&sandbox, "GET", &list, "root", "root", json!(null)).await.json();
+    let listed = send_key_request(&sandbox, "GET", &list, "root", "root", json!(null)).await.json();
     assert_eq!(listed["apiKeys"][0]["uuid"], id);
-    assert_eq!(ask(&sandbox, "DELETE", &revoke, "root", "root", json!(null)).await.status, 200);
-    assert_eq!(ask(&sandbox, "GET", "/v2/", "alice", key, json!(null)).await.status, 401);
+    assert_eq!(
+        send_key_request(&sandbox, "DELETE", &revoke, "root", "root", json!(null)).await.status,
+        200
+    );
+    assert_eq!(
+        send_key_request(&sandbox, "GET", "/v2/", "alice", key, json!(null)).await.status,
+        401
+    );
 }
 
 #[tokio::test]
 async fn without_rules_nobody_manages_the_keys_of_others() {
     let sandbox = sandbox().await;
-    let made = ask(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
+    let made = send_key_request(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
     let path = format!("{PATH}?user=alice&id={}", made["uuid"].as_str().unwrap());
     for method in ["GET", "DELETE"] {
-        let reply = ask(&sandbox, method, &path, "bob", "bob", json!(null)).await;
+        let reply = send_key_request(&sandbox, method, &path, "bob", "bob", json!(null)).await;
         assert_eq!(reply.refusal(), (403, "DENIED".to_owned()), "{method}");
     }
 }
@@ -189,12 +220,12 @@ async fn without_rules_nobody_manages_the_keys_of_others() {
 #[tokio::test]
 async fn users_are_named_in_every_spelling_that_the_directory_accepts() {
     let sandbox = sandbox().await;
-    let made = ask(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
+    let made = send_key_request(&sandbox, "POST", PATH, "alice", "alice", json!({})).await.json();
     let path = format!("{PATH}?user=ALICE&id={}", made["uuid"].as_str().unwrap());
     for (user, status) in [("bob", 403), ("alice", 200)] {
         for method in ["GET", "DELETE"] {
             assert_eq!(
-                ask(&sandbox, method, &path, user, user, json!(null)).await.status,
+                send_key_request(&sandbox, method, &path, user, user, json!(null)).await.status,
                 status,
                 "{user} {method}"
             );
@@ -208,17 +239,24 @@ async fn what_cannot_be_made_or_revoked_is_said() {
     for body in
         ["", "{", r#"{"expirationDate": "2020-01-01T00:00:00Z"}"#, r#"{"scopes": ["a:write"]}"#]
     {
-        let reply = sandbox.send(asked(&sandbox, "POST", PATH, "alice", "alice", body)).await;
+        let reply = sandbox.send(key_request(&sandbox, "POST", PATH, "alice", "alice", body)).await;
         assert_eq!(reply.status, 400, "{body}: {reply:?}");
     }
     let large = json!({"label": "x".repeat(9000)});
     assert_eq!(
-        ask(&sandbox, "POST", PATH, "alice", "alice", large).await.refusal(),
+        send_key_request(&sandbox, "POST", PATH, "alice", "alice", large).await.refusal(),
         (413, "SIZE_INVALID".to_owned())
     );
     for (query, status) in [("", 400), ("?id=", 400), ("?id=a&id=b", 400), ("?id=a", 404)] {
-        let reply =
-            ask(&sandbox, "DELETE", &format!("{PATH}{query}"), "alice", "alice", json!(null)).await;
+        let reply = send_key_request(
+            &sandbox,
+            "DELETE",
+            &format!("{PATH}{query}"),
+            "alice",
+            "alice",
+            json!(null),
+        )
+        .await;
         assert_eq!(reply.status, status, "{query}");
     }
     assert_eq!(listed(&sandbox, "alice").await, [] as [Value; 0]);
@@ -231,7 +269,7 @@ async fn without_keys_there_is_nothing_to_manage() {
     let sandbox =
         GatewaySandbox::with(SandboxSettings { access, ..SandboxSettings::default() }).await;
     assert_eq!(
-        ask(&sandbox, "GET", PATH, "alice", "alice", json!(null)).await.refusal(),
+        send_key_request(&sandbox, "GET", PATH, "alice", "alice", json!(null)).await.refusal(),
         (404, "UNSUPPORTED".to_owned())
     );
 }

@@ -64,7 +64,12 @@ impl zot_contract::RegistryGate for Shared {
     }
 }
 
-async fn ask(sandbox: &GatewaySandbox, method: &str, path: &str, body: &str) -> SandboxResponse {
+async fn send_request(
+    sandbox: &GatewaySandbox,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> SandboxResponse {
     let request = sandbox.request(method, path).header("authorization", password("alice"));
     sandbox.send(request.body(Body::from(body.to_owned())).unwrap()).await
 }
@@ -74,15 +79,15 @@ async fn a_query_comes_in_the_url_or_as_json() {
     let sandbox = sandbox().await;
     let found = json!({ "data": { "ImageList": { "Results": [{ "Tag": "v1" }] } } });
     let query = "query=%7BImageList(repo:%22app%22)%0A%7BResults+%7BTag%7D%7D%7D";
-    assert_eq!(ask(&sandbox, "GET", &format!("{SEARCH}?{query}"), "").await.json(), found);
+    assert_eq!(send_request(&sandbox, "GET", &format!("{SEARCH}?{query}"), "").await.json(), found);
     let query = json!({ "query": "query q($name: String!) {ImageList(repo: $name) {Results {Tag}}}", "variables": { "name": "app" } });
-    let reply = ask(&sandbox, "POST", SEARCH, &query.to_string()).await;
+    let reply = send_request(&sandbox, "POST", SEARCH, &query.to_string()).await;
     assert_eq!(
         (reply.status, reply.header("content-type"), reply.json()),
         (200, "application/json", found)
     );
-    assert_eq!(ask(&sandbox, "POST", SEARCH, "{").await.status, 400);
-    assert_eq!(ask(&sandbox, "GET", &format!("{SEARCH}?query=%7B"), "").await.status, 422);
+    assert_eq!(send_request(&sandbox, "POST", SEARCH, "{").await.status, 400);
+    assert_eq!(send_request(&sandbox, "GET", &format!("{SEARCH}?query=%7B"), "").await.status, 422);
     assert_eq!(sandbox.get(SEARCH).await.status, 401, "the registry wants a login");
 }
 
@@ -90,11 +95,11 @@ async fn a_query_comes_in_the_url_or_as_json() {
 async fn stars_and_bookmarks_are_toggled() {
     let sandbox = sandbox().await;
     let toggle = async |query: &str| {
-        ask(&sandbox, "PUT", &format!("/v2/_zot/ext/userprefs?{query}"), "").await.status
+        send_request(&sandbox, "PUT", &format!("/v2/_zot/ext/userprefs?{query}"), "").await.status
     };
     let stars = async || {
         let query = "query=%7BStarredRepos%7BResults%7BName%20StarCount%7D%7D%7D";
-        ask(&sandbox, "GET", &format!("{SEARCH}?{query}"), "").await.json()["data"]["StarredRepos"]
+        send_request(&sandbox, "GET", &format!("{SEARCH}?{query}"), "").await.json()["data"]["StarredRepos"]
             ["Results"]
             .clone()
     };
@@ -139,14 +144,14 @@ async fn only_those_who_may_pull_an_image_see_its_page() {
         [("", 200), ("/tag/v1", 200), ("/tag/internal", 404), ("/tag/v1?with=internal", 404)]
     {
         let path = format!("/image/app{page}");
-        assert_eq!(ask(&sandbox, "GET", &path, "").await.status, status, "{path}");
+        assert_eq!(send_request(&sandbox, "GET", &path, "").await.status, status, "{path}");
     }
 }
 
 #[tokio::test]
 async fn clients_learn_what_there_is() {
     let sandbox = sandbox().await;
-    let discovered = ask(&sandbox, "GET", "/v2/_oci/ext/discover", "").await.json();
+    let discovered = send_request(&sandbox, "GET", "/v2/_oci/ext/discover", "").await.json();
     assert_eq!(discovered["extensions"][0]["name"], "_zot");
     assert_eq!(
         discovered["extensions"][0]["endpoints"],
@@ -219,7 +224,7 @@ async fn early_requests_for_extensions_wait_for_the_process() {
     let (search, keys, ()) =
         tokio::join!(sandbox.get(SEARCH), sandbox.get("/v2/_zot/ext/cosign"), open);
     assert_eq!((search.status, keys.status), (401, 401), "both are there and want a login");
-    let discovered = ask(&sandbox, "GET", "/v2/_oci/ext/discover", "").await.json();
+    let discovered = send_request(&sandbox, "GET", "/v2/_oci/ext/discover", "").await.json();
     assert_eq!(
         discovered["extensions"][0]["endpoints"].as_array().unwrap()[..2],
         [json!("/v2/_zot/ext/cosign"), json!(SEARCH)]

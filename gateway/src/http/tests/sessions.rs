@@ -110,7 +110,10 @@ impl Edge {
     }
 
     /// Sends a request, and returns the user that the registry was called for.
-    async fn asked_by(&self, headers: &[(&str, &str)]) -> (SandboxResponse, Option<CallSubject>) {
+    async fn send_with_headers(
+        &self,
+        headers: &[(&str, &str)],
+    ) -> (SandboxResponse, Option<CallSubject>) {
         let reply = self.send("GET", "/v2/a/tags/list", headers).await;
         let asked = self.recording.calls.lock().drain(..).next_back().map(|cx| cx.subject);
         (reply, asked)
@@ -139,11 +142,11 @@ async fn a_password_on_the_registrys_pages_makes_a_session_and_nowhere_else() {
     let reply = edge.send("GET", "/v2/", &[WRONG, PAGES]).await;
     assert_eq!((reply.status, cookies(&reply).as_str()), (401, ""));
 
-    let (reply, asked) = edge.asked_by(&[ALICE, PAGES]).await;
+    let (reply, asked) = edge.send_with_headers(&[ALICE, PAGES]).await;
     assert_eq!(asked, alice());
     let cookies = cookies(&reply);
     assert!(cookies.starts_with("session=") && cookies.ends_with("; user=alice"), "{cookies}");
-    assert_eq!(edge.asked_by(&[("cookie", &cookies), PAGES]).await.1, alice());
+    assert_eq!(edge.send_with_headers(&[("cookie", &cookies), PAGES]).await.1, alice());
 }
 
 #[tokio::test]
@@ -172,7 +175,7 @@ async fn a_session_counts_only_with_the_header_of_the_pages() {
 #[tokio::test]
 async fn a_session_that_leads_nowhere_is_nobody_and_is_forgotten() {
     let edge = Edge::start().await;
-    let (reply, asked) = edge.asked_by(&[("cookie", "session=made-up"), PAGES]).await;
+    let (reply, asked) = edge.send_with_headers(&[("cookie", "session=made-up"), PAGES]).await;
     assert!(asked.is_none_or(|subject| subject == CallSubject::Anonymous));
     let forgotten: Vec<_> =
         reply.headers.get_all("set-cookie").iter().map(|cookie| cookie.to_str().unwrap()).collect();
@@ -180,7 +183,7 @@ async fn a_session_that_leads_nowhere_is_nobody_and_is_forgotten() {
         forgotten[0].starts_with("session=; Path=/; Max-Age=0; Expires=Thu, 01 Jan 1970"),
         "{forgotten:?}"
     );
-    let (reply, _) = edge.asked_by(&[("cookie", "session=made-up")]).await;
+    let (reply, _) = edge.send_with_headers(&[("cookie", "session=made-up")]).await;
     assert_eq!(cookies(&reply), "", "other clients are told nothing");
 }
 
@@ -201,13 +204,13 @@ async fn logging_out_ends_the_session_and_needs_the_header_of_the_pages() {
         );
     }
     assert_eq!(edge.send("GET", LOGOUT, &[browser, PAGES]).await.status, 405);
-    assert_eq!(edge.asked_by(&[browser, PAGES]).await.1, alice(), "it still lasts");
+    assert_eq!(edge.send_with_headers(&[browser, PAGES]).await.1, alice(), "it still lasts");
 
     for _ in 0..2 {
         let reply = edge.send("POST", LOGOUT, &[browser, PAGES]).await;
         assert_eq!((reply.status, &reply.body[..]), (200, &b"{}"[..]));
         assert!(cookies_forgotten(&reply), "{reply:?}");
-        let (_, asked) = edge.asked_by(&[browser, PAGES]).await;
+        let (_, asked) = edge.send_with_headers(&[browser, PAGES]).await;
         assert_ne!(asked, alice());
     }
     let reply = edge.send("POST", LOGOUT, &[browser, PAGES, ALICE]).await;
@@ -234,7 +237,7 @@ async fn a_store_that_is_away_stops_sessions_only() {
     assert!(!reply.header("retry-after").is_empty());
     assert_eq!(edge.send("POST", LOGOUT, &[(browser.0, &browser.1), PAGES]).await.status, 503);
     for headers in [&[ALICE][..], &[ALICE, PAGES]] {
-        let (reply, asked) = edge.asked_by(headers).await;
+        let (reply, asked) = edge.send_with_headers(headers).await;
         assert_eq!((asked, cookies(&reply).as_str()), (alice(), ""), "{headers:?}");
     }
 }
@@ -250,7 +253,7 @@ async fn somebody_who_logs_in_as_another_leaves_the_session_behind() {
         cookies(&reply).ends_with("user=alice") && !cookies(&reply).contains(&planted),
         "{reply:?}"
     );
-    let (_, asked) = edge.asked_by(&[("cookie", &planted), PAGES]).await;
+    let (_, asked) = edge.send_with_headers(&[("cookie", &planted), PAGES]).await;
     assert_ne!(asked, Some(CallSubject::User("bob".into())), "the session before has ended");
 }
 
@@ -315,10 +318,10 @@ async fn logging_out_everywhere_ends_all_sessions_of_the_user_and_needs_one() {
     assert_eq!((reply.status, &reply.body[..]), (200, &b"{}"[..]));
     assert!(cookies_forgotten(&reply), "{reply:?}");
     for ended in [&one, &other] {
-        assert_ne!(edge.asked_by(&[("cookie", ended), PAGES]).await.1, alice());
+        assert_ne!(edge.send_with_headers(&[("cookie", ended), PAGES]).await.1, alice());
     }
     let again = cookies(&edge.send("GET", "/v2/", &[ALICE, PAGES, ("cookie", &other)]).await);
-    assert_eq!(edge.asked_by(&[("cookie", &again), PAGES]).await.1, alice());
+    assert_eq!(edge.send_with_headers(&[("cookie", &again), PAGES]).await.1, alice());
 }
 
 #[tokio::test]
@@ -347,7 +350,7 @@ async fn records_of_users_that_are_away_stop_sessions_only() {
         "nothing is asked about a session that does not count"
     );
     for headers in [&[ALICE][..], &[ALICE, PAGES]] {
-        let (reply, asked) = edge.asked_by(headers).await;
+        let (reply, asked) = edge.send_with_headers(headers).await;
         assert_eq!((asked, cookies(&reply).as_str()), (alice(), ""), "{headers:?}");
     }
     assert_eq!(

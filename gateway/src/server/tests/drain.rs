@@ -25,7 +25,7 @@ async fn held(drain_timeout: Duration) -> (GatewaySandbox, Arc<Notify>, Arc<Noti
     (GatewaySandbox::with(setup).await, entered, released)
 }
 
-async fn ask(sandbox: &GatewaySandbox) -> RawHttpConnection {
+async fn start_request(sandbox: &GatewaySandbox) -> RawHttpConnection {
     let mut wire = RawHttpConnection::connect(sandbox.address).await;
     wire.send("GET /v2/a/manifests/v1 HTTP/1.1\r\nHost: x\r\n\r\n").await;
     wire
@@ -34,7 +34,7 @@ async fn ask(sandbox: &GatewaySandbox) -> RawHttpConnection {
 #[tokio::test]
 async fn requests_under_way_are_finished() {
     let (sandbox, entered, released) = held(Duration::from_secs(20)).await;
-    let mut wire = ask(&sandbox).await;
+    let mut wire = start_request(&sandbox).await;
     entered.notified().await;
     sandbox.stop();
     while sandbox.gateway.health().stage() != HealthStage::Draining
@@ -67,7 +67,7 @@ async fn requests_under_way_are_finished_over_http2_too() {
 #[tokio::test]
 async fn requests_that_take_too_long_are_cut() {
     let (sandbox, entered, _released) = held(Duration::from_millis(50)).await;
-    let mut wire = ask(&sandbox).await;
+    let mut wire = start_request(&sandbox).await;
     entered.notified().await;
     sandbox.stop();
     assert!(wire.read_to_end().await.is_empty());

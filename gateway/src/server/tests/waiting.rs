@@ -128,7 +128,7 @@ async fn a_body_that_trickles_is_given_up_and_what_came_is_kept() {
         let mut wire = RawHttpConnection::connect(sandbox.address).await;
         wire.send(format!("PATCH {upload} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n"))
             .await;
-        while !wire.answers_within(SHORT / 5).await {
+        while !wire.responds_within(SHORT / 5).await {
             wire.send("x").await;
         }
         let answer = String::from_utf8(wire.read_to_end().await).unwrap();

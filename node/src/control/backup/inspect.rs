@@ -86,7 +86,7 @@ pub async fn verify_backups(
         return Err(format!("`{}` has no complete backup", place.path().display()).into());
     }
     let output = parking_lot::Mutex::new(take);
-    let on_progress = |answer| output.lock()(answer);
+    let on_progress = |response| output.lock()(response);
     let progress = |done: usize, all: usize| {
         on_progress(ControlResponse::Progress(ControlProgress {
             doing: "reading backups".to_owned(),

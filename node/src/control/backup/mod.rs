@@ -76,13 +76,13 @@ pub async fn back_up(
         BackupWriter::begin(Arc::clone(&files), source, origin.clone()).await.map_err(failed)?;
     let (spool, listed) = ContentSpool::new(&files.scratch()).map_err(failed)?;
     let output = Mutex::new(take);
-    let on_progress = |answer| output.lock()(answer);
+    let on_progress = |response| output.lock()(response);
     let copying = async {
         listed.await?;
         copy(config, writer, &spool, &|progress| on_progress(ControlResponse::Progress(progress)))
             .await
     };
-    let mut gather = |answer| match answer {
+    let mut gather = |response| match response {
         ControlResponse::Item(part) => {
             spool.take(&part, &|progress| on_progress(ControlResponse::Progress(progress)))
         }

@@ -12,6 +12,7 @@ use zot_oci::RepositoryName;
 use zot_storage::{
     Error,
     backup::{BackupDirectory, BackupFiles, has_backups},
+    drivers::BackupAccess,
 };
 
 use super::origin::addresses;
@@ -60,7 +61,7 @@ impl BackupPlace {
         let Some((bucket, _)) = self.bucket()? else {
             return Ok(Arc::new(BackupDirectory::open(&self.0).await?));
         };
-        let files = bucket_driver(&bucket).open_backups().await?;
+        let files = bucket_driver(&bucket).open_backups(BackupAccess::Read).await?;
         if has_backups(&*files).await? {
             Ok(files)
         } else {
@@ -75,7 +76,7 @@ impl BackupPlace {
     ) -> Result<Arc<dyn BackupFiles>, BoxError> {
         if let Some((bucket, service)) = self.bucket()? {
             check_buckets(config, &bucket, &service)?;
-            return Ok(bucket_driver(&bucket).open_backups_to_write().await?);
+            return Ok(bucket_driver(&bucket).open_backups(BackupAccess::Write).await?);
         }
         self.check_stores(config)?;
         match BackupDirectory::open_to_write(&self.0).await {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
-use zot_projects::{RestoredProjects, restore_projects, robot_login};
+use zot_projects::{
+    RestoredProjects, StoredProjects, restore_projects, robot_login, stored_projects,
+};
 use zot_storage::backup::{
     BackedUpRepository, BackupFiles, BackupRecord, RestoreOptions, RestoredContent, find_backups,
     read_projects, read_repository,
@@ -130,13 +132,22 @@ impl ControlExecutor {
         if self.is_running && (self.format)() < FORMAT {
             return Err("cannot restore the projects: upgrade all members first".into());
         }
-        if !self.node.projects().is_enabled() {
+        let engine = Arc::new(default.engine.clone());
+        // After a loss, the layouts have brought back the images of all projects.
+        let is_lost = stored_projects(engine.clone()).await? == StoredProjects::Never
+            && default.project_marker.exists().await?;
+        let names: Vec<String> = backup.repositories.iter().map(|it| it.name.to_string()).collect();
+        let wanted = (!request.repositories.is_empty() && !is_lost).then_some(names.as_slice());
+        if self.node.expects_no_projects {
+            let planned = restore_projects(engine.clone(), &rows, wanted, true).await?;
+            if planned.entries.iter().any(|entry| entry.action == "project.restore") {
+                return Err("the backup has projects, but they are off, so `http.accessControl` alone would decide who may use their \
+                            repositories: set `projects.enable`, or accept that with `projects.ignoreStored`".into());
+            }
+        } else if !self.node.projects().is_enabled() {
             let warning = "warning: the backup has projects, which protect nothing until you set `projects.enable`";
             answers.remark(warning.to_owned()).await?;
         }
-        let names: Vec<String> = backup.repositories.iter().map(|it| it.name.to_string()).collect();
-        let wanted = (!request.repositories.is_empty()).then_some(names.as_slice());
-        let engine = Arc::new(default.engine.clone());
         let restored = restore_projects(engine, &rows, wanted, request.is_dry_run).await?;
         let changes = if request.is_dry_run { "would restore" } else { "restored" };
         for entry in &restored.entries {

@@ -11,7 +11,7 @@ use zot_bucket::{
     BoxError, BoxedBody, BucketLimits, RequestCounters, RequestKind, ResendableBody,
     SLOW_REQUEST_FACTOR, ServiceRefusal,
     http::{ReceivedBody, ServiceHttpClient, read_to_end},
-    unanswered,
+    no_response_error,
 };
 use zot_http_client::SigningClock;
 use zot_metrics::MeasuredStore;
@@ -19,14 +19,14 @@ use zot_storage::Error;
 use zot_timing::ExponentialBackoff;
 
 use crate::{
-    answers::error_message,
     escaping::{ESCAPED, ESCAPED_IN_PATHS},
     login::AzureLogin,
+    responses::error_message,
     signature::signed_text,
 };
 
 /// The result of a request.
-pub(crate) type Answered<T> = Result<T, AzureFailure>;
+pub(crate) type AzureResult<T> = Result<T, AzureFailure>;
 
 /// The version of the service that requests ask for.
 const VERSION: &str = "2021-12-02";
@@ -37,7 +37,7 @@ const BACKOFF: ExponentialBackoff =
 const ASKED_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The largest response that is read into memory, in bytes. A list of 5,000 blobs is smaller.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The largest text of an error that is read, in bytes.
 const ERROR_BYTES_MAX: usize = 64 << 10;
@@ -122,7 +122,7 @@ impl AzureFailure {
                 ServiceRefusal { act, status, code, message, is_upload_gone: false }
                     .into_error(passes)
             }
-            Self::Unanswered { source, .. } => unanswered(act, source, passes),
+            Self::Unanswered { source, .. } => no_response_error(act, source, passes),
         }
     }
 }
@@ -145,9 +145,9 @@ impl AzureClient {
         loop {
             let signed = self.clock.ahead_seconds();
             let failure = match self.exchange(request).await {
-                Ok((answer, _)) if answer.status().is_success() => return Ok(answer),
-                Ok((answer, token)) => {
-                    if answer.status() == StatusCode::UNAUTHORIZED
+                Ok((response, _)) if response.status().is_success() => return Ok(response),
+                Ok((response, token)) => {
+                    if response.status() == StatusCode::UNAUTHORIZED
                         && !has_new_token
                         && self.login.reject(token).await
                     {
@@ -155,8 +155,8 @@ impl AzureClient {
                         continue;
                     }
                     let text =
-                        |name| answer.headers().get(name).and_then(|text| text.to_str().ok());
-                    if answer.status() == StatusCode::FORBIDDEN
+                        |name| response.headers().get(name).and_then(|text| text.to_str().ok());
+                    if response.status() == StatusCode::FORBIDDEN
                         && self.clock.put_right(text(DATE).unwrap_or_default(), signed)
                     {
                         continue;
@@ -165,7 +165,7 @@ impl AzureClient {
                     pause = asked.map_or(pause, |seconds| {
                         Duration::from_secs(seconds).clamp(pause, ASKED_PAUSE_MAX)
                     });
-                    refusal(answer).await
+                    refusal(response).await
                 }
                 Err(failure) => failure,
             };
@@ -181,8 +181,8 @@ impl AzureClient {
 
     /// Sends a request, and reads the response into memory.
     pub(crate) async fn read(&self, request: &AzureRequest) -> Result<bytes::Bytes, AzureFailure> {
-        let answer = self.send(request).await?;
-        let read = read_to_end(answer.into_body(), ANSWER_BYTES_MAX).await;
+        let response = self.send(request).await?;
+        let read = read_to_end(response.into_body(), RESPONSE_BYTES_MAX).await;
         read.map_err(|source| AzureFailure::Unanswered { source, is_temporary: true })
     }
 
@@ -201,9 +201,9 @@ impl AzureClient {
         let is_slow = matches!(request.kind, RequestKind::List | RequestKind::CompleteMultipart);
         let stall = self.limits.stall * if is_slow { SLOW_REQUEST_FACTOR } else { 1 };
         let answered = self.http.send(sent, stall).await;
-        call.ended(!matches!(&answered, Ok(answer) if !answer.status().is_server_error()));
+        call.ended(!matches!(&answered, Ok(response) if !response.status().is_server_error()));
         answered
-            .map(|answer| (answer, token))
+            .map(|response| (response, token))
             .map_err(|error| AzureFailure::Unanswered { source: error.into(), is_temporary: true })
     }
 
@@ -245,11 +245,11 @@ impl AzureClient {
 }
 
 /// Reads why Azure refused. Responses to `HEAD` have a code and no text.
-async fn refusal(answer: Response<ReceivedBody>) -> AzureFailure {
-    let status = answer.status();
-    let code = answer.headers().get("x-ms-error-code").and_then(|code| code.to_str().ok());
+async fn refusal(response: Response<ReceivedBody>) -> AzureFailure {
+    let status = response.status();
+    let code = response.headers().get("x-ms-error-code").and_then(|code| code.to_str().ok());
     let code = code.unwrap_or("no code").to_owned();
-    let body = read_to_end(answer.into_body(), ERROR_BYTES_MAX).await.unwrap_or_default();
+    let body = read_to_end(response.into_body(), ERROR_BYTES_MAX).await.unwrap_or_default();
     let message = error_message(&body).unwrap_or_else(|| "no text".to_owned());
     AzureFailure::Refused { status, code, message }
 }

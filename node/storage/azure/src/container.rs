@@ -24,11 +24,11 @@ use zot_oci::ByteRange;
 use zot_storage::{Error, Result};
 
 use crate::{
-    answers::{BlobsPage, DelegationKey, blobs_page, delegation_key, iso},
-    client::{Answered, AzureClient, AzureFailure, AzureRequest},
+    client::{AzureClient, AzureFailure, AzureRequest, AzureResult},
     escaping::ESCAPED_IN_PATHS,
     link::{self, LENT_FOR, LentKey},
     login::AzureLogin,
+    responses::{BlobsPage, DelegationKey, blobs_page, delegation_key, iso},
     signature::AccountKey,
 };
 
@@ -60,13 +60,13 @@ impl AzureContainer {
         AzureRequest::new(kind, method, format!("/{}/{key}", self.name))
     }
 
-    async fn put_blob(&self, key: &str, body: ResendableBody) -> Answered<()> {
+    async fn put_blob(&self, key: &str, body: ResendableBody) -> AzureResult<()> {
         let request = self.request(RequestKind::Put, Method::PUT, key);
         let request = request.header("x-ms-blob-type", "BlockBlob").body(body);
         self.client.send(&request).await.map(drop)
     }
 
-    async fn delete_blob(&self, key: &str) -> Answered<()> {
+    async fn delete_blob(&self, key: &str) -> AzureResult<()> {
         let request = self.request(RequestKind::Delete, Method::DELETE, key);
         match self.client.send(&request).await {
             Err(failure) if !failure.is("BlobNotFound") => Err(failure),
@@ -81,7 +81,7 @@ impl AzureContainer {
         from: Option<&str>,
         marker: Option<&str>,
         limit: usize,
-    ) -> Answered<BlobsPage> {
+    ) -> AzureResult<BlobsPage> {
         let request = AzureRequest::new(RequestKind::List, Method::GET, format!("/{}", self.name));
         let mut request = request
             .query("restype", "container")
@@ -94,8 +94,8 @@ impl AzureContainer {
         if let Some(marker) = marker {
             request = request.query("marker", marker);
         }
-        let answer = self.client.read(&request).await?;
-        blobs_page(&answer)
+        let response = self.client.read(&request).await?;
+        blobs_page(&response)
             .map_err(|source| AzureFailure::Unanswered { source, is_temporary: false })
     }
 
@@ -133,12 +133,12 @@ impl AzureContainer {
 
     /// Returns whether the account has a hierarchical namespace, or `None` if the login may not know
     /// that.
-    pub(crate) async fn is_hierarchical(&self) -> Answered<Option<bool>> {
+    pub(crate) async fn is_hierarchical(&self) -> AzureResult<Option<bool>> {
         let request = AzureRequest::new(RequestKind::Other, Method::GET, format!("/{}", self.name));
         let request = request.query("restype", "account").query("comp", "properties");
         match self.client.send(&request).await {
-            Ok(answer) => {
-                let reported = answer.headers().get("x-ms-is-hns-enabled");
+            Ok(response) => {
+                let reported = response.headers().get("x-ms-is-hns-enabled");
                 Ok(reported.map(|value| value.as_bytes().eq_ignore_ascii_case(b"true")))
             }
             Err(AzureFailure::Refused { status, .. }) if status.is_client_error() => Ok(None),
@@ -147,7 +147,7 @@ impl AzureContainer {
     }
 
     /// Asks for a key that signs presigned URLs, for a login without one.
-    async fn lend_key(&self, now: SystemTime) -> Answered<DelegationKey> {
+    async fn lend_key(&self, now: SystemTime) -> AzureResult<DelegationKey> {
         let times = format!(
             "<KeyInfo><Start>{}</Start><Expiry>{}</Expiry></KeyInfo>",
             iso(now - CLOCK_SKEW),
@@ -158,8 +158,8 @@ impl AzureContainer {
             .query("restype", "service")
             .query("comp", "userdelegationkey")
             .body(bytes::Bytes::from(times));
-        let answer = self.client.read(&request).await?;
-        delegation_key(&answer)
+        let response = self.client.read(&request).await?;
+        delegation_key(&response)
             .map_err(|source| AzureFailure::Unanswered { source, is_temporary: false })
     }
 }
@@ -191,7 +191,7 @@ impl ObjectStore for AzureContainer {
     async fn size(&self, key: &str) -> Result<Option<u64>> {
         let request = self.request(RequestKind::Head, Method::HEAD, key);
         match self.client.send(&request).await {
-            Ok(answer) => number(answer.headers(), CONTENT_LENGTH).map(Some).ok_or_else(|| {
+            Ok(response) => number(response.headers(), CONTENT_LENGTH).map(Some).ok_or_else(|| {
                 Error::remote(format!("head blob {key}"), "the response has no size")
             }),
             Err(failure) if failure.is("BlobNotFound") => Ok(None),
@@ -204,22 +204,22 @@ impl ObjectStore for AzureContainer {
         if let Some(range) = range {
             request = request.header("range", &format!("bytes={}-{}", range.first(), range.last()));
         }
-        let answer = match self.client.send(&request).await {
-            Ok(answer) => answer,
+        let response = match self.client.send(&request).await {
+            Ok(response) => response,
             Err(failure) if failure.is("BlobNotFound") || failure.is("InvalidRange") => {
                 return Ok(None);
             }
             Err(failure) => return Err(failed("get blob", key)(failure)),
         };
         // A response without a range has the whole blob.
-        let size = number(answer.headers(), CONTENT_RANGE).or_else(|| {
-            number(answer.headers(), CONTENT_LENGTH)
+        let size = number(response.headers(), CONTENT_RANGE).or_else(|| {
+            number(response.headers(), CONTENT_LENGTH)
                 .filter(|_| range.is_none_or(|range| range.first() == 0))
         });
         let size = size.ok_or_else(|| {
             Error::remote(format!("get blob {key}"), "the response has no valid Content-Range")
         })?;
-        Ok(Some(ObjectResponse { size, body: Box::pin(answer.into_body()) }))
+        Ok(Some(ObjectResponse { size, body: Box::pin(response.into_body()) }))
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
@@ -333,13 +333,14 @@ impl ObjectStore for AzureContainer {
         let request = |method| self.request(RequestKind::AbortMultipart, method, &to.key);
         let empty =
             request(Method::PUT).header("x-ms-blob-type", "BlockBlob").header(IF_NONE_MATCH, "*");
-        let answer = match self.client.send(&empty).await {
+        let response = match self.client.send(&empty).await {
             Err(failure) if failure.is("BlobAlreadyExists") || failure.is("ConditionNotMet") => {
                 return Ok(());
             }
-            answer => answer.map_err(failed("remove the blocks of", &to.key))?,
+            response => response.map_err(failed("remove the blocks of", &to.key))?,
         };
-        let tag = answer.headers().get(ETAG).and_then(|tag| tag.to_str().ok()).unwrap_or_default();
+        let tag =
+            response.headers().get(ETAG).and_then(|tag| tag.to_str().ok()).unwrap_or_default();
         match self.client.send(&request(Method::DELETE).header("if-match", tag)).await {
             Err(failure) if !failure.is("BlobNotFound") && !failure.is("ConditionNotMet") => {
                 Err(failed("remove the blocks of", &to.key)(failure))

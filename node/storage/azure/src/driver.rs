@@ -12,9 +12,9 @@ use zot_config::storage::AzureConfig;
 use zot_http_client::SigningClock;
 use zot_macros::boxed;
 use zot_storage::{
-    Error, Result,
+    Result,
     backup::BackupFiles,
-    drivers::{BucketDriver, ImageBucket, OpenBucketError},
+    drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 
 use crate::{
@@ -122,15 +122,6 @@ impl AzureDriver {
             OpenBucketError::lasting(error)
         }
     }
-
-    async fn backups(&self) -> Result<BucketBackups> {
-        let AzureConfig { root_directory, account_name, container, .. } = &self.0;
-        let place =
-            format!("azure://{account_name}/{container}/{}", root_directory.trim_matches('/'));
-        let opened = self.open_blobs(BucketLimits::default()).await;
-        let bucket = opened.map_err(|error| Error::backups(&place, error))?;
-        Ok(BucketBackups::new(&bucket, root_directory, place))
-    }
 }
 
 #[async_trait::async_trait]
@@ -139,11 +130,11 @@ impl BucketDriver for AzureDriver {
         Ok(Arc::new(self.open_blobs(BucketLimits::default()).await?))
     }
 
-    async fn open_backups(&self) -> Result<Arc<dyn BackupFiles>> {
-        Ok(Arc::new(self.backups().await?))
-    }
-
-    async fn open_backups_to_write(&self) -> Result<Arc<dyn BackupFiles>> {
-        Ok(Arc::new(self.backups().await?.to_write().await?))
+    async fn open_backups(&self, access: BackupAccess) -> Result<Arc<dyn BackupFiles>> {
+        let AzureConfig { root_directory, account_name, container, .. } = &self.0;
+        let place =
+            format!("azure://{account_name}/{container}/{}", root_directory.trim_matches('/'));
+        let bucket = self.open_blobs(BucketLimits::default()).await;
+        BucketBackups::open(bucket, root_directory, place, access).await
     }
 }

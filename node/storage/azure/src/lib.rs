@@ -11,13 +11,13 @@
 //! The role `Storage Blob Data Contributor` on the container. Presigned URLs without an account key
 //! also need `Storage Blob Delegator` on the account.
 
-mod answers;
 mod client;
 mod container;
 mod driver;
 mod escaping;
 mod link;
 mod login;
+mod responses;
 mod signature;
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,8 @@ use percent_encoding::utf8_percent_encode;
 use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
-    answers::{DelegationKey, iso},
     escaping::ESCAPED,
+    responses::{DelegationKey, iso},
     signature::AccountKey,
 };
 

@@ -20,6 +20,7 @@ use zot_storage::{
     Error, Result,
     backup::{BackupFiles, begin_backups, has_backups},
     blobs::Pieces,
+    drivers::{BackupAccess, OpenBucketError},
 };
 
 use crate::{
@@ -56,6 +57,26 @@ impl BucketBackups {
     pub fn new(bucket: &BucketBlobs, root_directory: &str, place: String) -> Self {
         let (store, prefix) = (Arc::clone(bucket.store()), prefix_of(root_directory));
         Self { store, prefix, place, lock: None }
+    }
+
+    /// Opens the backups below a root directory, from a driver's attempt to open their bucket.
+    ///
+    /// # Errors
+    /// The bucket could not be opened, or [`Self::to_write`] failed.
+    #[boxed]
+    pub async fn open(
+        bucket: std::result::Result<BucketBlobs, OpenBucketError>,
+        root_directory: &str,
+        place: String,
+        access: BackupAccess,
+    ) -> Result<Arc<dyn BackupFiles>> {
+        let bucket = bucket.map_err(|error| Error::backups(&place, error))?;
+        let backups = Self::new(&bucket, root_directory, place);
+        let files: Arc<dyn BackupFiles> = match access {
+            BackupAccess::Read => Arc::new(backups),
+            BackupAccess::Write => Arc::new(backups.to_write().await?),
+        };
+        Ok(files)
     }
 
     /// Prepares to write backups. The root directory has to be empty, or have backups.

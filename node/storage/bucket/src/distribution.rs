@@ -1,7 +1,7 @@
 //! The port [`DistributionTree`] over a bucket. A blob stays where it is: its place names the
 //! object.
 
-use std::{sync::Arc, time::UNIX_EPOCH};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,6 +11,7 @@ use zot_storage::{
     adoption::{AdoptionState, DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile},
     blobs::Pieces,
 };
+use zot_timing::unix_ms;
 
 use crate::{BucketListEntry, keys, read, store::BucketStore};
 
@@ -138,8 +139,7 @@ impl DistributionTree for BucketTree {
             let is_history = path.starts_with("tags/") && path.split('/').nth(2) == Some("index");
             // Some tools store an object for each directory.
             if !is_history && !path.is_empty() && !path.ends_with('/') {
-                let since = object.since.and_then(|since| since.duration_since(UNIX_EPOCH).ok());
-                let modified_unix_ms = since.map_or(0, |since| since.as_millis() as u64);
+                let modified_unix_ms = object.since.map_or(0, unix_ms);
                 let (path, size) = (path.to_owned(), object.size);
                 files.push(TreeFile { path, size, modified_unix_ms, is_regular: true });
             }

@@ -28,7 +28,7 @@ pub struct ServiceRefusal {
 /// A service gave no response, or none that could be read.
 #[derive(Debug, thiserror::Error)]
 #[error("{act}")]
-struct MissingAnswer {
+struct MissingResponse {
     act: String,
     #[source]
     source: BoxError,
@@ -48,8 +48,8 @@ impl ServiceRefusal {
 
 /// Returns the error for an action without a response. `passes` says whether the failure is
 /// temporary.
-pub fn unanswered(act: String, source: impl Into<BoxError>, passes: bool) -> Error {
-    let source = MissingAnswer { act: act.clone(), source: source.into() };
+pub fn no_response_error(act: String, source: impl Into<BoxError>, passes: bool) -> Error {
+    let source = MissingResponse { act: act.clone(), source: source.into() };
     if passes {
         Error::out_of_reach("blob store", RETRY_AFTER, source)
     } else {

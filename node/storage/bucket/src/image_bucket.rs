@@ -1,9 +1,6 @@
 //! The ports [`ImageBucket`] and [`HeartbeatBucket`] over a bucket of any service.
 
-use std::{
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -16,6 +13,7 @@ use zot_storage::{
     sessions::UploadSessionStore,
     writers::HeartbeatBucket,
 };
+use zot_timing::unix_ms;
 
 use crate::{BucketBlobs, PlacedBlob, distribution::BucketTree, keys::WRITERS};
 
@@ -58,8 +56,7 @@ impl ImageBucket for BucketBlobs {
     }
 
     fn unix_ms(&self) -> u64 {
-        let now = self.store().bucket.now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+        unix_ms(self.store().bucket.now())
     }
 }
 

@@ -42,7 +42,7 @@ pub mod testing;
 pub use backups::BucketBackups;
 pub use blobs::{BucketBlobs, PlacedBlob};
 pub use buffer::{ResendableBody, ResendableBodyFrames};
-pub use failure::{ServiceRefusal, unanswered};
+pub use failure::{ServiceRefusal, no_response_error};
 pub use keys::prefix_of;
 pub use layouts::BucketLayouts;
 pub use limits::{BucketLimits, SLOW_REQUEST_FACTOR};

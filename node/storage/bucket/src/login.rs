@@ -16,7 +16,7 @@ use crate::{
 const STALL: Duration = Duration::from_secs(10);
 
 /// The largest response, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// How long before its end a token is replaced. A short-lived token is replaced after half its
 /// time.
@@ -86,16 +86,16 @@ impl AccessToken {
     /// Reads the response of a token service. Some write numbers as text, and some give the end of
     /// the token as a Unix time. The earlier end counts: Azure's identity endpoint caches tokens,
     /// and its `expires_in` counts from the time of issue.
-    fn of_answer(answer: &Value) -> Option<Self> {
+    fn from_response(response: &Value) -> Option<Self> {
         let seconds = |key: &str| {
-            let value = answer.get(key)?;
+            let value = response.get(key)?;
             value.as_u64().or_else(|| value.as_str()?.parse().ok())
         };
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).ok()?;
         let until_end = seconds("expires_on")
             .map(|end| end.saturating_sub(now.as_secs()).max(VALID_SECONDS_MIN));
         let left = seconds("expires_in").into_iter().chain(until_end).min()?;
-        Self::new(answer.get("access_token")?.as_str()?, Duration::from_secs(left))
+        Self::new(response.get("access_token")?.as_str()?, Duration::from_secs(left))
     }
 }
 
@@ -163,8 +163,8 @@ pub async fn request_token(
     request: Request<ResendableBody>,
 ) -> Result<AccessToken, LoginError> {
     let place = place(request.uri());
-    let answer = request_json(client, request).await?;
-    AccessToken::of_answer(&answer).ok_or_else(|| LoginError {
+    let response = request_json(client, request).await?;
+    AccessToken::from_response(&response).ok_or_else(|| LoginError {
         place,
         is_temporary: false,
         source: "the response has no access token".into(),
@@ -180,8 +180,8 @@ pub async fn request_json(
     request: Request<ResendableBody>,
 ) -> Result<Value, LoginError> {
     let place = place(request.uri());
-    let answer = request_answer(client, request).await?;
-    serde_json::from_slice(&answer).map_err(|error| LoginError {
+    let response = request_bytes(client, request).await?;
+    serde_json::from_slice(&response).map_err(|error| LoginError {
         place,
         is_temporary: false,
         source: error.into(),
@@ -202,7 +202,7 @@ fn place(uri: &Uri) -> String {
 ///
 /// # Errors
 /// The service refuses, or does not respond.
-pub async fn request_answer(
+pub async fn request_bytes(
     client: &ServiceHttpClient,
     request: Request<ResendableBody>,
 ) -> Result<Bytes, LoginError> {
@@ -210,9 +210,9 @@ pub async fn request_answer(
     let failed =
         |source: BoxError, is_temporary| LoginError { place: place.clone(), is_temporary, source };
     let request = request.map(|body| Box::pin(body.frames()) as BoxedBody);
-    let answer = client.send(request, STALL).await.map_err(|error| failed(error.into(), true))?;
-    let status = answer.status();
-    let body = read_to_end(answer.into_body(), ANSWER_BYTES_MAX)
+    let response = client.send(request, STALL).await.map_err(|error| failed(error.into(), true))?;
+    let status = response.status();
+    let body = read_to_end(response.into_body(), RESPONSE_BYTES_MAX)
         .await
         .map_err(|error| failed(error, true))?;
     if !status.is_success() {
@@ -233,19 +233,19 @@ mod tests {
     fn tokens_are_read_as_each_service_writes_them() {
         let in_an_hour = std::time::SystemTime::now() + Duration::from_secs(3600);
         let unix = in_an_hour.duration_since(std::time::UNIX_EPOCH).unwrap().as_secs().to_string();
-        for answer in [
+        for response in [
             json!({"access_token": "t", "expires_in": 3600}),
             json!({"access_token": "t", "expires_in": "3600"}),
             json!({"access_token": "t", "expires_on": unix}),
             // A cached token, issued 23 hours ago.
             json!({"access_token": "t", "expires_in": "86400", "expires_on": unix}),
         ] {
-            let token = AccessToken::of_answer(&answer).unwrap();
+            let token = AccessToken::from_response(&response).unwrap();
             let left = token.ends_at - Instant::now();
-            assert!((3590..=3600).contains(&left.as_secs()), "{answer}: {left:?}");
+            assert!((3590..=3600).contains(&left.as_secs()), "{response}: {left:?}");
             assert_eq!(token.header, "Bearer t");
         }
-        assert!(AccessToken::of_answer(&json!({"error": "x"})).is_none());
+        assert!(AccessToken::from_response(&json!({"error": "x"})).is_none());
     }
 
     #[tokio::test(start_paused = true)]

@@ -186,7 +186,7 @@ impl DynamoConnection {
         let mut attempts = self.attempts(operation);
         loop {
             match attempts.make(attempt()).await? {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => attempts.failed(error).await?,
             }
         }

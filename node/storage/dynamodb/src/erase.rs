@@ -91,14 +91,14 @@ impl RowErasure<'_> {
         stream::try_unfold(Some(None), move |start: Option<Option<Item>>| async move {
             let Some(start) = start else { return Ok(None) };
             let request = self.keys_request(table).set_exclusive_start_key(start);
-            let answer = self
+            let response = self
                 .metadata
                 .connection
                 .call(DynamoOperation::Scan, || request.clone().send())
                 .await?;
             let items =
-                answer.items.unwrap_or_default().into_iter().filter(|item| !is_of_user(item));
-            let next = answer.last_evaluated_key.filter(|key| !key.is_empty());
+                response.items.unwrap_or_default().into_iter().filter(|item| !is_of_user(item));
+            let next = response.last_evaluated_key.filter(|key| !key.is_empty());
             Ok(Some((items.map(item::key_of).collect(), next.map(Some))))
         })
     }

@@ -103,8 +103,8 @@ impl DynamoMetadata {
         let mut attempts = self.connection.attempts(DynamoOperation::DescribeTable);
         loop {
             match attempts.make(request.clone().send()).await? {
-                Ok(answer) => {
-                    return Ok(answer.table.as_ref().map_or(TableState::Absent, described));
+                Ok(response) => {
+                    return Ok(response.table.as_ref().map_or(TableState::Absent, described));
                 }
                 Err(error) if is_absent(&error) => return Ok(TableState::Absent),
                 // Without the permission to describe tables, the registry may still be able to use
@@ -123,14 +123,14 @@ impl DynamoMetadata {
         let mut rows = 0;
         for name in self.tables.names() {
             let request = self.connection.client.describe_table().table_name(name);
-            let Ok(answer) = self
+            let Ok(response) = self
                 .connection
                 .call(DynamoOperation::DescribeTable, || request.clone().send())
                 .await
             else {
                 return 0;
             };
-            rows += answer
+            rows += response
                 .table
                 .and_then(|table| u64::try_from(table.item_count()?).ok())
                 .unwrap_or_default();

@@ -43,9 +43,9 @@ impl DynamoMetadata {
             .table_name(self.tables.name(place.table))
             .set_key(Some(item::key(place)));
         let request = request.consistent_read(true);
-        let answer =
+        let response =
             self.connection.call(DynamoOperation::GetItem, || request.clone().send()).await?;
-        answer.item.map(item::row).transpose()
+        response.item.map(item::row).transpose()
     }
 
     pub(crate) async fn rows(&self, keys: &[RowKey]) -> Result<Vec<Option<Row>>> {
@@ -78,12 +78,13 @@ impl DynamoMetadata {
                 .batch_get_item()
                 .set_request_items(Some(consistent(&wanted)?));
             match attempts.make(request.send()).await? {
-                Ok(answer) => {
-                    for item in answer.responses.into_iter().flatten().flat_map(|(_, items)| items)
+                Ok(response) => {
+                    for item in
+                        response.responses.into_iter().flatten().flat_map(|(_, items)| items)
                     {
                         found.push((item::position(&item)?, item::row(item)?));
                     }
-                    wanted = answer
+                    wanted = response
                         .unprocessed_keys
                         .into_iter()
                         .flatten()
@@ -171,11 +172,11 @@ impl DynamoMetadata {
         }
         let request =
             request.limit(i32::try_from(rows).unwrap_or(i32::MAX)).set_exclusive_start_key(start);
-        let answer =
+        let response =
             self.connection.call(DynamoOperation::Query, || request.clone().send()).await?;
         Ok((
-            answer.items.unwrap_or_default(),
-            answer.last_evaluated_key.filter(|key| !key.is_empty()),
+            response.items.unwrap_or_default(),
+            response.last_evaluated_key.filter(|key| !key.is_empty()),
         ))
     }
 }

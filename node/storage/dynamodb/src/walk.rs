@@ -26,16 +26,17 @@ impl DynamoMetadata {
         let name = self.tables.name(DynamoTable::from(kind));
         let request = self.connection.client.scan().table_name(name).consistent_read(true);
         let request = request.set_exclusive_start_key(after.map(start).transpose()?);
-        let answer = self.connection.call(DynamoOperation::Scan, || request.clone().send()).await?;
+        let response =
+            self.connection.call(DynamoOperation::Scan, || request.clone().send()).await?;
         let mut rows = Vec::new();
-        for item in answer.items.unwrap_or_default() {
+        for item in response.items.unwrap_or_default() {
             // An unreadable row of the kind is an error, because the caller relies on seeing every
             // row.
             if item_key::is_of(kind, &item::position(&item)?.0) {
                 rows.push((item::row_key(&item)?, item::row(item)?));
             }
         }
-        let last = answer.last_evaluated_key.filter(|key| !key.is_empty());
+        let last = response.last_evaluated_key.filter(|key| !key.is_empty());
         Ok((rows, last.map(|last| cursor(&last)).transpose()?))
     }
 }

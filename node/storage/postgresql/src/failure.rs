@@ -160,8 +160,8 @@ fn is_io(error: &tokio_postgres::Error) -> bool {
 
 /// Returns the server's message with its code, or the chain of causes.
 fn in_short(error: &tokio_postgres::Error) -> String {
-    if let Some(answer) = error.as_db_error() {
-        return format!("{} (SQLSTATE {})", answer.message(), answer.code().code());
+    if let Some(response) = error.as_db_error() {
+        return format!("{} (SQLSTATE {})", response.message(), response.code().code());
     }
     let mut text = error.to_string();
     let mut next = error.source();

@@ -156,7 +156,7 @@ impl PostgresLink {
 
     /// Waits until the server has responded to everything. Returns whether the link is still
     /// usable.
-    pub(crate) async fn is_answered(&self) -> bool {
+    pub(crate) async fn wait_until_idle(&self) -> bool {
         self.client.check_connection().await.is_ok()
     }
 

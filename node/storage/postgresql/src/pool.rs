@@ -162,12 +162,12 @@ impl PostgresPool {
     /// standbys, the server would show it to everybody although they do not have it.
     async fn settle(self: Arc<Self>, link: PostgresLink, permits: Vec<OwnedSemaphorePermit>) {
         let mut history = self.history.subscribe();
-        let is_answered = tokio::select! {
-            is_answered = link.is_answered() => is_answered,
+        let is_idle = tokio::select! {
+            is_idle = link.wait_until_idle() => is_idle,
             // The server is not the primary any more.
             _ = history.wait_for(|history| !history.is_current(link.timeline)) => false,
         };
-        if is_answered {
+        if is_idle {
             self.keep(link);
         }
         drop(permits);
@@ -180,7 +180,7 @@ impl PostgresLease {
     pub(crate) async fn make(&mut self, call: &PostgresCall) -> Result<Vec<Row>, PostgresFailure> {
         let Some(link) = &self.link else { return Err(PostgresFailure::Crowded) };
         self.is_busy = true;
-        let answer = match &call.sql {
+        let response = match &call.sql {
             PostgresSql::Query(sql) => link.query(sql, &[]).await,
             PostgresSql::Script(sql) => link.script(sql).await.map(|()| Vec::new()),
             PostgresSql::Function { schema, parameters } => {
@@ -191,7 +191,7 @@ impl PostgresLease {
             }
         };
         self.is_busy = false;
-        answer
+        response
     }
 }
 

@@ -30,7 +30,7 @@ CREATE TABLE IF NOT EXISTS @schema@.metadata (
   value bytea NOT NULL
 );
 
--- The outcomes of the last changes, so that a change whose answer was lost can be made again.
+-- The outcomes of the last changes, so that a change whose response was lost can be retried.
 CREATE TABLE IF NOT EXISTS @schema@.outcomes (
   attempt uuid PRIMARY KEY,
   was_committed boolean NOT NULL,
@@ -38,7 +38,7 @@ CREATE TABLE IF NOT EXISTS @schema@.outcomes (
 );
 
 -- Uploads in progress. `session` says how far one is. `attempt` is the last change of the row, so that
--- one whose answer was lost can be made again.
+-- one whose response was lost can be retried.
 CREATE TABLE IF NOT EXISTS @schema@.uploads (
   id uuid PRIMARY KEY,
   revision bigint NOT NULL,

@@ -42,7 +42,7 @@ impl PostgresMetadata {
             "SELECT coalesce(has_schema_privilege(to_regnamespace('{schema}')::oid, 'CREATE'), \
              has_database_privilege(current_database(), 'CREATE'))"
         );
-        if self.ask("find_rights", may_create).await? {
+        if self.query_bool("find_rights", may_create).await? {
             return Ok(());
         }
         Err(self.forbidden("permission denied"))
@@ -54,7 +54,10 @@ impl PostgresMetadata {
     /// Fails if only newer releases can use them.
     pub(crate) async fn tables_version(&self) -> Result<Option<i32>> {
         let name = format!("{}.tables_version", self.schema);
-        if !self.ask("find_tables", format!("SELECT to_regclass('{name}') IS NOT NULL")).await? {
+        if !self
+            .query_bool("find_tables", format!("SELECT to_regclass('{name}') IS NOT NULL"))
+            .await?
+        {
             return Ok(None);
         }
         let sql = PostgresSql::Query(format!("SELECT version, oldest_reader FROM {name}"));
@@ -79,7 +82,7 @@ impl PostgresMetadata {
         let table = format!("{}.uploads", self.schema);
         let rights = "unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) needed";
         let sql = format!("SELECT bool_and(has_table_privilege('{table}', needed)) FROM {rights}");
-        if self.ask("find_rights", sql).await? {
+        if self.query_bool("find_rights", sql).await? {
             return Ok(());
         }
         let reason = format!(
@@ -91,7 +94,7 @@ impl PostgresMetadata {
     }
 
     /// Runs a query whose result is true or false.
-    async fn ask(&self, name: &'static str, sql: String) -> Result<bool> {
+    async fn query_bool(&self, name: &'static str, sql: String) -> Result<bool> {
         let call = PostgresCall { name, sql: PostgresSql::Query(sql), is_change: false };
         let rows = self.database.call(call).await?;
         rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(unreadable)
@@ -99,7 +102,7 @@ impl PostgresMetadata {
 
     fn forbidden(&self, failure: impl Display) -> Error {
         let reason = format!(
-            "{failure}. Let the user create the schema `{}`, or start the registry once as a user who may",
+            "{failure}. Let the user create the schema `{}`, or start the registry once as a user with that privilege",
             self.schema
         );
         Error::remote("create the tables in PostgreSQL", reason)

@@ -142,16 +142,16 @@ impl RedisMetadata {
             rooms.iter().map(|room| self.connection.key(*room, &self.store)).collect();
         let arguments: Vec<Bytes> = iter::once(self.id.clone()).chain(arguments).collect();
         loop {
-            let mut answer = self.connection.run(act, script, &keys, &arguments).await;
-            if let (Ok(_), Some(rows)) = (&answer, keys.first())
+            let mut response = self.connection.run(act, script, &keys, &arguments).await;
+            if let (Ok(_), Some(rows)) = (&response, keys.first())
                 && let Err(error) = self.losses.check_server(&self.connection, rows).await
             {
-                answer = Err(error);
+                response = Err(error);
             }
-            match answer {
-                Ok(answer) => {
+            match response {
+                Ok(response) => {
                     *self.away_since.lock() = None;
-                    return answer
+                    return response
                         .ok_or_else(|| Error::out_of_reach("metadata", RETRY_AFTER, LOST));
                 }
                 Err(zot_redis::RedisCommandError::Unreachable { .. }) if self.may_return_soon() => {
@@ -197,8 +197,8 @@ impl RedisMetadata {
     async fn change(&self, id: Uuid, changes: Vec<Bytes>) -> Result<CommitOutcome> {
         let id = id.to_string();
         let rooms = [RedisKeyGroup::Rows, RedisKeyGroup::Order, RedisKeyGroup::Commits { id: &id }];
-        let answer = self.run("change metadata", &CHANGE, &rooms, changes).await?;
-        let is_changed = matches!(&answer[..], [Some(outcome)] if outcome == "changed");
+        let response = self.run("change metadata", &CHANGE, &rooms, changes).await?;
+        let is_changed = matches!(&response[..], [Some(outcome)] if outcome == "changed");
         Ok(if is_changed { CommitOutcome::Committed } else { CommitOutcome::Conflict })
     }
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use zot_bucket::{BucketBackups, BucketLimits};
 use zot_config::storage::S3Config;
 use zot_storage::{
-    Error, Result,
+    Result,
     backup::BackupFiles,
-    drivers::{BucketDriver, ImageBucket, OpenBucketError},
+    drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 
 use crate::{S3OpenError, open_s3_bucket};
@@ -23,13 +23,6 @@ impl S3Driver {
     pub fn new(config: &S3Config) -> Self {
         Self(config.clone())
     }
-
-    async fn backups(&self) -> Result<BucketBackups> {
-        let (config, place) = (&self.0, self.0.place());
-        let opened = open_s3_bucket(config, BucketLimits::default()).await;
-        let bucket = opened.map_err(|error| Error::backups(&place, error))?;
-        Ok(BucketBackups::new(&bucket, &config.root_directory, place))
-    }
 }
 
 #[async_trait::async_trait]
@@ -38,12 +31,9 @@ impl BucketDriver for S3Driver {
         Ok(Arc::new(open_s3_bucket(&self.0, BucketLimits::default()).await?))
     }
 
-    async fn open_backups(&self) -> Result<Arc<dyn BackupFiles>> {
-        Ok(Arc::new(self.backups().await?))
-    }
-
-    async fn open_backups_to_write(&self) -> Result<Arc<dyn BackupFiles>> {
-        Ok(Arc::new(self.backups().await?.to_write().await?))
+    async fn open_backups(&self, access: BackupAccess) -> Result<Arc<dyn BackupFiles>> {
+        let bucket = open_s3_bucket(&self.0, BucketLimits::default()).await.map_err(Into::into);
+        BucketBackups::open(bucket, &self.0.root_directory, self.0.place(), access).await
     }
 }
 

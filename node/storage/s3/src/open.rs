@@ -303,13 +303,13 @@ fn refused(
     error: SdkError<HeadBucketError, HttpResponse>,
 ) -> S3OpenError {
     let (bucket, endpoint) = (config.bucket.clone(), endpoint.to_owned());
-    let answer = error.raw_response();
-    match answer.map(|answer| answer.status().as_u16()) {
+    let response = error.raw_response();
+    match response.map(|response| response.status().as_u16()) {
         Some(404) => S3OpenError::NoSuchBucket { bucket, endpoint },
         Some(401 | 403) => S3OpenError::Denied { bucket, endpoint },
         Some(301 | 307) => {
-            let region = answer
-                .and_then(|answer| answer.headers().get("x-amz-bucket-region"))
+            let region = response
+                .and_then(|response| response.headers().get("x-amz-bucket-region"))
                 .unwrap_or("unknown")
                 .to_owned();
             S3OpenError::OtherRegion { bucket, region }

@@ -7,6 +7,7 @@
 use std::{
     fs::{self, File, Metadata},
     io::{self, ErrorKind, Read as _, Write as _},
+    os::unix::fs::DirEntryExt as _,
     path::{Path, PathBuf},
     sync::Once,
 };
@@ -14,8 +15,12 @@ use std::{
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
 use zot_oci::{Digest, DigestAlgorithm, DigestHasher, NAME_LENGTH_MAX};
+use zot_timing::unix_ms;
 
-use super::tree::{BLOBS, DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile};
+use super::{
+    parallel::in_parts,
+    tree::{BLOBS, DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile},
+};
 use crate::{
     BlobKey, Error, Result,
     blobs::{
@@ -24,7 +29,6 @@ use crate::{
     },
     error::blocking,
     layouts::entries,
-    wall::unix_ms,
 };
 
 /// The deepest directory that is listed. Distribution has none deeper than four levels.
@@ -73,6 +77,38 @@ impl DistributionDirectory {
         let (path, flags) = (self.root.join(path), OFlags::NOFOLLOW | OFlags::NONBLOCK);
         let opened = rustix::fs::open(&path, flags | OFlags::CLOEXEC, Mode::empty());
         present(opened.map(File::from).map_err(io::Error::from)).map_err(Error::file("open", path))
+    }
+
+    fn read_each(&self, paths: &[String], bytes_max: u64) -> Result<Vec<Option<Bytes>>> {
+        let (mut all, mut bytes) = (Vec::with_capacity(paths.len()), Vec::with_capacity(4096));
+        for path in paths {
+            let Some(file) = self.open(path)? else {
+                all.push(None);
+                continue;
+            };
+            bytes.clear();
+            let read = file.take(bytes_max).read_to_end(&mut bytes);
+            read.map_err(Error::file("read", self.root.join(path)))?;
+            all.push(Some(Bytes::copy_from_slice(&bytes)));
+        }
+        Ok(all)
+    }
+
+    fn hash_each(&self, files: &[(String, DigestAlgorithm)]) -> Result<Vec<Option<Digest>>> {
+        let (mut all, mut piece) = (Vec::with_capacity(files.len()), vec![0; PIECE_BYTES]);
+        for (path, algorithm) in files {
+            let Some(mut file) = self.open(path)? else {
+                all.push(None);
+                continue;
+            };
+            let failed = |error| Error::file("read", self.root.join(path))(error);
+            let mut hasher = DigestHasher::new(*algorithm);
+            while let length @ 1.. = file.read(&mut piece).map_err(failed)? {
+                hasher.update(&piece[..length]);
+            }
+            all.push(Some(hasher.finish()));
+        }
+        Ok(all)
     }
 
     fn find_repositories(&self, name: &str, limit: usize, found: &mut Vec<String>) -> Result<()> {
@@ -156,26 +192,37 @@ fn described(path: String, found: &Metadata) -> TreeFile {
     TreeFile { path, size: found.len(), modified_unix_ms, is_regular: found.is_file() }
 }
 
-/// Adds the files below a directory, whose path in the result is `prefix`.
-fn walk(directory: &Path, prefix: &str, start: &str, found: &mut Vec<TreeFile>) -> Result<()> {
+/// Lists the files below a directory, whose path in the result is `prefix`.
+fn walk(directory: &Path, prefix: &str, start: &str) -> Result<Vec<TreeFile>> {
     let failed = |error: io::Error| Error::file("list", directory)(error);
-    let Some(listed) = present(fs::read_dir(directory)).map_err(failed)? else { return Ok(()) };
+    let (mut found, mut children) = (Vec::new(), Vec::new());
+    let Some(listed) = present(fs::read_dir(directory)).map_err(failed)? else { return Ok(found) };
     let depth = prefix.matches('/').count();
     for entry in listed {
         let entry = entry.map_err(failed)?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
+        let file_name = entry.file_name();
+        let name = file_name.to_string_lossy();
         let is_history = depth == 2 && name == "index" && prefix.starts_with("tags/");
         if is_history || !name.starts_with(start) {
             continue;
         }
         if depth < DEPTH_MAX && entry.file_type().map_err(failed)?.is_dir() {
-            walk(&entry.path(), &format!("{prefix}{name}/"), "", found)?;
+            children.push((entry.ino(), file_name));
         } else if let Some(file) = present(entry.metadata()).map_err(failed)? {
-            found.push(described(format!("{prefix}{name}"), &file));
+            found.push(described([prefix, &*name].concat(), &file));
         }
     }
-    Ok(())
+    // The order of inodes is close to that on the disk.
+    children.sort_unstable();
+    let mut below = in_parts(&children, |some| {
+        let mut below = Vec::with_capacity(some.len());
+        for (_, name) in some {
+            below.extend(walk(&directory.join(name), &format!("{prefix}{}/", name.display()), "")?);
+        }
+        Ok(below)
+    })?;
+    below.append(&mut found);
+    Ok(below)
 }
 
 #[async_trait::async_trait]
@@ -202,15 +249,9 @@ impl DistributionTree for DistributionDirectory {
 
     async fn list(&self, directory: &str, start: &str) -> Result<Vec<TreeFile>> {
         let (directory, start) = (directory.to_owned(), start.to_owned());
-        self.run(move |this| {
-            let mut found = Vec::new();
-            match this.find(&directory)? {
-                Some(top) if top.is_dir() => {
-                    walk(&this.root.join(directory), "", &start, &mut found)?
-                }
-                other => found.extend(other.map(|other| described(String::new(), &other))),
-            }
-            Ok(found)
+        self.run(move |this| match this.find(&directory)? {
+            Some(top) if top.is_dir() => walk(&this.root.join(directory), "", &start),
+            other => Ok(other.iter().map(|other| described(String::new(), other)).collect()),
         })
         .await
     }
@@ -218,47 +259,17 @@ impl DistributionTree for DistributionDirectory {
     async fn stat(&self, paths: Vec<String>) -> Result<Vec<Option<TreeFile>>> {
         self.run(move |this| {
             let stat = |path: &String| Ok(this.find(path)?.map(|it| described(String::new(), &it)));
-            paths.iter().map(stat).collect()
+            in_parts(&paths, |some| some.iter().map(stat).collect())
         })
         .await
     }
 
     async fn read(&self, paths: Vec<String>, bytes_max: u64) -> Result<Vec<Option<Bytes>>> {
-        self.run(move |this| {
-            let (mut all, mut bytes) = (Vec::with_capacity(paths.len()), Vec::with_capacity(4096));
-            for path in paths {
-                let Some(file) = this.open(&path)? else {
-                    all.push(None);
-                    continue;
-                };
-                bytes.clear();
-                let read = file.take(bytes_max).read_to_end(&mut bytes);
-                read.map_err(Error::file("read", this.root.join(path)))?;
-                all.push(Some(Bytes::copy_from_slice(&bytes)));
-            }
-            Ok(all)
-        })
-        .await
+        self.run(move |this| in_parts(&paths, |some| this.read_each(some, bytes_max))).await
     }
 
     async fn hash(&self, files: Vec<(String, DigestAlgorithm)>) -> Result<Vec<Option<Digest>>> {
-        self.run(move |this| {
-            let (mut all, mut piece) = (Vec::with_capacity(files.len()), vec![0; PIECE_BYTES]);
-            for (path, algorithm) in files {
-                let Some(mut file) = this.open(&path)? else {
-                    all.push(None);
-                    continue;
-                };
-                let failed = |error| Error::file("read", this.root.join(&path))(error);
-                let mut hasher = DigestHasher::new(algorithm);
-                while let length @ 1.. = file.read(&mut piece).map_err(failed)? {
-                    hasher.update(&piece[..length]);
-                }
-                all.push(Some(hasher.finish()));
-            }
-            Ok(all)
-        })
-        .await
+        self.run(move |this| in_parts(&files, |some| this.hash_each(some))).await
     }
 
     async fn keep(&self, files: Vec<(String, BlobKey)>) -> Result<Vec<String>> {

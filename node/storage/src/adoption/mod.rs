@@ -22,6 +22,7 @@ mod images;
 mod lease;
 mod listing;
 mod notes;
+mod parallel;
 mod pass;
 mod recent_writes;
 mod release;
@@ -151,8 +152,9 @@ impl DistributionAdoption {
     #[boxed]
     pub async fn adopt_at_start(&self, cx: AdoptionContext<'_>) -> Result<Option<MigrationReport>> {
         if self.lacks_images().await? {
+            // A start does not wait for the writer guard, which has just admitted this process.
             return self
-                .exclusively(Box::pin(async {
+                .with_lease(Box::pin(async {
                     // Another process may have done it meanwhile.
                     if self.lacks_images().await? { self.serving_pass(cx).await } else { Ok(None) }
                 }))
@@ -288,7 +290,14 @@ impl DistributionAdoption {
         self.exclusively(Box::pin(releasing)).await
     }
 
+    /// Does `work` unless there is a second writer. The notes are in the bucket, so after a pass of a
+    /// staging copy, production would skip the images that only the copy has adopted.
     async fn exclusively<T: Send>(&self, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+        self.engine.content.expect_sole_writer().await?;
+        self.with_lease(work).await
+    }
+
+    async fn with_lease<T: Send>(&self, work: BoxFuture<'_, Result<T>>) -> Result<T> {
         let (_one, content) = (self.working.lock().await, &self.engine.content);
         if content.has_local_metadata() {
             work.await

@@ -11,6 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::unix_ms;
 
 use super::{
     deletions::follow_deletions,
@@ -21,7 +22,7 @@ use super::{
     tree::{CACHE_SIGN, DistributionTree, GITLAB_SIGN, data_path, fingerprint, is_inside_tree},
     writer::AdoptionWriter,
 };
-use crate::{Engine, Error, Result, metadata::rows::ImageOrigin, wall::unix_ms};
+use crate::{Engine, Error, Result, metadata::rows::ImageOrigin};
 
 /// Repositories that are read at a time. The links of each are in memory.
 pub(super) const REPOSITORIES_AT_A_TIME: usize = 8;
@@ -213,6 +214,8 @@ impl<'a> AdoptionPass<'a> {
                 follow_deletions(engine, &name, &found, &mut adopted, &mut report).await?;
         }
         self.advance(steps);
+        // The note of a large repository needs their memory.
+        drop((found, wanted));
         Ok((report, is_changed.then(|| adopted.to_note(&name, self.state.lineage))))
     }
 

@@ -127,7 +127,7 @@ pub(super) async fn remove_tree(
     if !is_dry_run {
         (cx.progress)("removing Distribution's repositories", 0, 0);
         let names = stream::iter(tree.repositories(usize::MAX).await?);
-        let removals = names.map(|name| remove_repository(tree, name));
+        let removals = names.map(|name| remove_repository(content, tree, name));
         removals.buffer_unordered(REPOSITORIES_AT_A_TIME).try_collect::<()>().await?;
     }
     let (needed, shards) = (needed_bytes(content, tree).await?, blob_shards());
@@ -157,7 +157,12 @@ pub(super) async fn remove_tree(
     Ok(released)
 }
 
-async fn remove_repository(tree: &dyn DistributionTree, name: String) -> Result<()> {
+async fn remove_repository(
+    content: &ContentStore,
+    tree: &dyn DistributionTree,
+    name: String,
+) -> Result<()> {
+    content.expect_sole_writer().await?;
     for part in REPOSITORY_PARTS.into_iter().rev() {
         tree.remove_directory(&format!("{REPOSITORIES}/{name}/{part}")).await?;
     }

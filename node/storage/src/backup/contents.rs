@@ -70,47 +70,32 @@ impl ContentStore {
         let schema = rows.get(&RowKey::Schema).await?.map(|row| row.read(&RowKey::Schema));
         let SchemaRow { tags_since_unix_ms, .. } = schema.transpose()?.unwrap_or_default();
         list_projects(rows, parts).await?;
-        let mut after = None;
-        loop {
-            let users = rows.scan(&RowRange::Users(after.take()), PAGE).await?;
-            let is_full = users.len() == PAGE;
-            for (key, row) in users {
-                let RowKey::User(name) = key else { continue };
-                after = Some(name.as_str().to_owned());
-                if name.is_of_gateway_values() {
-                    // A restored session could be one that its user has ended.
-                    continue;
-                }
-                send(parts, ContentPart::User { name, record: encoded(&row.value) }).await?;
+        let mut users = rows.scan_all(RowRange::Users(None), PAGE);
+        while let Some((key, row)) = users.next().await? {
+            let RowKey::User(name) = key else { continue };
+            if name.is_of_gateway_values() {
+                // A restored session could be one that its user has ended.
+                continue;
             }
-            if !is_full {
-                break;
+            send(parts, ContentPart::User { name, record: encoded(&row.value) }).await?;
+        }
+        let mut repositories = rows.all_keys(RowRange::Repositories(None), PAGE);
+        while let Some(key) = repositories.next().await? {
+            let RowKey::Repository(name) = key else { continue };
+            if wanted(&name) {
+                let listing = RepositoryListing {
+                    content: self,
+                    rows,
+                    name: &name,
+                    parts,
+                    tags_since_unix_ms,
+                    manifests: HashSet::new(),
+                    indexes: Vec::new(),
+                };
+                listing.send_all().await?;
             }
         }
-        let mut after = None;
-        loop {
-            let repositories = rows.keys(&RowRange::Repositories(after.take()), PAGE).await?;
-            let is_full = repositories.len() == PAGE;
-            for key in repositories {
-                let RowKey::Repository(name) = key else { continue };
-                if wanted(&name) {
-                    let listing = RepositoryListing {
-                        content: self,
-                        rows,
-                        name: &name,
-                        parts,
-                        tags_since_unix_ms,
-                        manifests: HashSet::new(),
-                        indexes: Vec::new(),
-                    };
-                    listing.send_all().await?;
-                }
-                after = Some(name.to_string());
-            }
-            if !is_full {
-                return Ok(());
-            }
-        }
+        Ok(())
     }
 }
 
@@ -133,36 +118,22 @@ impl RepositoryListing<'_> {
     }
 
     async fn tags(&self) -> Result<BTreeMap<Tag, Row>> {
-        let (mut tags, mut after) = (BTreeMap::new(), None);
-        loop {
-            let rows =
-                self.rows.scan(&RowRange::Tags(self.name.clone(), after.take()), PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let RowKey::Tag(_, tag) = key else { continue };
-                after = Some(tag.to_string());
-                tags.insert(tag, row);
-            }
-            if !is_full {
-                return Ok(tags);
-            }
+        let mut tags = BTreeMap::new();
+        let mut rows = self.rows.scan_all(RowRange::Tags(self.name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Tag(_, tag) = key else { continue };
+            tags.insert(tag, row);
         }
+        Ok(tags)
     }
 
     async fn list_manifests(&mut self) -> Result<()> {
-        let mut after = None;
-        loop {
-            let rows = self.rows.scan(&RowRange::Manifests(self.name.clone(), after), PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let RowKey::Manifest(_, digest) = &key else { continue };
-                after = Some(*digest);
-                self.list_manifest(*digest, row.read(&key)?).await?;
-            }
-            if !is_full {
-                return Ok(());
-            }
+        let mut rows = self.rows.scan_all(RowRange::Manifests(self.name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Manifest(_, digest) = &key else { continue };
+            self.list_manifest(*digest, row.read(&key)?).await?;
         }
+        Ok(())
     }
 
     async fn list_manifest(&mut self, digest: Digest, row: ManifestRow) -> Result<()> {
@@ -245,20 +216,16 @@ impl RepositoryListing<'_> {
     }
 
     async fn list_blobs(&self) -> Result<()> {
-        let mut after = None;
-        loop {
-            let links = self.rows.scan(&RowRange::Links(self.name.clone(), after), PAGE).await?;
-            let is_full = links.len() == PAGE;
+        let mut rows = self.rows.scan_all(RowRange::Links(self.name.clone(), None), PAGE);
+        while let Some(links) = rows.next_page().await? {
             let digests: Vec<Digest> = links
                 .iter()
                 .filter_map(
                     |(key, _)| if let RowKey::Link(_, digest) = key { Some(*digest) } else { None },
                 )
                 .collect();
-            after = digests.last().copied();
             let keys: Vec<RowKey> = digests.iter().map(|digest| RowKey::Blob(*digest)).collect();
-            let shared =
-                if keys.is_empty() { Vec::new() } else { self.rows.get_many(&keys).await? };
+            let shared = self.rows.get_many(&keys).await?;
             for (((link_key, link), (key, blob)), digest) in
                 links.into_iter().zip(keys.iter().zip(shared)).zip(digests)
             {
@@ -277,10 +244,8 @@ impl RepositoryListing<'_> {
                 send(self.parts, ContentPart::Blob { content: described(digest, size), bytes })
                     .await?;
             }
-            if !is_full {
-                return Ok(());
-            }
         }
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! Copies listed content to the backup files, except what an earlier backup has stored.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::SystemTime,
 };
@@ -12,20 +12,19 @@ use futures::{
     future::BoxFuture,
     stream::{self, FuturesUnordered},
 };
-use zot_graph::ManifestNeeds;
-use zot_oci::{Descriptor, Digest, DigestAlgorithm, Manifest, RepositoryName, Tag};
+use zot_oci::{Descriptor, Digest, DigestAlgorithm, RepositoryName};
 
 use super::{
-    BackupFiles, ContentPart, KeptBytes, RepositoryRecord,
+    BackupFiles, ContentPart, KeptBytes,
     files::{Flaw, checked, from_bytes},
+    gathered::GatheredRepository,
+    incomplete::find_incomplete,
     part::FoundBytes,
     record::{
         BackedUpRepository, BackupName, BackupRecord, FORMAT_VERSION, FORMAT_WITH_BLAKE3,
-        FORMAT_WITHOUT_BLAKE3, IncompleteImage, PushOrigin, UserRows, content_file, described,
-        encode, media_type, names, read_content, read_repository,
+        FORMAT_WITHOUT_BLAKE3, UserRows, content_file, described, encode, names,
     },
-    shown::{image_name, write_index},
-    tagged::reachable_from_tags,
+    shown::write_index,
 };
 use crate::{
     Error, Progress, Result,
@@ -36,9 +35,6 @@ use crate::{
 /// Files copied at a time. Disks make several durable at once, and remote stores serve many
 /// requests as fast as one.
 const COPIES_AT_A_TIME: usize = 16;
-
-/// The most tagged images that a backup names as incomplete, and the most untagged ones.
-const INCOMPLETE_MAX: usize = 1000;
 
 /// Finds the blob store of a repository.
 pub type BlobsOf<'a> = &'a (dyn Fn(&RepositoryName) -> Arc<dyn BlobStore> + Send + Sync);
@@ -83,20 +79,6 @@ struct CopiedFile {
     size: u64,
     /// Why the registry could not read it, if it could not.
     flaw: Option<String>,
-}
-
-/// The parts of a repository that have come so far.
-struct GatheredRepository {
-    name: RepositoryName,
-    blobs_of: Arc<dyn BlobStore>,
-    manifests: BTreeMap<Digest, (Descriptor, PushOrigin)>,
-    tags: BTreeMap<Digest, Vec<(Tag, PushOrigin)>>,
-    blobs: BTreeMap<Digest, Descriptor>,
-    /// The content that manifests name, and whether they need it.
-    named: HashMap<Digest, bool>,
-    /// Whether some manifests are unknown, so that any blob may belong to them.
-    has_unknown: bool,
-    private_upstream: Option<String>,
 }
 
 impl BackupWriter {
@@ -200,7 +182,12 @@ impl BackupWriter {
             self.settle_one().await?;
             progress(self.copied.bytes as usize, missing.max(self.copied.bytes) as usize);
         }
-        self.name_incomplete().await?;
+        let doubtful =
+            self.record.repositories.iter().filter(|repository| {
+                !self.lost.is_empty() || self.doubtful.contains(&repository.name)
+            });
+        self.record.incomplete =
+            find_incomplete(self.files.as_ref(), doubtful.collect(), &self.lost).await?;
         // First the content, then what refers to it.
         self.files.sync().await?;
         self.files.write(&self.name.file(), from_bytes(encode(&self.record)?)).await?;
@@ -221,10 +208,7 @@ impl BackupWriter {
             ContentPart::Repository { name, private_upstream } => {
                 self.end_repository()?;
                 let blobs_of = blobs_of(&name);
-                self.repository = Some(GatheredRepository {
-                    private_upstream,
-                    ..GatheredRepository::new(name, blobs_of)
-                });
+                self.repository = Some(GatheredRepository::new(name, blobs_of, private_upstream));
             }
             ContentPart::Manifest { content, pushed, bytes } => {
                 if let Some(repository) = &mut self.repository {
@@ -331,118 +315,6 @@ impl BackupWriter {
         let record = self.store(encode(&record)?);
         self.record.repositories.push(BackedUpRepository { name, tags, record });
         Ok(())
-    }
-
-    /// Finds the images that need lost or absent content.
-    async fn name_incomplete(&mut self) -> Result<()> {
-        let doubtful =
-            self.record.repositories.iter().filter(|repository| {
-                !self.lost.is_empty() || self.doubtful.contains(&repository.name)
-            });
-        let (mut tagged, mut untagged) = (Vec::new(), Vec::new());
-        for repository in doubtful {
-            let record = read_repository(self.files.as_ref(), repository).await?;
-            let held: HashSet<Digest> = record.contents().map(|content| content.digest).collect();
-            let reachable = reachable_from_tags(self.files.as_ref(), &record).await?;
-            for entry in &record.manifests {
-                let lacks = match self.lost.get(&entry.digest) {
-                    Some(flaw) => Some((entry.digest, flaw.clone())),
-                    None => self.first_lost(&held, entry).await?,
-                };
-                let is_untagged = !reachable.contains(&entry.digest);
-                let incomplete = if is_untagged { &mut untagged } else { &mut tagged };
-                if let Some((lacks, reason)) = lacks
-                    && incomplete.len() < INCOMPLETE_MAX
-                {
-                    incomplete.push(IncompleteImage {
-                        image: image_name(&repository.name, entry),
-                        lacks: lacks.to_string(),
-                        reason,
-                        untagged: is_untagged,
-                    });
-                }
-            }
-        }
-        self.record.incomplete = [tagged, untagged].concat();
-        Ok(())
-    }
-
-    async fn first_lost(
-        &self,
-        held: &HashSet<Digest>,
-        entry: &Descriptor,
-    ) -> Result<Option<(Digest, String)>> {
-        let bytes = read_content(self.files.as_ref(), &entry.digest).await?;
-        let Ok(manifest) = Manifest::parse_served(&media_type(entry)?, &bytes) else {
-            return Ok(None);
-        };
-        Ok(manifest.blobs.iter().find_map(|blob| match self.lost.get(&blob.digest) {
-            Some(flaw) => Some((blob.digest, flaw.clone())),
-            None if held.contains(&blob.digest) => None,
-            None => Some((blob.digest, "the repository does not have it".to_owned())),
-        }))
-    }
-}
-
-impl GatheredRepository {
-    fn new(name: RepositoryName, blobs_of: Arc<dyn BlobStore>) -> Self {
-        let (manifests, tags, blobs) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self {
-            name,
-            blobs_of,
-            manifests,
-            tags,
-            blobs,
-            named: HashMap::new(),
-            has_unknown: false,
-            private_upstream: None,
-        }
-    }
-
-    /// Notes the content that a manifest names. Larger manifests are not in the list.
-    fn note_needs(&mut self, content: &Descriptor, bytes: &KeptBytes) -> Result<()> {
-        let parsed = match bytes.clone().find(&self.name, &content.digest)? {
-            FoundBytes::InMemory(bytes) => {
-                Manifest::parse_served(&media_type(content)?, &bytes).ok()
-            }
-            FoundBytes::Stored(_) => None,
-        };
-        let Some(needs) = parsed.as_ref().map(ManifestNeeds::of) else {
-            self.has_unknown = true;
-            return Ok(());
-        };
-        for other in needs.optional.iter().chain(&needs.children) {
-            self.named.entry(other.digest).or_insert(false);
-        }
-        self.named.extend(needs.blobs.iter().map(|blob| (blob.digest, true)));
-        Ok(())
-    }
-
-    fn names(&self, blob: &Digest) -> bool {
-        self.has_unknown || self.named.contains_key(blob)
-    }
-
-    fn lacks_blobs(&self) -> bool {
-        let is_there =
-            |digest| self.blobs.contains_key(digest) || self.manifests.contains_key(digest);
-        self.named.iter().any(|(digest, is_needed)| *is_needed && !is_there(digest))
-    }
-
-    fn into_record(mut self) -> (RepositoryName, RepositoryRecord) {
-        let mut entries = Vec::with_capacity(self.manifests.len());
-        for (digest, (content, pushed)) in self.manifests {
-            let tags = self.tags.remove(&digest).unwrap_or_default();
-            if tags.is_empty() {
-                entries.push(pushed.annotate(&content, None));
-            }
-            entries.extend(tags.into_iter().map(|(tag, of_tag)| {
-                PushOrigin { is_pinned: pushed.is_pinned, ..of_tag }
-                    .annotate(&content, Some(tag.as_str()))
-            }));
-        }
-        let mut record = RepositoryRecord::new(entries, self.blobs.into_values().collect());
-        record.private_upstream = self.private_upstream;
-        (self.name, record)
     }
 }
 

@@ -13,7 +13,8 @@
 //! | file | does |
 //! |---|---|
 //! | `contents.rs` | lists what a registry has at one moment, in parts (`part.rs`) |
-//! | `copy.rs` | copies it to a backup's files |
+//! | `copy.rs` | copies it to a backup's files, a repository (`gathered.rs`) at a time |
+//! | `incomplete.rs` | finds the images that lack content |
 //! | `record.rs` | the files that describe a backup |
 //! | `files.rs` | the port for the files of backups, and `directory.rs` the one for a directory |
 //! | `expire.rs` | removes old backups |
@@ -32,6 +33,8 @@ mod copy;
 mod directory;
 mod expire;
 mod files;
+mod gathered;
+mod incomplete;
 mod mark;
 mod origin;
 mod part;

@@ -22,20 +22,13 @@ pub(super) async fn list_projects(
     rows: &dyn MetadataStore,
     parts: &Sender<ContentPart>,
 ) -> Result<()> {
-    let mut after = String::new();
-    loop {
-        let page = rows.scan(&RowRange::Projects(String::new(), after.clone()), PAGE).await?;
-        let is_full = page.len() == PAGE;
-        for (key, row) in page {
-            let RowKey::Project(key) = key else { continue };
-            after.clone_from(&key);
-            let sent = parts.send(ContentPart::Project { key, value: encoded(&row.value) }).await;
-            sent.map_err(|_| Error::Interrupted("the backup has ended".into()))?;
-        }
-        if !is_full {
-            return Ok(());
-        }
+    let mut projects = rows.scan_all(RowRange::Projects(String::new(), String::new()), PAGE);
+    while let Some((key, row)) = projects.next().await? {
+        let RowKey::Project(key) = key else { continue };
+        let sent = parts.send(ContentPart::Project { key, value: encoded(&row.value) }).await;
+        sent.map_err(|_| Error::Interrupted("the backup has ended".into()))?;
     }
+    Ok(())
 }
 
 /// Reads the rows of projects, roles and robots of a backup, in the order of their keys.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use zot_graph::GraphManifest;
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName, Tag, media_types};
+use zot_timing::{printable_time, unix_ms};
 
 use super::BackupFiles;
 use crate::{Error, Result, projection::REFERENCE_NAME};
@@ -219,7 +220,7 @@ impl PushOrigin {
         if let Some(tag) = tag {
             add(REFERENCE_NAME, tag.to_owned());
         }
-        let time = SystemTime::UNIX_EPOCH + Duration::from_millis(self.unix_ms.min(SHOWN_MAX_MS));
+        let time = printable_time(self.unix_ms);
         add(PUSHED, humantime::format_rfc3339_millis(time).to_string());
         if !self.user.is_empty() {
             add(PUSHED_BY, self.user.clone());
@@ -237,7 +238,7 @@ impl PushOrigin {
             |name: &str| entry.annotations.get(name).map(String::as_str).unwrap_or_default();
         let time = humantime::parse_rfc3339(annotation(PUSHED)).unwrap_or(SystemTime::UNIX_EPOCH);
         Self {
-            unix_ms: crate::wall::unix_ms(time),
+            unix_ms: unix_ms(time),
             user: annotation(PUSHED_BY).to_owned(),
             is_copied: annotation(COPIED) == "true",
             is_exact: annotation(EXACT) == "true",
@@ -245,9 +246,6 @@ impl PushOrigin {
         }
     }
 }
-
-/// The last time that can be written as a date, in milliseconds since the Unix epoch.
-const SHOWN_MAX_MS: u64 = 253_402_300_799_999;
 
 /// The tag of an entry, if it has one that can be used.
 pub(super) fn tag_of(entry: &Descriptor) -> Option<Tag> {

@@ -134,20 +134,13 @@ impl GarbageCollector {
     }
 
     async fn inventory(&self) -> Result<ImageInventory> {
-        let (mut inventory, mut after) = (ImageInventory::default(), None);
-        loop {
-            let page =
-                self.content.metadata.keys(&RowRange::Repositories(after.take()), PAGE).await?;
-            let is_full = page.len() == PAGE;
-            for key in page {
-                let RowKey::Repository(name) = key else { continue };
-                after = Some(name.to_string());
-                self.take_inventory(&name, &mut inventory).await?;
-            }
-            if !is_full {
-                return Ok(inventory);
-            }
+        let mut inventory = ImageInventory::default();
+        let mut keys = self.content.metadata.all_keys(RowRange::Repositories(None), PAGE);
+        while let Some(key) = keys.next().await? {
+            let RowKey::Repository(name) = key else { continue };
+            self.take_inventory(&name, &mut inventory).await?;
         }
+        Ok(inventory)
     }
 
     /// Adds the tags of a repository.
@@ -158,31 +151,20 @@ impl GarbageCollector {
     ) -> Result<()> {
         let (manifests, pulls) =
             (self.manifests_with_needs(name).await?, self.content.pulls(name).await?);
-        let (mut tags, mut after) = (Vec::new(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::Tags(name.clone(), after.take()), PAGE)
-                .await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let tagged: TagRow = row.read(&key)?;
-                let RowKey::Tag(_, tag) = key else { continue };
-                after = Some(tag.to_string());
-                let digest = Digest::try_from(&tagged.digest)?;
-                let (all, blobs) = reached(&manifests, digest);
-                let pulled =
-                    all.iter().chain([&digest]).filter_map(|digest| pulls.get(&(*digest).into()));
-                let pulled = pulled
-                    .chain(pulls.get(&tag.clone().into()))
-                    .filter_map(PullStatistics::last_use)
-                    .max();
-                tags.push((tag, digest, tagged, pulled, all, blobs));
-            }
-            if !is_full {
-                break;
-            }
+        let mut tags = Vec::new();
+        let mut rows = self.content.metadata.scan_all(RowRange::Tags(name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let tagged: TagRow = row.read(&key)?;
+            let RowKey::Tag(_, tag) = key else { continue };
+            let digest = Digest::try_from(&tagged.digest)?;
+            let (all, blobs) = reached(&manifests, digest);
+            let pulled =
+                all.iter().chain([&digest]).filter_map(|digest| pulls.get(&(*digest).into()));
+            let pulled = pulled
+                .chain(pulls.get(&tag.clone().into()))
+                .filter_map(PullStatistics::last_use)
+                .max();
+            tags.push((tag, digest, tagged, pulled, all, blobs));
         }
         // Signatures go with their image.
         let used: HashMap<Digest, u64> = tags
@@ -230,34 +212,27 @@ impl GarbageCollector {
     }
 
     async fn manifests_with_needs(&self, name: &RepositoryName) -> Result<Manifests> {
-        let (mut manifests, mut after) = (Manifests::new(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::Manifests(name.clone(), after.take()), MANIFESTS_AT_A_TIME)
-                .await?;
-            let is_full = rows.len() == MANIFESTS_AT_A_TIME;
-            for (key, row) in rows {
-                let RowKey::Manifest(_, digest) = key else { continue };
-                after = Some(digest);
-                let row: ManifestRow = row.read(&key)?;
-                // One that cannot be read needs nothing that is known, so what it needs may count,
-                // and its own tag may go.
-                let Ok(parsed) = self.content.parsed_manifest(name, &digest, &row).await else {
-                    continue;
-                };
-                let blobs = parsed.blobs.iter().map(|blob| (blob.digest, blob.size)).collect();
-                let children = parsed.children.iter().map(|child| child.digest).collect();
-                let is_attachment = parsed.is_attachment();
-                let is_copied = row.provenance() == ImageOrigin::Copied;
-                let needs = ManifestDependencies { blobs, children, is_attachment, is_copied };
-                manifests.insert(digest, needs);
-            }
-            if !is_full {
-                return Ok(manifests);
-            }
+        let mut manifests = Manifests::new();
+        let mut rows = self
+            .content
+            .metadata
+            .scan_all(RowRange::Manifests(name.clone(), None), MANIFESTS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Manifest(_, digest) = key else { continue };
+            let row: ManifestRow = row.read(&key)?;
+            // One that cannot be read needs nothing that is known, so what it needs may count,
+            // and its own tag may go.
+            let Ok(parsed) = self.content.parsed_manifest(name, &digest, &row).await else {
+                continue;
+            };
+            let blobs = parsed.blobs.iter().map(|blob| (blob.digest, blob.size)).collect();
+            let children = parsed.children.iter().map(|child| child.digest).collect();
+            let is_attachment = parsed.is_attachment();
+            let is_copied = row.provenance() == ImageOrigin::Copied;
+            let needs = ManifestDependencies { blobs, children, is_attachment, is_copied };
+            manifests.insert(digest, needs);
         }
+        Ok(manifests)
     }
 }
 

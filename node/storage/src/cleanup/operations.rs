@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use zot_macros::boxed;
+use zot_timing::milliseconds;
 
 use crate::{
     GarbageCollector, Result,
@@ -21,11 +22,7 @@ impl GarbageCollector {
     /// on them. Returns how many.
     #[boxed]
     pub async fn forget_operations(&self) -> Result<usize> {
-        let limit_ms = self
-            .content
-            .wall
-            .unix_ms()
-            .saturating_sub(u64::try_from(REMEMBERED_FOR.as_millis()).unwrap_or(u64::MAX));
+        let limit_ms = self.content.wall.unix_ms().saturating_sub(milliseconds(REMEMBERED_FOR));
         let (mut forgotten, mut after) = (0, None);
         loop {
             let rows = self.content.metadata.scan(&RowRange::Operations(after), PAGE).await?;

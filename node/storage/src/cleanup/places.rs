@@ -105,29 +105,19 @@ impl GarbageCollector {
     /// Condemned places whose bytes are still there, up to the limit. Deletes rows that have served
     /// their purpose.
     async fn condemned_places(&self) -> Result<BTreeMap<String, CondemnedPlace>> {
-        let (mut places, mut after) = (BTreeMap::new(), None);
-        loop {
-            let page = self
-                .content
-                .metadata
-                .scan(&RowRange::Condemned(after.clone()), CONDEMNED_PAGE)
-                .await?;
-            let last = page.len() < CONDEMNED_PAGE;
-            for (key, row) in page {
-                let condemned =
-                    CondemnedPlace { version: row.version, row: row.read::<CondemnedRow>(&key)? };
-                let RowKey::Condemned(place) = key else { continue };
-                after = Some(place.clone());
-                if condemned.row.removed {
-                    self.forget_removed(&place, &condemned).await?;
-                } else if places.len() < CONDEMNED_MAX {
-                    places.insert(place, condemned);
-                }
-            }
-            if last {
-                return Ok(places);
+        let mut places = BTreeMap::new();
+        let mut rows = self.content.metadata.scan_all(RowRange::Condemned(None), CONDEMNED_PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let condemned =
+                CondemnedPlace { version: row.version, row: row.read::<CondemnedRow>(&key)? };
+            let RowKey::Condemned(place) = key else { continue };
+            if condemned.row.removed {
+                self.forget_removed(&place, &condemned).await?;
+            } else if places.len() < CONDEMNED_MAX {
+                places.insert(place, condemned);
             }
         }
+        Ok(places)
     }
 
     /// Deletes the row of a removed place once no paused process can come back for it.

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use prost::Message;
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_timing::milliseconds;
 
 use super::{AUDITED, collect::BytesRemovalOutcome};
 use crate::{
@@ -92,7 +93,7 @@ impl GarbageCollector {
         } else {
             Duration::ZERO
         };
-        let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        let pause_ms = milliseconds(pause);
         (progress.step, progress.ended_unix_ms) =
             (0, self.content.wall.unix_ms().saturating_sub(pause_ms));
         self.content.save_progress(SWEEP, &progress).await?;

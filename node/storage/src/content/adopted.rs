@@ -6,11 +6,8 @@ use zot_oci::RepositoryName;
 use super::ContentStore;
 use crate::{
     Result,
-    metadata::{RowKey, RowRange},
+    metadata::{RowKey, repository_names},
 };
-
-/// Repositories read at a time.
-const NAMES_AT_A_TIME: usize = 1000;
 
 /// Row of [`RowKey::Progress`] for the adoption of Distribution's storage.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -42,18 +39,6 @@ impl ContentStore {
 
     /// Returns the names of all repositories in the rows.
     pub(crate) async fn all_repository_names(&self) -> Result<Vec<RepositoryName>> {
-        let mut names: Vec<RepositoryName> = Vec::new();
-        loop {
-            let after = names.last().map(ToString::to_string);
-            let keys = self.metadata.keys(&RowRange::Repositories(after), NAMES_AT_A_TIME).await?;
-            let is_full = keys.len() == NAMES_AT_A_TIME;
-            names.extend(keys.into_iter().filter_map(|key| match key {
-                RowKey::Repository(name) => Some(name),
-                _ => None,
-            }));
-            if !is_full {
-                return Ok(names);
-            }
-        }
+        repository_names(self.metadata.as_ref()).await
     }
 }

@@ -113,44 +113,30 @@ impl ContentStore {
     ) -> Result<Vec<(RepositoryName, ManifestReference, CooldownRecord)>> {
         let prefix = repository
             .map_or_else(|| PREFIX.to_owned(), |name| format!("{PREFIX}{name}{SEPARATOR}"));
-        let (mut records, mut after) = (Vec::new(), None);
-        loop {
-            let range = RowRange::Progress(prefix.clone(), after.take());
-            let rows = self.metadata.scan(&range, PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let record: CooldownRow = row.read(&key)?;
-                let RowKey::Progress(name) = key else { continue };
-                if let Some((repository, reference)) = named(&name) {
-                    records.push((repository, reference, record.into()));
-                }
-                after = Some(name);
-            }
-            if !is_full {
-                return Ok(records);
+        let mut records = Vec::new();
+        let mut rows = self.metadata.scan_all(RowRange::Progress(prefix, None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let record: CooldownRow = row.read(&key)?;
+            let RowKey::Progress(name) = key else { continue };
+            if let Some((repository, reference)) = named(&name) {
+                records.push((repository, reference, record.into()));
             }
         }
+        Ok(records)
     }
 
     /// Whether a manifest that is here lists this one.
     #[boxed]
     pub async fn is_listed(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool> {
-        let mut after = None;
-        loop {
-            let range = RowRange::References(repository.clone(), *digest, after.take());
-            let keys = self.metadata.keys(&range, PAGE).await?;
-            let is_full = keys.len() == PAGE;
-            for key in keys {
-                let RowKey::Reference(_, _, index) = key else { continue };
-                if self.manifest_row(repository, &index).await?.is_some() {
-                    return Ok(true);
-                }
-                after = Some(index);
-            }
-            if !is_full {
-                return Ok(false);
+        let mut keys =
+            self.metadata.all_keys(RowRange::References(repository.clone(), *digest, None), PAGE);
+        while let Some(key) = keys.next().await? {
+            let RowKey::Reference(_, _, index) = key else { continue };
+            if self.manifest_row(repository, &index).await?.is_some() {
+                return Ok(true);
             }
         }
+        Ok(false)
     }
 
     /// Returns the tags of a repository whose images clients get while newer ones wait.

@@ -85,20 +85,14 @@ impl ContentStore {
         tag: &Tag,
         wanted: DeletionId,
     ) -> Result<bool> {
-        let mut after = Some((tag.clone(), 0));
-        while let Some(last) = after.take() {
-            let range = RowRange::PastTags(repository.clone(), Some(last));
-            let rows = self.metadata.scan(&range, PAST_TAGS_MAX).await?;
-            let is_full = rows.len() == PAST_TAGS_MAX;
-            for (key, row) in rows {
-                let RowKey::PastTag(_, found, until) = &key else { continue };
-                if found != tag {
-                    return Ok(false);
-                }
-                if DeletionId::of_past_tag(tag, &row.read(&key)?)? == Some(wanted) {
-                    return Ok(true);
-                }
-                after = is_full.then(|| (found.clone(), *until));
+        let range = RowRange::PastTags(repository.clone(), Some((tag.clone(), 0)));
+        let mut rows = self.metadata.scan_all(range, PAST_TAGS_MAX);
+        while let Some((key, row)) = rows.next().await? {
+            if !matches!(&key, RowKey::PastTag(_, found, _) if found == tag) {
+                break;
+            }
+            if DeletionId::of_past_tag(tag, &row.read(&key)?)? == Some(wanted) {
+                return Ok(true);
             }
         }
         Ok(false)

@@ -21,7 +21,7 @@ mod links;
 mod manifests;
 mod names;
 mod places;
-mod private_copies;
+pub(crate) mod private_copies;
 mod probe;
 mod references;
 mod tag_conflicts;

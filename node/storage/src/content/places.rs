@@ -19,7 +19,7 @@ use crate::{
 const PUSH_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl ContentStore {
-    /// Fails if an upstream may need what these rows do not: see [`crate::writers`].
+    /// Fails if a second writer may be using the bucket: see [`crate::writers`].
     #[boxed]
     pub async fn expect_sole_writer(&self) -> Result<()> {
         match &self.writer_guard {

@@ -57,19 +57,13 @@ impl ContentStore {
     }
 
     pub(crate) async fn manifest_digests(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>> {
-        let (mut digests, mut after) = (BTreeSet::new(), None);
-        loop {
-            let range = RowRange::Manifests(name.clone(), after);
-            let keys = self.metadata.keys(&range, MANIFESTS_AT_A_TIME).await?;
-            for key in &keys {
-                if let RowKey::Manifest(_, digest) = key {
-                    after = Some(*digest);
-                    digests.insert(*digest);
-                }
-            }
-            if keys.len() < MANIFESTS_AT_A_TIME {
-                return Ok(digests);
-            }
+        let mut digests = BTreeSet::new();
+        let mut keys =
+            self.metadata.all_keys(RowRange::Manifests(name.clone(), None), MANIFESTS_AT_A_TIME);
+        while let Some(key) = keys.next().await? {
+            let RowKey::Manifest(_, digest) = key else { continue };
+            digests.insert(digest);
         }
+        Ok(digests)
     }
 }

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    Administration, CallContext, DESCRIBED_TAGS_MAX, LeaseGrant, LeaseRenewal, LeaseRevocation,
-    ListPage, PageRequest, QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus,
-    UpstreamAccess, UpstreamProbe, WebhookDelivery,
+    CallContext, DESCRIBED_TAGS_MAX, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage,
+    PageRequest, QuotaStatus, RegistryAdministration, RegistryError, Result, RetentionPreview,
+    TagStatus, UpstreamAccess, UpstreamProbe, WebhookDelivery,
 };
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::Engine;
 
 #[async_trait::async_trait]
-impl Administration for Engine {
+impl RegistryAdministration for Engine {
     async fn answer_site(
         &self,
         _: &CallContext,

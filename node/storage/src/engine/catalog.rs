@@ -49,28 +49,17 @@ impl Catalog for Engine {
         subject: &Digest,
         page: &PageRequest<Digest>,
     ) -> Result<ListPage<Descriptor>> {
-        let (mut gathered, mut after) = (ReferrersPage::new(page.entries_max), page.after);
+        let mut gathered = ReferrersPage::new(page.entries_max);
+        let range = RowRange::Referrers(repository.clone(), *subject, page.after);
         let rows_max = page.entries_max.saturating_add(1).min(REFERRERS_AT_A_TIME);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::Referrers(repository.clone(), *subject, after), rows_max)
-                .await?;
-            let full = rows.len() == rows_max;
-            for (key, row) in rows {
-                let entry = self.referrer(repository, &key, &row).await?;
-                if entry.is_some_and(|entry| !gathered.take(entry)) {
-                    return Ok(gathered.done());
-                }
-                if let RowKey::Referrer(_, _, referrer) = key {
-                    after = Some(referrer);
-                }
-            }
-            if !full {
-                return Ok(gathered.done());
+        let mut rows = self.content.metadata.scan_all(range, rows_max);
+        while let Some((key, row)) = rows.next().await? {
+            let entry = self.referrer(repository, &key, &row).await?;
+            if entry.is_some_and(|entry| !gathered.take(entry)) {
+                break;
             }
         }
+        Ok(gathered.done())
     }
 }
 

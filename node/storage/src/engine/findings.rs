@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use zot_contract::{CallContext, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::milliseconds;
 
 use super::Engine;
 use crate::{
@@ -194,10 +195,7 @@ impl Engine {
 
     /// The time of day after a pause, in milliseconds since the Unix epoch.
     fn after(&self, pause: Duration) -> u64 {
-        self.content
-            .wall
-            .unix_ms()
-            .saturating_add(u64::try_from(pause.as_millis()).unwrap_or(u64::MAX))
+        self.content.wall.unix_ms().saturating_add(milliseconds(pause))
     }
 
     /// Notes that an index needs no check before one of its images has to be scanned again, unless

@@ -16,8 +16,8 @@ use crate::{
     metadata::{
         Row, RowKey, RowRange,
         rows::{
-            BlobRow, BytesLocation, FindingsRow, ImageArrival, LinkRow, ManifestRow, PullsRow,
-            SchemaRow, TagRow, is_push_time_exact,
+            BlobRow, BytesLocation, DeletedRow, FindingsRow, ImageArrival, LinkRow, ManifestRow,
+            PullsRow, SchemaRow, TagRow, is_push_time_exact,
         },
     },
 };
@@ -221,7 +221,7 @@ impl Engine {
             read => read?,
         };
         let page = PageRequest::first(DESCRIBED_REFERRERS_MAX);
-        let (referrers, indexes) = tokio::try_join!(
+        let (referrers, (indexes, index_deleted_unix_ms)) = tokio::try_join!(
             self.list_referrers(cx, repository, &digest, &page),
             self.indexes_of(repository, &digest)
         )?;
@@ -233,6 +233,7 @@ impl Engine {
             config,
             referrers,
             indexes,
+            index_deleted_unix_ms,
         }))
     }
 
@@ -258,12 +259,13 @@ impl Engine {
         Ok(timed.into_iter().map(|(_, manifest)| manifest).collect())
     }
 
-    /// Returns the indexes of a repository that list a manifest.
+    /// Returns the indexes of a repository that list a manifest, and when such an index was deleted
+    /// last; zero if none was.
     async fn indexes_of(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
-    ) -> Result<Vec<Digest>> {
+    ) -> Result<(Vec<Digest>, u64)> {
         let keys = self
             .content
             .metadata
@@ -278,7 +280,17 @@ impl Engine {
         } else {
             self.content.metadata.get_many(&keys).await?
         };
-        Ok(indexes.into_iter().zip(rows).filter_map(|(index, row)| row.map(|_| index)).collect())
+        let (mut present, mut deleted_unix_ms) = (Vec::new(), 0);
+        for (index, row) in indexes.into_iter().zip(rows) {
+            let key = RowKey::Deleted(repository.clone(), index);
+            if row.is_some() {
+                present.push(index);
+            } else if let Some(deleted) = self.content.metadata.get(&key).await? {
+                deleted_unix_ms =
+                    deleted.read::<DeletedRow>(&key)?.deleted_unix_ms.max(deleted_unix_ms);
+            }
+        }
+        Ok((present, deleted_unix_ms))
     }
 
     /// Returns the bytes of a blob; none if the repository does not have it, or if it is large.

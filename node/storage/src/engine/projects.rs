@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use zot_contract::{
     CallContext, ListPage, PROJECT_READS_MAX, ProjectRow, ProjectRowCondition, ProjectRowRange,
-    ProjectRowWrite, Projects, Result, UserName, project_rows_that_fit,
+    ProjectRowWrite, ProjectStorage, Result, UserName, project_rows_that_fit,
 };
 use zot_timing::ExponentialBackoff;
 
@@ -59,7 +59,7 @@ impl Engine {
 }
 
 #[async_trait::async_trait]
-impl Projects for Engine {
+impl ProjectStorage for Engine {
     async fn get_project_rows(
         &self,
         _cx: &CallContext,

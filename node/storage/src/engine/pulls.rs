@@ -256,23 +256,14 @@ impl ContentStore {
         &self,
         repository: &RepositoryName,
     ) -> Result<HashMap<ManifestReference, PullStatistics>> {
-        let (mut pulls, mut after) = (HashMap::new(), None);
-        loop {
-            let rows = self
-                .metadata
-                .scan(&RowRange::Pulls(repository.clone(), after.take()), PAGE)
-                .await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let counted: PullsRow = row.read(&key)?;
-                let RowKey::Pulls(_, reference) = key else { continue };
-                after = Some(reference.to_string());
-                pulls.insert(reference, counted.into());
-            }
-            if !is_full {
-                return Ok(pulls);
-            }
+        let mut pulls = HashMap::new();
+        let mut rows = self.metadata.scan_all(RowRange::Pulls(repository.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let counted: PullsRow = row.read(&key)?;
+            let RowKey::Pulls(_, reference) = key else { continue };
+            pulls.insert(reference, counted.into());
         }
+        Ok(pulls)
     }
 
     /// Returns when any of these tags and manifests was used last, as far as that is in rows.

@@ -173,26 +173,16 @@ impl ContentStore {
     #[boxed]
     pub async fn prune_event_records(&self) -> Result<()> {
         let oldest = self.wall.unix_ms().saturating_sub(KEPT_FOR.as_secs() * 1000);
-        let mut after = None;
-        loop {
-            let range = RowRange::Progress(PREFIX.to_owned(), after.take());
-            let rows = self.metadata.scan(&range, PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                if row.read::<EventRecordRow>(&key)?.unix_ms < oldest {
-                    let mut removal = Transaction::new();
-                    removal.delete(key.clone(), RowCondition::Version(row.version));
-                    // After a conflict, the record is in use again.
-                    self.metadata.commit(removal).await?;
-                }
-                if let RowKey::Progress(name) = key {
-                    after = Some(name);
-                }
-            }
-            if !is_full {
-                return Ok(());
+        let mut rows = self.metadata.scan_all(RowRange::Progress(PREFIX.to_owned(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            if row.read::<EventRecordRow>(&key)?.unix_ms < oldest {
+                let mut removal = Transaction::new();
+                removal.delete(key, RowCondition::Version(row.version));
+                // After a conflict, the record is in use again.
+                self.metadata.commit(removal).await?;
             }
         }
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use zot_macros::boxed;
+use zot_timing::milliseconds;
 
 use super::at;
 use crate::{
@@ -71,7 +72,7 @@ impl ContentStore {
 
     /// Returns the smallest number of an event that may stay.
     fn oldest_kept(&self, numbers: &mut [u64], EventLimits { events, age }: EventLimits) -> u64 {
-        let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        let age = milliseconds(age);
         let by_age = at(self.wall.unix_ms().saturating_sub(age));
         numbers.sort_unstable();
         let by_count = match numbers.len().saturating_sub(events) {
@@ -88,24 +89,17 @@ impl ContentStore {
         sink: u64,
         mut see: impl FnMut(&RowKey, u64),
     ) -> Result<Option<u64>> {
-        let mut after = None;
-        loop {
-            let keys = self.metadata.keys(&RowRange::Events(sink, after.take()), PAGE).await?;
-            let is_full = keys.len() == PAGE;
-            for key in keys {
-                let RowKey::Event(of, repository, number) = &key else { continue };
-                if *of != sink {
-                    return Ok(Some(*of));
-                }
-                after = Some((repository.clone(), *number));
-                if self.is_responsible_for(repository) {
-                    see(&key, *number);
-                }
+        let mut keys = self.metadata.all_keys(RowRange::Events(sink, None), PAGE);
+        while let Some(key) = keys.next().await? {
+            let RowKey::Event(of, repository, number) = &key else { continue };
+            if *of != sink {
+                return Ok(Some(*of));
             }
-            if !is_full {
-                return Ok(None);
+            if self.is_responsible_for(repository) {
+                see(&key, *number);
             }
         }
+        Ok(None)
     }
 
     async fn drop_events(&self, sink: u64, oldest_kept: u64) -> Result<()> {

@@ -14,12 +14,13 @@ use std::{
 
 use prost::Message as _;
 use zot_oci::{Digest, DigestAlgorithm, ManifestReference};
+use zot_timing::unix_ms;
 
 use super::{
-    CommitOutcome, MetadataStore, Row, RowCondition, RowCursor, RowKey, RowKind, RowRange,
-    Transaction, rows::SchemaRow,
+    CommitHook, CommitOutcome, MetadataStore, Row, RowCondition, RowKey, Transaction,
+    rows::SchemaRow,
 };
-use crate::{Error, Result, wall::unix_ms};
+use crate::{Error, Result};
 
 /// The version of the rows' schema that this release writes into a new store. It added
 /// [`RowKey::Holder`].
@@ -193,56 +194,18 @@ impl UpgradingMetadata {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl MetadataStore for UpgradingMetadata {
-    async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
-        self.metadata.get(key).await
+impl CommitHook for UpgradingMetadata {
+    fn wrapped(&self) -> &dyn MetadataStore {
+        self.metadata.as_ref()
     }
 
-    async fn get_many(&self, keys: &[RowKey]) -> Result<Vec<Option<Row>>> {
-        self.metadata.get_many(keys).await
-    }
-
-    async fn scan(&self, scan: &RowRange, limit: usize) -> Result<Vec<(RowKey, Row)>> {
-        self.metadata.scan(scan, limit).await
-    }
-
-    async fn keys(&self, scan: &RowRange, limit: usize) -> Result<Vec<RowKey>> {
-        self.metadata.keys(scan, limit).await
-    }
-
-    async fn walk(
-        &self,
-        kind: RowKind,
-        after: Option<&RowCursor>,
-    ) -> Result<(Vec<(RowKey, Row)>, Option<RowCursor>)> {
-        self.metadata.walk(kind, after).await
-    }
-
-    async fn snapshot(&self) -> Result<Option<Box<dyn MetadataStore>>> {
-        self.metadata.snapshot().await
-    }
-
-    fn changes_max(&self) -> usize {
-        self.metadata.changes_max()
-    }
-
-    fn losses(&self) -> u64 {
-        self.metadata.losses()
-    }
-
-    async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
+    async fn on_commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         if transaction.changes.iter().any(|change| has_blake3(&change.key))
             && self.upgraded_for.load(Ordering::Relaxed) != self.metadata.losses() + 1
         {
             self.upgrade().await?;
         }
         self.metadata.commit(transaction).await
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.metadata.close().await
     }
 }
 

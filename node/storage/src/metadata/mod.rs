@@ -4,11 +4,13 @@
 //! change together.
 
 mod cache;
+mod commit_hook;
 pub(crate) mod format;
 mod key;
 mod memory;
 mod outage;
 pub(crate) mod private_mark;
+mod range_reader;
 pub mod redb;
 pub(crate) mod rows;
 #[cfg(any(test, feature = "testing"))]
@@ -22,11 +24,13 @@ use bytes::Bytes;
 use crate::Result;
 pub(crate) use cache::CachedReads;
 pub use cache::{LEASE_ROWS, LeaseRevoker, MetadataCache, MetadataCacheOptions};
+pub use commit_hook::CommitHook;
 pub use format::{FormatCheck, lower_format};
 pub(crate) use key::KeyReader;
 pub use key::{RowKey, RowKind, RowRange};
 pub use memory::{MemoryBackup, MemoryMetadata};
 pub use outage::OutageDetector;
+pub(crate) use range_reader::repository_names;
 pub use watched::ChangeWatchers;
 
 /// The most bytes of a blob or manifest that are stored in its metadata row instead of the blob

@@ -27,13 +27,13 @@ struct UnansweredAttempts {
 impl OutageDetector {
     /// Notes that an attempt got a response, with an error or without.
     pub fn end(&self) {
-        *self.unanswered() = None;
+        *self.lock_attempts() = None;
     }
 
     /// Notes that an attempt that began at `begun` got no response. A time without any attempts
     /// says nothing about the database, so silence begins anew after it.
     pub fn goes_on(&self, begun: Instant) {
-        let mut unanswered = self.unanswered();
+        let mut unanswered = self.lock_attempts();
         let before = unanswered.filter(|before| before.last_failed + LONG >= begun);
         let now = Instant::now();
         let first = before.unwrap_or(UnansweredAttempts {
@@ -46,7 +46,7 @@ impl OutageDetector {
 
     /// Returns whether the last attempt got no response.
     pub fn is_on(&self) -> bool {
-        self.unanswered().is_some()
+        self.lock_attempts().is_some()
     }
 
     /// Returns whether it is no use to try again after an attempt that began at `begun`. One whose
@@ -56,10 +56,10 @@ impl OutageDetector {
         let is_long = |attempts: &UnansweredAttempts| {
             attempts.last_failed - attempts.first_began >= LONG && begun >= attempts.first_failed
         };
-        self.unanswered().as_ref().is_some_and(is_long)
+        self.lock_attempts().as_ref().is_some_and(is_long)
     }
 
-    fn unanswered(&self) -> MutexGuard<'_, Option<UnansweredAttempts>> {
+    fn lock_attempts(&self) -> MutexGuard<'_, Option<UnansweredAttempts>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

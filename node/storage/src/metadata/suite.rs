@@ -173,13 +173,15 @@ async fn a_walk_shows_every_row_of_its_kind(store: &dyn MetadataStore) {
         loop {
             let (rows, next) = store.walk(kind, after.as_ref()).await.unwrap();
             assert!(rows.iter().all(|(found, _)| kind.has(found)));
-            found.extend(rows.into_iter().map(|(key, _)| key));
+            found.extend(rows.into_iter().map(|(key, _)| key.encode()));
             after = next;
             if after.is_none() {
                 break;
             }
         }
-        assert!(digests.iter().all(|digest| found.contains(&key(kind, digest))));
+        found.sort_unstable();
+        let is_found = |digest| found.binary_search(&key(kind, digest).encode()).is_ok();
+        assert!(digests.iter().all(is_found));
         assert!(found.len() < 1200, "{} rows, each shown once", found.len());
     }
 }

@@ -14,10 +14,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 use zot_contract::RegistryChanges;
 
-use super::{
-    CommitOutcome, MetadataStore, Row, RowChange, RowCursor, RowKey, RowKind, RowRange, RowWrite,
-    Transaction,
-};
+use super::{CommitHook, CommitOutcome, MetadataStore, RowChange, RowKey, RowWrite, Transaction};
 use crate::Result;
 
 /// The most repositories and users that a report names. After more changes it says that anything
@@ -141,46 +138,12 @@ fn written_queue(change: &RowChange) -> Option<u64> {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
-impl MetadataStore for WatchedMetadata {
-    async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
-        self.metadata.get(key).await
+impl CommitHook for WatchedMetadata {
+    fn wrapped(&self) -> &dyn MetadataStore {
+        self.metadata.as_ref()
     }
 
-    async fn get_many(&self, keys: &[RowKey]) -> Result<Vec<Option<Row>>> {
-        self.metadata.get_many(keys).await
-    }
-
-    async fn scan(&self, scan: &RowRange, limit: usize) -> Result<Vec<(RowKey, Row)>> {
-        self.metadata.scan(scan, limit).await
-    }
-
-    async fn keys(&self, scan: &RowRange, limit: usize) -> Result<Vec<RowKey>> {
-        self.metadata.keys(scan, limit).await
-    }
-
-    async fn walk(
-        &self,
-        kind: RowKind,
-        after: Option<&RowCursor>,
-    ) -> Result<(Vec<(RowKey, Row)>, Option<RowCursor>)> {
-        self.metadata.walk(kind, after).await
-    }
-
-    async fn snapshot(&self) -> Result<Option<Box<dyn MetadataStore>>> {
-        self.metadata.snapshot().await
-    }
-
-    fn changes_max(&self) -> usize {
-        self.metadata.changes_max()
-    }
-
-    fn losses(&self) -> u64 {
-        self.metadata.losses()
-    }
-
-    async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
+    async fn on_commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         let watchers = &self.watchers.0;
         // Those who follow the changes read the repository again, and a remote store bills that.
         let changes = watchers
@@ -198,10 +161,6 @@ impl MetadataStore for WatchedMetadata {
             }
         }
         outcome
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.metadata.close().await
     }
 }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, de::IgnoredAny};
-use zot_oci::{Annotations, Descriptor, Digest, RepositoryName};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::IgnoredAny};
+use zot_oci::{Annotations, Descriptor, Digest, RepositoryName, Tag};
 
 use crate::{
     Error, Result,
@@ -46,8 +46,59 @@ const ROWS_AT_A_TIME: usize = 1000;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LayoutIndex {
     schema_version: u32,
-    manifests: Vec<Descriptor>,
+    manifests: Vec<LayoutIndexEntry>,
     annotations: Annotations,
+}
+
+/// A manifest with one of its tags. It takes a fifth of the memory of its descriptor.
+#[derive(Debug)]
+pub(super) struct LayoutIndexEntry {
+    media_type: String,
+    digest: Digest,
+    size: u64,
+    tag: Option<Tag>,
+    is_pinned: bool,
+}
+
+impl LayoutIndexEntry {
+    /// Returns one entry for each tag, or one without a tag.
+    pub(super) fn all_of(digest: Digest, row: &ManifestRow, tags: Vec<Tag>) -> Vec<Self> {
+        let (size, is_pinned) = (row.size, row.is_pinned);
+        let entry = |tag: Option<Tag>| Self {
+            media_type: row.media_type.clone(),
+            digest,
+            size,
+            tag,
+            is_pinned,
+        };
+        if tags.is_empty() {
+            vec![entry(None)]
+        } else {
+            tags.into_iter().map(Some).map(entry).collect()
+        }
+    }
+
+    pub(super) fn descriptor(&self) -> Descriptor {
+        let tag = self.tag.as_ref().map(|tag| (REFERENCE_NAME.to_owned(), tag.to_string()));
+        let pin = self.is_pinned.then(|| (PINNED.to_owned(), true.to_string()));
+        Descriptor {
+            media_type: self.media_type.clone(),
+            digest: self.digest,
+            size: self.size,
+            artifact_type: None,
+            annotations: tag.into_iter().chain(pin).collect(),
+        }
+    }
+
+    fn digest_and_tag(&self) -> (Digest, Option<&str>) {
+        (self.digest, self.tag.as_ref().map(Tag::as_str))
+    }
+}
+
+impl Serialize for LayoutIndexEntry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+        self.descriptor().serialize(serializer)
+    }
 }
 
 /// An image index that was read from a layout.
@@ -55,7 +106,7 @@ pub(crate) struct LayoutIndex {
 pub(crate) struct FoundIndex {
     /// zot writes `null` for a repository without manifests.
     #[serde(deserialize_with = "null_is_empty")]
-    manifests: Vec<LayoutIndexEntry>,
+    manifests: Vec<FoundIndexEntry>,
     #[serde(default)]
     annotations: serde_json::Value,
 }
@@ -64,14 +115,14 @@ pub(crate) struct FoundIndex {
 /// algorithm, does not affect the others.
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum LayoutIndexEntry {
+enum FoundIndexEntry {
     Usable(Descriptor),
     Unusable(IgnoredAny),
 }
 
 fn null_is_empty<'de, D: Deserializer<'de>>(
     deserializer: D,
-) -> std::result::Result<Vec<LayoutIndexEntry>, D::Error> {
+) -> std::result::Result<Vec<FoundIndexEntry>, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
@@ -80,8 +131,8 @@ impl FoundIndex {
     pub(crate) fn descriptors(self) -> (Vec<Descriptor>, usize) {
         let entries = self.manifests.len();
         let usable = self.manifests.into_iter().filter_map(|entry| match entry {
-            LayoutIndexEntry::Usable(descriptor) => Some(descriptor),
-            LayoutIndexEntry::Unusable(_) => None,
+            FoundIndexEntry::Usable(descriptor) => Some(descriptor),
+            FoundIndexEntry::Unusable(_) => None,
         });
         let usable: Vec<_> = usable.collect();
         let unusable = entries - usable.len();
@@ -114,18 +165,25 @@ impl FoundIndex {
 
 /// The seal of an index with these manifests, which may be in any order.
 pub(crate) fn seal(manifests: &[Descriptor]) -> String {
-    let entry = |manifest: &Descriptor| {
-        let tag = manifest.annotations.get(REFERENCE_NAME).map_or("", String::as_str);
-        format!("{} {tag}\n", manifest.digest)
-    };
-    let mut entries: Vec<String> = manifests.iter().map(entry).collect();
+    seal_of(manifests.iter().map(digest_and_tag))
+}
+
+/// Returns the digest of an entry of an index, and its tag.
+pub(crate) fn digest_and_tag(entry: &Descriptor) -> (Digest, Option<&str>) {
+    (entry.digest, entry.annotations.get(REFERENCE_NAME).map(String::as_str))
+}
+
+fn seal_of<'a>(entries: impl Iterator<Item = (Digest, Option<&'a str>)>) -> String {
+    let entries = entries.map(|(digest, tag)| format!("{digest} {}\n", tag.unwrap_or_default()));
+    let mut entries: Vec<String> = entries.collect();
     entries.sort_unstable();
     Digest::sha256(entries.concat().as_bytes()).to_string()
 }
 
 impl LayoutIndex {
-    fn new(manifests: Vec<Descriptor>) -> Self {
-        let annotations = [(SEAL.to_owned(), seal(&manifests))].into();
+    fn new(manifests: Vec<LayoutIndexEntry>) -> Self {
+        let seal = seal_of(manifests.iter().map(LayoutIndexEntry::digest_and_tag));
+        let annotations = [(SEAL.to_owned(), seal)].into();
         Self { schema_version: 2, manifests, annotations }
     }
 
@@ -139,9 +197,9 @@ impl LayoutIndex {
         self.manifests.is_empty()
     }
 
-    /// Its entries: one for each tag of a manifest, or one without a tag.
-    pub(crate) fn manifests(&self) -> &[Descriptor] {
-        &self.manifests
+    /// Returns each manifest once with each of its tags, or once without a tag.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (Digest, Option<&str>)> {
+        self.manifests.iter().map(LayoutIndexEntry::digest_and_tag)
     }
 
     pub(super) fn seal(&self) -> &str {
@@ -156,72 +214,35 @@ impl LayoutIndex {
     pub(crate) async fn read(metadata: &dyn MetadataStore, name: &RepositoryName) -> Result<Self> {
         let mut tags = tags(metadata, name).await?;
         let mut manifests = Vec::new();
-        let mut after = None;
-        loop {
-            let rows =
-                metadata.scan(&RowRange::Manifests(name.clone(), after), ROWS_AT_A_TIME).await?;
-            let full = rows.len() == ROWS_AT_A_TIME;
-            for (key, row) in rows {
-                let RowKey::Manifest(_, digest) = key else { continue };
-                after = Some(digest);
-                let row: ManifestRow = row.read(&key)?;
-                manifests.extend(descriptors(
-                    digest,
-                    &row,
-                    tags.remove(&digest).unwrap_or_default(),
-                ));
-            }
-            if !full {
-                // After the manifests, because the mark is written before them.
-                let (mut index, host) =
-                    (Self::new(manifests), PrivateMark::read(metadata, name).await?);
-                index.annotations.extend(host.map(|host| (PRIVATE.to_owned(), host)));
-                return Ok(index);
-            }
+        let mut rows = metadata.scan_all(RowRange::Manifests(name.clone(), None), ROWS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Manifest(_, digest) = key else { continue };
+            let row: ManifestRow = row.read(&key)?;
+            manifests.extend(LayoutIndexEntry::all_of(
+                digest,
+                &row,
+                tags.remove(&digest).unwrap_or_default(),
+            ));
         }
-    }
-}
-
-/// One descriptor for each tag, or one without a tag.
-pub(super) fn descriptors(digest: Digest, row: &ManifestRow, tags: Vec<String>) -> Vec<Descriptor> {
-    let entry = |tag: Option<String>| {
-        let tag = tag.map(|tag| (REFERENCE_NAME.to_owned(), tag));
-        let pin = row.is_pinned.then(|| (PINNED.to_owned(), true.to_string()));
-        Descriptor {
-            media_type: row.media_type.clone(),
-            digest,
-            size: row.size,
-            artifact_type: None,
-            annotations: tag.into_iter().chain(pin).collect(),
-        }
-    };
-    if tags.is_empty() {
-        vec![entry(None)]
-    } else {
-        tags.into_iter().map(Some).map(entry).collect()
+        // After the manifests, because the mark is written before them.
+        let (mut index, host) = (Self::new(manifests), PrivateMark::read(metadata, name).await?);
+        index.annotations.extend(host.map(|host| (PRIVATE.to_owned(), host)));
+        Ok(index)
     }
 }
 
 async fn tags(
     metadata: &dyn MetadataStore,
     name: &RepositoryName,
-) -> Result<BTreeMap<Digest, Vec<String>>> {
-    let mut tags: BTreeMap<Digest, Vec<String>> = BTreeMap::new();
-    let mut after = None;
-    loop {
-        let rows =
-            metadata.scan(&RowRange::Tags(name.clone(), after.take()), ROWS_AT_A_TIME).await?;
-        let full = rows.len() == ROWS_AT_A_TIME;
-        for (key, row) in rows {
-            let RowKey::Tag(_, tag) = &key else { continue };
-            let digest = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
-            tags.entry(digest).or_default().push(tag.to_string());
-            after = Some(tag.to_string());
-        }
-        if !full {
-            return Ok(tags);
-        }
+) -> Result<BTreeMap<Digest, Vec<Tag>>> {
+    let mut tags: BTreeMap<Digest, Vec<Tag>> = BTreeMap::new();
+    let mut rows = metadata.scan_all(RowRange::Tags(name.clone(), None), ROWS_AT_A_TIME);
+    while let Some((key, row)) = rows.next().await? {
+        let RowKey::Tag(_, tag) = &key else { continue };
+        let digest = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
+        tags.entry(digest).or_default().push(tag.clone());
     }
+    Ok(tags)
 }
 
 #[cfg(test)]
@@ -276,6 +297,14 @@ mod tests {
         )
     }
 
+    fn any_entry() -> impl Strategy<Value = LayoutIndexEntry> {
+        (any_descriptor(), prop::option::of("[a-z0-9_][A-Za-z0-9_.-]{0,9}"), any::<bool>())
+            .prop_map(|(Descriptor { media_type, digest, size, .. }, tag, is_pinned)| {
+                let tag = tag.map(|tag| tag.parse::<Tag>().unwrap());
+                LayoutIndexEntry { media_type, digest, size, tag, is_pinned }
+            })
+    }
+
     /// A field of a descriptor, and a wrong value for it.
     fn any_damage() -> impl Strategy<Value = (&'static str, Value)> {
         let values = vec![
@@ -301,8 +330,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(manifests in prop::collection::vec(any_descriptor(), 0..4)) {
-            let written = LayoutIndex::new(manifests.clone()).encode().unwrap();
+        fn what_is_written_is_read_back(entries in prop::collection::vec(any_entry(), 0..4)) {
+            let manifests: Vec<Descriptor> = entries.iter().map(LayoutIndexEntry::descriptor).collect();
+            let written = LayoutIndex::new(entries).encode().unwrap();
             let sealed = FoundIndex::decode(&written, &"a".parse().unwrap()).unwrap().seal();
             prop_assert_eq!(sealed, seal(&manifests));
             prop_assert_eq!(decode(&written).unwrap(), (manifests, 0));
@@ -324,7 +354,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_an_index_or_an_error(
-            manifest in any_descriptor(), place in any::<prop::sample::Index>(), bytes in prop::collection::vec(any::<u8>(), 0..4), cut in any::<bool>(),
+            manifest in any_entry(), place in any::<prop::sample::Index>(), bytes in prop::collection::vec(any::<u8>(), 0..4), cut in any::<bool>(),
         ) {
             let mut index = LayoutIndex::new(vec![manifest]).encode().unwrap().to_vec();
             let place = place.index(index.len());

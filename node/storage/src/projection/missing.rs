@@ -11,7 +11,7 @@ use super::Projector;
 use crate::{
     Result,
     metadata::{
-        RowKey, RowRange,
+        RowKey, RowRange, repository_names,
         rows::{LinkRow, ManifestRow},
     },
 };
@@ -26,7 +26,7 @@ impl Projector {
     /// Writes the layouts again that have no index. Skips those that are `listed`, which have one.
     pub(super) async fn repair_indexes(&self, listed: &[RepositoryName]) -> Result<()> {
         let listed: HashSet<&RepositoryName> = listed.iter().collect();
-        for name in self.repositories().await? {
+        for name in repository_names(self.metadata.as_ref()).await? {
             if !listed.contains(&name) {
                 self.repair_index(&name).await?;
             }
@@ -36,7 +36,7 @@ impl Projector {
 
     /// Writes everything again that is missing in any layout.
     pub(crate) async fn repair_layouts(&self) -> Result<()> {
-        for name in self.repositories().await? {
+        for name in repository_names(self.metadata.as_ref()).await? {
             self.repair_layout(&name).await?;
         }
         Ok(())
@@ -92,25 +92,20 @@ impl Projector {
         listed: &HashSet<Digest>,
         projected: &HashSet<Digest>,
     ) -> Result<Vec<Digest>> {
-        let (mut missing, mut after) = (Vec::new(), None);
-        loop {
-            let links = self.metadata.scan(&RowRange::Links(name.clone(), after), PAGE).await?;
-            for (key, row) in &links {
-                let RowKey::Link(_, digest) = key else { continue };
-                after = Some(*digest);
-                if listed.contains(digest) || row.read::<LinkRow>(key)?.damaged {
-                    continue;
-                }
-                let references = RowRange::References(name.clone(), *digest, None);
-                let is_projected = |key: &RowKey| matches!(key, RowKey::Reference(_, _, manifest) if projected.contains(manifest));
-                if self.metadata.keys(&references, REFERENCES_MAX).await?.iter().any(is_projected) {
-                    missing.push(*digest);
-                }
+        let mut missing = Vec::new();
+        let mut links = self.metadata.scan_all(RowRange::Links(name.clone(), None), PAGE);
+        while let Some((key, row)) = links.next().await? {
+            let RowKey::Link(_, digest) = &key else { continue };
+            if listed.contains(digest) || row.read::<LinkRow>(&key)?.damaged {
+                continue;
             }
-            if links.len() < PAGE {
-                return Ok(missing);
+            let references = RowRange::References(name.clone(), *digest, None);
+            let is_projected = |key: &RowKey| matches!(key, RowKey::Reference(_, _, manifest) if projected.contains(manifest));
+            if self.metadata.keys(&references, REFERENCES_MAX).await?.iter().any(is_projected) {
+                missing.push(*digest);
             }
         }
+        Ok(missing)
     }
 
     async fn project_again(&self, name: &RepositoryName, missing: &[Digest]) -> Result<()> {
@@ -124,21 +119,5 @@ impl Projector {
             self.wake();
         }
         Ok(())
-    }
-
-    async fn repositories(&self) -> Result<Vec<RepositoryName>> {
-        let mut names: Vec<RepositoryName> = Vec::new();
-        loop {
-            let after = names.last().map(ToString::to_string);
-            let keys = self.metadata.keys(&RowRange::Repositories(after), PAGE).await?;
-            let is_full = keys.len() == PAGE;
-            names.extend(keys.into_iter().filter_map(|key| match key {
-                RowKey::Repository(name) => Some(name),
-                _ => None,
-            }));
-            if !is_full {
-                return Ok(names);
-            }
-        }
     }
 }

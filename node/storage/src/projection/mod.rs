@@ -26,6 +26,7 @@ mod change;
 mod comparison;
 mod index;
 mod journal;
+mod marks;
 mod missing;
 mod round;
 
@@ -47,9 +48,14 @@ use crate::{
     rebuild::{IndexComparisonDepth, LayoutImporter, RepositoryLocks},
 };
 use comparison::LayoutComparison;
-pub(crate) use index::{FoundIndex, LayoutIndex, PINNED, REFERENCE_NAME, seal};
+pub(crate) use index::{FoundIndex, LayoutIndex, PINNED, REFERENCE_NAME, digest_and_tag, seal};
 use journal::PushJournal;
+pub(crate) use marks::ProjectionMark;
 use round::{ProjectionRound, RemainingMarks};
+
+/// A round begins no further repository after this many marks. It never ends within a repository,
+/// whose index it would then write again and again, with entries that the layout lacks.
+const ROUND_MARKS: usize = 20_000;
 
 /// The shortest pause between two rounds, in which changes accumulate.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -228,7 +234,7 @@ impl Projector {
         let _one = self.round.lock().await;
         // A replay that fails must not keep other changes out of the layouts.
         let replayed = self.replay_lost_pushes().await;
-        let remaining = ProjectionRound::new(self).run().await?;
+        let remaining = ProjectionRound::new(self).run(ROUND_MARKS).await?;
         replayed.map(|()| remaining)
     }
 }

@@ -1,32 +1,24 @@
 //! One round of the projector. It goes through all marks, repository by repository.
 
-use std::{
-    collections::{HashMap, HashSet},
-    time::SystemTime,
-};
+use std::{collections::HashSet, time::SystemTime};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::unix_ms;
 
-use super::{LayoutIndex, Projector, change::contents};
+use super::{LayoutIndex, ProjectionMark, Projector, change::contents};
 use crate::{
     Result,
     layouts::{IndexStamp, LayoutChange},
     metadata::{
-        CommitOutcome, MetadataStore, RowCondition, RowKey, RowRange, Transaction,
-        format::forget_pulls, rows::AgreedIndex,
+        RowCondition, RowKey, RowRange, Transaction, format::forget_pulls, rows::AgreedIndex,
     },
     rebuild::{IndexComparisonDepth, VersionedRepositoryRow},
-    wall::unix_ms,
 };
 
 /// Marks read, and files of layouts written, at a time. It limits the memory for their content.
 const MARKS_AT_A_TIME: usize = 200;
-
-/// The most marks in one round. A round writes the index of a repository once, however many marks
-/// it has.
-const ROUND_MARKS_MAX: usize = 20_000;
 
 /// Notes on written indexes that are stored at a time: concurrent commits share one sync to disk.
 const NOTES_AT_A_TIME: usize = 32;
@@ -47,10 +39,10 @@ pub(super) struct ProjectionRound<'a> {
     /// The repository whose marks are being processed.
     current: Option<RepositoryName>,
     /// Its marks, or the error that interrupted it.
-    marks: Result<Vec<Mark>>,
+    marks: Result<Vec<ProjectionMark>>,
     /// Marked digests that the repository no longer has.
     gone: Vec<Digest>,
-    done: Vec<Mark>,
+    done: Vec<ProjectionMark>,
     written: Vec<WrittenIndex>,
     /// Whether a repository was postponed to the next round, because another tool had changed its
     /// layout.
@@ -64,9 +56,6 @@ struct WrittenIndex {
     seal: String,
     stamp: Option<IndexStamp>,
 }
-
-/// The key of a mark, and its version when its projection began.
-type Mark = (RowKey, u64);
 
 impl<'a> ProjectionRound<'a> {
     pub(super) fn new(projector: &'a Projector) -> Self {
@@ -83,36 +72,8 @@ impl<'a> ProjectionRound<'a> {
     }
 
     /// Runs the round. If a repository fails, its marks stay and the others continue.
-    pub(super) async fn run(mut self) -> Result<RemainingMarks> {
-        let mut seen = 0;
-        let mut after = None;
-        let left = loop {
-            let rows = self
-                .projector
-                .metadata
-                .scan(&RowRange::Unprojected(after.take()), MARKS_AT_A_TIME)
-                .await?;
-            let more = rows.len() == MARKS_AT_A_TIME;
-            after = rows
-                .last()
-                .and_then(|(key, _)| unprojected(key))
-                .map(|(name, digest)| (name.clone(), *digest));
-            let marks: Vec<Mark> = rows
-                .into_iter()
-                .map(|(key, row)| (key, row.version))
-                .filter(|mark| self.is_mine(mark))
-                .collect();
-            seen += marks.len();
-            for marks in marks.chunk_by(|(one, _), (other, _)| name(one) == name(other)) {
-                self.add(marks).await;
-            }
-            if !more {
-                break RemainingMarks::Nothing;
-            }
-            if seen >= ROUND_MARKS_MAX {
-                break RemainingMarks::Some;
-            }
-        };
+    pub(super) async fn run(mut self, enough_marks: usize) -> Result<RemainingMarks> {
+        let left = self.add_marked(enough_marks).await?;
         self.finish_repository().await;
         self.projector.layouts.sync().await?;
         let changes = &self.projector.changes;
@@ -121,17 +82,38 @@ impl<'a> ProjectionRound<'a> {
                 changes.agree(&name, AgreedIndex::new(seal, stamp)).await
             });
         notes.buffer_unordered(NOTES_AT_A_TIME).try_collect::<()>().await?;
-        remove(self.projector.metadata.as_ref(), self.done).await?;
+        ProjectionMark::remove(self.projector.metadata.as_ref(), &self.done).await?;
         self.failed.map_or(Ok(if self.postponed { RemainingMarks::Some } else { left }), Err)
     }
 
-    /// Adds the content of some marks of one repository to its layout.
-    async fn add(&mut self, marks: &[Mark]) {
-        let Some(name) = marks.first().and_then(|(key, _)| name(key)) else { return };
-        if self.current.as_ref() != Some(name) {
-            self.finish_repository().await;
-            self.current = Some(name.clone());
+    /// Adds marked content to the layouts, up to the end of the repository in which the round
+    /// has seen `enough_marks`.
+    async fn add_marked(&mut self, enough_marks: usize) -> Result<RemainingMarks> {
+        let (projector, mut seen, mut range) = (self.projector, 0, RowRange::Unprojected(None));
+        loop {
+            let mut marks =
+                ProjectionMark::scan(projector.metadata.as_ref(), &range, MARKS_AT_A_TIME).await?;
+            let next = marks.get(MARKS_AT_A_TIME - 1).map(ProjectionMark::following);
+            marks.retain(|mark| projector.is_mine(&mark.name));
+            for marks in marks.chunk_by(|one, other| one.name == other.name) {
+                let name = &marks[0].name;
+                if self.current.as_ref() != Some(name) {
+                    if seen >= enough_marks {
+                        return Ok(RemainingMarks::Some);
+                    }
+                    self.finish_repository().await;
+                    self.current = Some(name.clone());
+                }
+                self.add(name, marks).await;
+                seen += marks.len();
+            }
+            let Some(next) = next else { return Ok(RemainingMarks::Nothing) };
+            range = next;
         }
+    }
+
+    /// Adds the content of some marks of the current repository to its layout.
+    async fn add(&mut self, name: &RepositoryName, marks: &[ProjectionMark]) {
         let shown = self.show(name, marks).await;
         match (&mut self.marks, shown) {
             (Ok(all), Ok(gone)) => {
@@ -143,14 +125,10 @@ impl<'a> ProjectionRound<'a> {
         }
     }
 
-    fn is_mine(&self, (key, _): &Mark) -> bool {
-        name(key).is_some_and(|name| self.projector.is_mine(name))
-    }
-
     /// Adds marked content to a layout. Returns the digests that the rows no longer have.
-    async fn show(&self, name: &RepositoryName, marks: &[Mark]) -> Result<Vec<Digest>> {
+    async fn show(&self, name: &RepositoryName, marks: &[ProjectionMark]) -> Result<Vec<Digest>> {
         let (mut shown, mut gone) = (Vec::with_capacity(marks.len()), Vec::new());
-        for (_, digest) in marks.iter().filter_map(|(key, _)| unprojected(key)) {
+        for ProjectionMark { digest, .. } in marks {
             match contents(self.projector, name, digest).await? {
                 Some(contents) => shown.extend(contents),
                 None => gone.push(*digest),
@@ -189,14 +167,8 @@ impl<'a> ProjectionRound<'a> {
     /// store has removed these files already, but their links in the layout still take the space
     /// that the index needs.
     async fn make_room(&self, name: &RepositoryName) -> Result<()> {
-        let marks = self
-            .projector
-            .metadata
-            .keys(&RowRange::UnprojectedOf(name.clone()), ROUND_MARKS_MAX)
-            .await?;
-        let marked: Vec<Digest> =
-            marks.iter().filter_map(unprojected).map(|(_, digest)| *digest).collect();
-        self.hide(name, &marked).await
+        let marks = ProjectionMark::all_of(self.projector.metadata.as_ref(), name).await?;
+        self.hide(name, &digests(&marks)).await
     }
 
     /// Writes the index of a repository. Returns `false` if another tool had changed the layout:
@@ -204,7 +176,7 @@ impl<'a> ProjectionRound<'a> {
     async fn replace_index(
         &mut self,
         name: &RepositoryName,
-        marks: &[Mark],
+        marks: &[ProjectionMark],
         gone: &[Digest],
     ) -> Result<bool> {
         let projector = self.projector;
@@ -273,28 +245,18 @@ impl<'a> ProjectionRound<'a> {
 
     /// Adds content that was pushed after the round read its marks, because the new index lists it.
     /// The marks of that content stay for the next round. Returns everything that is marked.
-    async fn show_newer(&self, name: &RepositoryName, marks: &[Mark]) -> Result<HashSet<Digest>> {
-        let seen: HashMap<&RowKey, u64> =
-            marks.iter().map(|(key, version)| (key, *version)).collect();
-        let rows = self
-            .projector
-            .metadata
-            .scan(&RowRange::UnprojectedOf(name.clone()), ROUND_MARKS_MAX)
-            .await?;
-        let newer = rows
-            .into_iter()
-            .map(|(key, row)| (key, row.version))
-            .filter(|(key, version)| seen.get(key) != Some(version));
-        let newer: Vec<Mark> = newer.collect();
+    async fn show_newer(
+        &self,
+        name: &RepositoryName,
+        marks: &[ProjectionMark],
+    ) -> Result<HashSet<Digest>> {
+        let mut newer = ProjectionMark::all_of(self.projector.metadata.as_ref(), name).await?;
+        let seen: HashSet<(Digest, u64)> = marks.iter().map(|it| (it.digest, it.version)).collect();
+        newer.retain(|mark| !seen.contains(&(mark.digest, mark.version)));
         for marks in newer.chunks(MARKS_AT_A_TIME) {
             self.show(name, marks).await?;
         }
-        Ok(marks
-            .iter()
-            .chain(&newer)
-            .filter_map(|(key, _)| unprojected(key))
-            .map(|(_, digest)| *digest)
-            .collect())
+        Ok(marks.iter().chain(&newer).map(|mark| mark.digest).collect())
     }
 
     /// Removes content that the index no longer lists.
@@ -316,47 +278,53 @@ impl<'a> ProjectionRound<'a> {
     }
 
     /// Writes a mark again, with a new version, so that the next round processes the repository.
-    async fn mark_again(&self, marks: &[Mark]) -> Result<()> {
+    async fn mark_again(&self, marks: &[ProjectionMark]) -> Result<()> {
         let mut transaction = Transaction::new();
-        marks.iter().take(1).for_each(|(key, _)| {
-            transaction.put(key.clone(), RowCondition::Anything, Bytes::new())
-        });
+        if let Some(mark) = marks.first() {
+            transaction.put(mark.key(), RowCondition::Anything, Bytes::new());
+        }
         self.projector.metadata.commit(transaction).await?;
         self.projector.wake();
         Ok(())
     }
 }
 
-/// Removes marks, except those that were written again meanwhile.
-async fn remove(metadata: &dyn MetadataStore, marks: Vec<Mark>) -> Result<()> {
-    for marks in marks.chunks(MARKS_AT_A_TIME.min(metadata.changes_max())) {
-        if metadata.commit(removal(marks)).await? == CommitOutcome::Conflict {
-            let each = marks.chunks(1).map(|mark| metadata.commit(removal(mark)));
-            futures::future::try_join_all(each).await?;
+fn digests(marks: &[ProjectionMark]) -> Vec<Digest> {
+    marks.iter().map(|mark| mark.digest).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{
+        blobs::MemoryBlobs,
+        layouts::MemoryLayouts,
+        metadata::{CommitOutcome, MemoryMetadata, MetadataStore},
+        projection::marks::READ_AT_A_TIME,
+    };
+
+    #[tokio::test]
+    async fn a_round_ends_only_between_repositories() {
+        let (metadata, many) = (Arc::new(MemoryMetadata::default()), READ_AT_A_TIME + 1);
+        let [large, small] = ["a", "b"].map(|name| name.parse::<RepositoryName>().unwrap());
+        let mut marks = Transaction::new();
+        for (name, count) in [(&large, many), (&small, 1)] {
+            for number in 0..count {
+                let key = RowKey::Unprojected(name.clone(), Digest::sha256(&number.to_le_bytes()));
+                marks.put(key, RowCondition::Anything, Bytes::new());
+            }
         }
+        assert_eq!(metadata.commit(marks).await.unwrap(), CommitOutcome::Committed);
+        assert_eq!(ProjectionMark::all_of(&*metadata, &large).await.unwrap().len(), many);
+
+        let (blobs, layouts) =
+            (Arc::new(MemoryBlobs::default()), Arc::new(MemoryLayouts::default()));
+        let projector = Projector::new(metadata.clone(), blobs, layouts, true, None);
+        assert_eq!(ProjectionRound::new(&projector).run(1).await.unwrap(), RemainingMarks::Some);
+        let left =
+            ProjectionMark::scan(&*metadata, &RowRange::Unprojected(None), many).await.unwrap();
+        assert_eq!(Vec::from_iter(left.into_iter().map(|mark| mark.name)), [small]);
     }
-    Ok(())
-}
-
-fn removal(marks: &[Mark]) -> Transaction {
-    let mut transaction = Transaction::new();
-    marks.iter().for_each(|(key, version)| {
-        transaction.delete(key.clone(), RowCondition::Version(*version))
-    });
-    transaction
-}
-
-fn unprojected(mark: &RowKey) -> Option<(&RepositoryName, &Digest)> {
-    match mark {
-        RowKey::Unprojected(name, digest) => Some((name, digest)),
-        _ => None,
-    }
-}
-
-fn digests(marks: &[Mark]) -> Vec<Digest> {
-    marks.iter().filter_map(|(key, _)| unprojected(key)).map(|(_, digest)| *digest).collect()
-}
-
-fn name(mark: &RowKey) -> Option<&RepositoryName> {
-    unprojected(mark).map(|(name, _)| name)
 }

@@ -99,20 +99,12 @@ impl ContentStore {
         repositories.retain(|repository| quotas.counts(number, repository));
         let (mut shared, mut bytes) = (HashSet::new(), 0_u64);
         for repository in repositories {
-            let mut after = None;
-            loop {
-                let links = RowRange::Links(repository.clone(), after);
-                let rows = self.metadata.scan(&links, PAGE).await?;
-                for (key, row) in &rows {
-                    let RowKey::Link(_, digest) = key else { continue };
-                    let link: LinkRow = row.read(key)?;
-                    if link.location() == BytesLocation::Own || shared.insert(*digest) {
-                        bytes = bytes.saturating_add(link.size);
-                    }
-                    after = Some(*digest);
-                }
-                if rows.len() < PAGE {
-                    break;
+            let mut links = self.metadata.scan_all(RowRange::Links(repository, None), PAGE);
+            while let Some((key, row)) = links.next().await? {
+                let RowKey::Link(_, digest) = &key else { continue };
+                let link: LinkRow = row.read(&key)?;
+                if link.location() == BytesLocation::Own || shared.insert(*digest) {
+                    bytes = bytes.saturating_add(link.size);
                 }
             }
         }
@@ -121,18 +113,13 @@ impl ContentStore {
 
     async fn repositories_below(&self, name: &str) -> Result<Vec<RepositoryName>> {
         let prefix = format!("{name}/");
-        let (mut found, mut after) = (Vec::new(), prefix.clone());
-        loop {
-            let keys = self.metadata.keys(&RowRange::Repositories(Some(after)), PAGE).await?;
-            let before = found.len();
-            found.extend(keys.into_iter().filter_map(|key| match key {
-                RowKey::Repository(name) if name.as_str().starts_with(&prefix) => Some(name),
-                _ => None,
-            }));
-            match found.last() {
-                Some(last) if found.len() - before == PAGE => after = last.to_string(),
-                _ => return Ok(found),
-            }
+        let mut found = Vec::new();
+        let mut keys = self.metadata.all_keys(RowRange::Repositories(Some(prefix.clone())), PAGE);
+        while let Some(RowKey::Repository(name)) = keys.next().await?
+            && name.as_str().starts_with(&prefix)
+        {
+            found.push(name);
         }
+        Ok(found)
     }
 }

@@ -4,9 +4,9 @@
 //! the stored usage shows how much was added and removed in the meantime. So a recount only
 //! corrects the part of a difference that these changes cannot explain.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
-use futures::{StreamExt, TryStreamExt, future::join_all, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use tokio::time::sleep;
 use zot_macros::boxed;
 use zot_oci::Digest;
@@ -33,10 +33,13 @@ const BLOBS_AT_A_TIME: usize = 16;
 /// Attempts to store a result, against processes that store changes once a second.
 const ATTEMPTS_MAX: usize = 10;
 
+/// The most projects in a report of the usage.
+const REPORTED_PROJECTS_MAX: usize = 20;
+
 /// The space that a quota allows and its repositories use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuotaUsage {
-    /// The patterns of the repositories' names.
+    /// The patterns of the repositories' names, or `project NAME`.
     pub quota: String,
     /// The most bytes.
     pub limit: u64,
@@ -45,16 +48,21 @@ pub struct QuotaUsage {
 }
 
 impl ContentStore {
-    /// Returns the usage of each entry of `storage.quotas`.
+    /// Returns the usage of each entry of `storage.quotas`, and then of the fullest projects.
     #[boxed]
     pub async fn quota_usage(&self) -> Vec<QuotaUsage> {
         let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
-        let groups = quotas.counters.iter().filter(|counter| counter.project.is_none());
-        let usage = groups.map(|counter| async {
-            let used = quotas.used(counter, self.metadata.as_ref()).await;
-            QuotaUsage { quota: counter.quota.name.clone(), limit: counter.quota.limit, used }
+        let (mut groups, mut projects) = (Vec::new(), Vec::new());
+        for (counter, used) in quotas.limited(self.metadata.as_ref()).await {
+            let list = if counter.project.is_some() { &mut projects } else { &mut groups };
+            let (quota, limit) = (counter.quota.name.clone(), counter.quota.limit);
+            list.push(QuotaUsage { quota, limit, used });
+        }
+        projects.sort_by_key(|QuotaUsage { limit, used, .. }| {
+            Reverse(used.map(|used| (u128::from(used) << 32) / u128::from(*limit).max(1)))
         });
-        join_all(usage).await
+        groups.extend(projects.into_iter().take(REPORTED_PROJECTS_MAX));
+        groups
     }
 
     /// Counts the content of all quotas, unless each was counted within the time `every`. Returns
@@ -133,23 +141,19 @@ impl ContentStore {
 
     /// The numbers of the quotas of which a repository has a shared blob.
     async fn quotas_with(&self, quotas: &QuotaCounters, digest: &Digest) -> Result<Vec<usize>> {
-        let (mut found, mut after) = (Vec::new(), None);
-        loop {
-            let page = self.metadata.keys(&RowRange::Holders(*digest, after.take()), PAGE).await?;
-            let is_full = page.len() == PAGE;
-            for key in page {
-                let RowKey::Holder(_, name) = key else { continue };
-                for (number, _) in quotas.of(&name) {
-                    if !found.contains(&number) {
-                        found.push(number);
-                    }
+        let mut found = Vec::new();
+        let mut holders = self.metadata.all_keys(RowRange::Holders(*digest, None), PAGE);
+        while found.len() < quotas.counters.len()
+            && let Some(key) = holders.next().await?
+        {
+            let RowKey::Holder(_, name) = key else { continue };
+            for (number, _) in quotas.of(&name) {
+                if !found.contains(&number) {
+                    found.push(number);
                 }
-                after = Some(name);
-            }
-            if !is_full || found.len() == quotas.counters.len() {
-                return Ok(found);
             }
         }
+        Ok(found)
     }
 
     /// Stores the result of a count that began when the usage was `before`.

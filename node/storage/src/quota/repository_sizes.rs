@@ -13,7 +13,7 @@ use zot_oci::RepositoryName;
 use super::space_change::{GATHERED_FOR, SpaceChange};
 use crate::{
     Result,
-    metadata::{MetadataStore, RowKey, RowRange, rows::LinkRow},
+    metadata::{MetadataStore, RowRange, rows::LinkRow},
 };
 
 /// Links that are read at a time.
@@ -87,15 +87,10 @@ impl RepositorySizes {
 }
 
 async fn count(metadata: &dyn MetadataStore, repository: &RepositoryName) -> Result<u64> {
-    let (mut used, mut after) = (0_u64, None);
-    loop {
-        let page = metadata.scan(&RowRange::Links(repository.clone(), after), PAGE).await?;
-        for (key, row) in &page {
-            used = used.saturating_add(row.read::<LinkRow>(key)?.size);
-        }
-        match page.last() {
-            Some((RowKey::Link(_, last), _)) if page.len() == PAGE => after = Some(*last),
-            _ => return Ok(used),
-        }
+    let mut used = 0_u64;
+    let mut links = metadata.scan_all(RowRange::Links(repository.clone(), None), PAGE);
+    while let Some((key, row)) = links.next().await? {
+        used = used.saturating_add(row.read::<LinkRow>(&key)?.size);
     }
+    Ok(used)
 }

@@ -20,6 +20,9 @@ use crate::{
     metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction, rows::UsageRow},
 };
 
+/// Rows that are read at a time.
+const READ_AT_A_TIME: usize = 1000;
+
 /// A limit on the space that a group of repositories uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SpaceQuota {
@@ -145,7 +148,7 @@ impl QuotaCounters {
 
     /// Creates the counter of all copies of upstream images.
     pub(crate) fn of_copies(limit: u64) -> Self {
-        let quota = SpaceQuota { name: "copies of other registries".to_owned(), limit };
+        let quota = SpaceQuota { name: "pull-through cache".to_owned(), limit };
         // The name of a quota is a digest, so there is none like this.
         let counter = QuotaCounter {
             key: RowKey::Usage("copies".to_owned()),
@@ -190,6 +193,21 @@ impl QuotaCounters {
             counter.refresh(metadata).await;
         }
         counter.known.lock().used()
+    }
+
+    /// Returns the counters that have a limit, each with its used bytes if they have been counted.
+    pub(super) async fn limited(
+        &self,
+        metadata: &dyn MetadataStore,
+    ) -> Vec<(&QuotaCounter, Option<u64>)> {
+        let limited: Vec<&QuotaCounter> =
+            self.counters.iter().filter(|counter| counter.is_limited()).collect();
+        if let Ok(_saving) = self.saving.try_lock()
+            && let Err(error) = refresh_all(&limited, metadata).await
+        {
+            tracing::debug!(error = %chain(&error), "could not read the usage of quotas");
+        }
+        limited.into_iter().map(|counter| (counter, counter.known.lock().used())).collect()
     }
 
     /// Notes that content was added or removed. It is stored within about a second.
@@ -280,6 +298,19 @@ impl QuotaCounter {
         (known.stored, known.read_at) = (usage, Some(Instant::now()));
         Ok(true)
     }
+}
+
+/// Reads the stored usage of many counters in few calls.
+async fn refresh_all(counters: &[&QuotaCounter], metadata: &dyn MetadataStore) -> Result<()> {
+    for some in counters.chunks(READ_AT_A_TIME) {
+        let keys: Vec<RowKey> = some.iter().map(|counter| counter.key.clone()).collect();
+        for (counter, row) in some.iter().zip(metadata.get_many(&keys).await?) {
+            let stored: Option<UsageRow> = row.map(|row| row.read(&counter.key)).transpose()?;
+            let mut known = counter.known.lock();
+            (known.stored, known.read_at) = (stored.unwrap_or_default(), Some(Instant::now()));
+        }
+    }
+    Ok(())
 }
 
 impl KnownUsage {

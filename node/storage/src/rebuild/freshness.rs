@@ -7,7 +7,7 @@ use zot_oci::{Descriptor, Digest};
 
 use crate::{
     metadata::rows::RepositoryRow,
-    projection::{LayoutIndex, REFERENCE_NAME},
+    projection::{LayoutIndex, digest_and_tag},
 };
 
 /// How closely an index is compared with the rows, if this registry wrote it into a bucket.
@@ -97,13 +97,10 @@ impl IndexComparisonDepth<'_> {
             Self::Thorough => return false,
             Self::With(index, marked) => (index, marked),
         };
-        fn entry(entry: &Descriptor) -> (Digest, Option<&str>) {
-            (entry.digest, entry.annotations.get(REFERENCE_NAME).map(String::as_str))
-        }
-        let entries: HashSet<_> = index.manifests().iter().map(entry).collect();
+        let entries: HashSet<_> = index.entries().collect();
         let mut lacking = found
             .iter()
-            .map(entry)
+            .map(digest_and_tag)
             .filter(|(digest, tag)| !entries.contains(&(*digest, *tag)) && !marked.contains(digest))
             .peekable();
         if lacking.peek().is_none() {

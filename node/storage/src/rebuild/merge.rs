@@ -13,14 +13,11 @@ use super::past_value::PastValue;
 use crate::{
     Result,
     metadata::{MetadataStore, Row, RowKey, RowRange, rows::TagRow},
-    projection::REFERENCE_NAME,
+    projection::{ProjectionMark, REFERENCE_NAME},
 };
 
 /// Rows read at a time.
 const ROWS_AT_A_TIME: usize = 1000;
-
-/// The most projection marks read for one repository. A round of the projector leaves fewer.
-const MARKS_MAX: usize = 100_000;
 
 /// The content of a repository according to its rows.
 #[derive(Debug, Default)]
@@ -144,17 +141,9 @@ impl RecordedContent {
     pub(super) async fn read(metadata: &dyn MetadataStore, name: &RepositoryName) -> Result<Self> {
         let mut held = Self::default();
         held.read_marks(metadata, name).await?;
-        let mut after = None;
-        loop {
-            let rows =
-                metadata.scan(&RowRange::Tags(name.clone(), after.take()), ROWS_AT_A_TIME).await?;
-            let full = rows.len() == ROWS_AT_A_TIME;
-            for (key, row) in rows {
-                after = held.add_tag(&key, &row)?;
-            }
-            if !full {
-                break;
-            }
+        let mut rows = metadata.scan_all(RowRange::Tags(name.clone(), None), ROWS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            held.add_tag(&key, &row)?;
         }
         held.read_manifests(metadata, name).await?;
         // A client may have deleted an image since the first check, and it must not come back.
@@ -167,18 +156,17 @@ impl RecordedContent {
         metadata: &dyn MetadataStore,
         name: &RepositoryName,
     ) -> Result<()> {
-        let marks = metadata.keys(&RowRange::UnprojectedOf(name.clone()), MARKS_MAX).await?;
-        self.marked.extend(marks.iter().filter_map(digest_of));
+        let marks = ProjectionMark::all_of(metadata, name).await?;
+        self.marked.extend(marks.iter().map(|mark| mark.digest));
         Ok(())
     }
 
-    /// Returns the tag, after which the next scan begins.
-    fn add_tag(&mut self, key: &RowKey, row: &Row) -> Result<Option<String>> {
-        let RowKey::Tag(_, tag) = key else { return Ok(None) };
+    fn add_tag(&mut self, key: &RowKey, row: &Row) -> Result<()> {
+        let RowKey::Tag(_, tag) = key else { return Ok(()) };
         let found: TagRow = row.read(key)?;
         self.tags.insert(tag.clone(), (Digest::try_from(&found.digest)?, row.version));
         self.pushed_unix_ms.insert(tag.clone(), found.stored_unix_ms());
-        Ok(Some(tag.to_string()))
+        Ok(())
     }
 
     async fn read_manifests(
@@ -186,16 +174,11 @@ impl RecordedContent {
         metadata: &dyn MetadataStore,
         name: &RepositoryName,
     ) -> Result<()> {
-        let mut after = None;
-        loop {
-            let keys =
-                metadata.keys(&RowRange::Manifests(name.clone(), after), ROWS_AT_A_TIME).await?;
-            self.manifests.extend(keys.iter().filter_map(digest_of));
-            after = keys.last().and_then(digest_of);
-            if keys.len() < ROWS_AT_A_TIME {
-                return Ok(());
-            }
+        let mut keys = metadata.all_keys(RowRange::Manifests(name.clone(), None), ROWS_AT_A_TIME);
+        while let Some(key) = keys.next().await? {
+            self.manifests.extend(digest_of(&key));
         }
+        Ok(())
     }
 }
 
@@ -207,7 +190,7 @@ impl LayoutMergePlan {
 
 fn digest_of(key: &RowKey) -> Option<Digest> {
     match key {
-        RowKey::Manifest(_, digest) | RowKey::Unprojected(_, digest) => Some(*digest),
+        RowKey::Manifest(_, digest) => Some(*digest),
         _ => None,
     }
 }

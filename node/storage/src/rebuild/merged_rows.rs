@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use prost::Message;
 use zot_oci::{Digest, Manifest, RepositoryName, Tag, media_types};
+use zot_timing::unix_ms;
 
 use super::{
     LayoutImporter, RebuildResult, RebuildWriter,
@@ -25,7 +26,6 @@ use crate::{
         CommitOutcome, RowCondition, RowKey, Transaction,
         rows::{ManifestRow, TagRow},
     },
-    wall::unix_ms,
 };
 
 /// Tags written at a time: concurrent commits share one sync to disk.

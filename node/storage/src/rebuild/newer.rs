@@ -131,23 +131,14 @@ impl RemovalTraces {
                 }
             }
         }
-        let mut after = None;
-        loop {
-            let rows = metadata
-                .scan(&RowRange::PastTags(name.clone(), after.take()), ROWS_AT_A_TIME)
-                .await?;
-            let is_full = rows.len() == ROWS_AT_A_TIME;
-            for (key, row) in rows {
-                let past: PastTagRow = row.read(&key)?;
-                let RowKey::PastTag(_, tag, until) = key else { continue };
-                after = Some((tag.clone(), until));
-                // Those of one tag come in the order of time.
-                traces.replaced_unix_ms.insert((tag, Digest::try_from(&past.tag.digest)?), until);
-            }
-            if !is_full {
-                return Ok(traces);
-            }
+        let mut rows = metadata.scan_all(RowRange::PastTags(name.clone(), None), ROWS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            let past: PastTagRow = row.read(&key)?;
+            let RowKey::PastTag(_, tag, until) = key else { continue };
+            // Those of one tag come in the order of time.
+            traces.replaced_unix_ms.insert((tag, Digest::try_from(&past.tag.digest)?), until);
         }
+        Ok(traces)
     }
 }
 

@@ -11,6 +11,7 @@ use prost::Message;
 use zot_contract::ManifestPush;
 use zot_graph::{GraphManifest, ManifestNeeds};
 use zot_oci::{Descriptor, Digest, Manifest, MediaType, RepositoryName, Tag};
+use zot_timing::unix_ms;
 
 use super::{
     RebuildResult, RebuildWriter, expected_blobs::ExpectedBlobs, unlisted::unlisted_children,
@@ -27,7 +28,6 @@ use crate::{
         rows::{AgreedIndex, BlobRow, BytesLocation, LinkRow, ManifestRow, RepositoryRow},
     },
     projection::{FoundIndex, PINNED, REFERENCE_NAME},
-    wall::unix_ms,
 };
 
 /// Manifests read at a time: a remote store serves many requests as fast as one.

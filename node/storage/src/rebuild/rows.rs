@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::unix_ms;
 
 use crate::{
     Error, Result,
@@ -17,7 +18,6 @@ use crate::{
         format::{SCHEMA_VERSION, SCHEMA_WITH_BLAKE3, has_blake3},
         rows::{BlobRow, CondemnedRow, SchemaRow},
     },
-    wall::unix_ms,
 };
 
 /// Rows written in one transaction.

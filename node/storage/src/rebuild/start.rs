@@ -59,22 +59,14 @@ impl LayoutImporter {
 
     /// The stamps in the rows.
     async fn stamps(&self) -> Result<HashMap<RepositoryName, IndexStamp>> {
-        let (mut stamps, mut after) = (HashMap::new(), None);
-        loop {
-            let rows =
-                self.metadata.scan(&RowRange::Repositories(after.take()), ROWS_AT_A_TIME).await?;
-            let full = rows.len() == ROWS_AT_A_TIME;
-            for (key, row) in rows {
-                let row: RepositoryRow = row.read(&key)?;
-                let RowKey::Repository(name) = key else { continue };
-                after = Some(name.to_string());
-                stamps.extend(
-                    row.index.as_ref().and_then(AgreedIndex::stamp).map(|stamp| (name, stamp)),
-                );
-            }
-            if !full {
-                return Ok(stamps);
-            }
+        let mut stamps = HashMap::new();
+        let mut rows = self.metadata.scan_all(RowRange::Repositories(None), ROWS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            let row: RepositoryRow = row.read(&key)?;
+            let RowKey::Repository(name) = key else { continue };
+            stamps
+                .extend(row.index.as_ref().and_then(AgreedIndex::stamp).map(|stamp| (name, stamp)));
         }
+        Ok(stamps)
     }
 }

@@ -54,20 +54,13 @@ impl ContentStore {
     /// blobs are settled.
     #[boxed]
     pub async fn settle_damaged(&self) -> Result<usize> {
-        let (mut settled, mut after) = (0, None);
-        loop {
-            let page = self.metadata.scan(&RowRange::Damaged(after), PAGE).await?;
-            let is_full = page.len() == PAGE;
-            after = None;
-            for (key, row) in page {
-                let RowKey::Damaged(digest) = key else { continue };
-                settled += usize::from(self.follow_up(&digest, &row).await?);
-                after = Some(digest);
-            }
-            if !is_full {
-                return Ok(settled);
-            }
+        let mut settled = 0;
+        let mut rows = self.metadata.scan_all(RowRange::Damaged(None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Damaged(digest) = key else { continue };
+            settled += usize::from(self.follow_up(&digest, &row).await?);
         }
+        Ok(settled)
     }
 
     async fn follow_up(&self, digest: &Digest, row: &Row) -> Result<bool> {
@@ -150,20 +143,13 @@ impl ContentStore {
     }
 
     async fn holders(&self, digest: &Digest) -> Result<Vec<RepositoryName>> {
-        let mut found: Vec<RepositoryName> = Vec::new();
-        loop {
-            let keys = self
-                .metadata
-                .keys(&RowRange::Holders(*digest, found.last().cloned()), PAGE)
-                .await?;
-            let is_full = keys.len() == PAGE;
-            found.extend(keys.into_iter().filter_map(|key| {
-                if let RowKey::Holder(_, name) = key { Some(name) } else { None }
-            }));
-            if !is_full {
-                return Ok(found);
-            }
+        let mut found = Vec::new();
+        let mut keys = self.metadata.all_keys(RowRange::Holders(*digest, None), PAGE);
+        while let Some(key) = keys.next().await? {
+            let RowKey::Holder(_, name) = key else { continue };
+            found.push(name);
         }
+        Ok(found)
     }
 
     /// Examines the links of all repositories, for a store of an older release, which lacks

@@ -45,27 +45,17 @@ impl ContentStore {
             needing.insert(*digest);
         }
         while let Some(target) = left.pop() {
-            let (mut is_listed, mut after) = (false, None);
-            loop {
-                let keys = self
-                    .metadata
-                    .keys(&RowRange::References(name.clone(), target, after), PAGE)
-                    .await?;
-                let is_full = keys.len() == PAGE;
-                after = None;
-                for key in keys {
-                    let RowKey::Reference(_, _, manifest) = key else { continue };
-                    after = Some(manifest);
-                    // References of deleted manifests stay for a while.
-                    if self.manifest_row(name, &manifest).await?.is_some() {
-                        is_listed = true;
-                        if needing.insert(manifest) {
-                            left.push(manifest);
-                        }
+            let mut is_listed = false;
+            let mut keys =
+                self.metadata.all_keys(RowRange::References(name.clone(), target, None), PAGE);
+            while let Some(key) = keys.next().await? {
+                let RowKey::Reference(_, _, manifest) = key else { continue };
+                // References of deleted manifests stay for a while.
+                if self.manifest_row(name, &manifest).await?.is_some() {
+                    is_listed = true;
+                    if needing.insert(manifest) {
+                        left.push(manifest);
                     }
-                }
-                if !is_full {
-                    break;
                 }
             }
             if !is_listed && needing.contains(&target) {
@@ -77,39 +67,22 @@ impl ContentStore {
 
     /// All tags of a repository with their manifests.
     async fn tags(&self, name: &RepositoryName) -> Result<Vec<(String, Digest)>> {
-        let mut found: Vec<(String, Digest)> = Vec::new();
-        loop {
-            let after = found.last().map(|(tag, _)| tag.clone());
-            let rows = self.metadata.scan(&RowRange::Tags(name.clone(), after), PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let tagged: TagRow = row.read(&key)?;
-                if let RowKey::Tag(_, tag) = key {
-                    found.push((tag.to_string(), Digest::try_from(&tagged.digest)?));
-                }
-            }
-            if !is_full {
-                return Ok(found);
-            }
+        let mut found = Vec::new();
+        let mut rows = self.metadata.scan_all(RowRange::Tags(name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Tag(_, tag) = &key else { continue };
+            found.push((tag.to_string(), Digest::try_from(&row.read::<TagRow>(&key)?.digest)?));
         }
+        Ok(found)
     }
 
     /// All images with a tag, and affected ones without.
-    pub(super) async fn scrubbed_images(&self, affected: Affected) -> Result<Vec<ScrubbedImage>> {
-        let (mut images, mut after) = (affected, None);
-        loop {
-            let keys = self.metadata.keys(&RowRange::Repositories(after), PAGE).await?;
-            let is_full = keys.len() == PAGE;
-            after = None;
-            for key in keys {
-                let RowKey::Repository(name) = key else { continue };
-                for (tag, _) in self.tags(&name).await? {
-                    images.entry((name.clone(), tag)).or_insert(ImageHealth::Good);
-                }
-                after = Some(name.to_string());
-            }
-            if !is_full {
-                break;
+    pub(super) async fn scrubbed_images(&self, mut images: Affected) -> Result<Vec<ScrubbedImage>> {
+        let mut keys = self.metadata.all_keys(RowRange::Repositories(None), PAGE);
+        while let Some(key) = keys.next().await? {
+            let RowKey::Repository(name) = key else { continue };
+            for (tag, _) in self.tags(&name).await? {
+                images.entry((name.clone(), tag)).or_insert(ImageHealth::Good);
             }
         }
         Ok(images

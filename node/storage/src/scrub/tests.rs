@@ -34,13 +34,13 @@ const LARGE: usize = 300_000;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A registry in a directory.
-struct Scene {
+struct ScrubFixture {
     root: TempDir,
     local: LocalEngine,
     registry: Arc<dyn Registry>,
 }
 
-impl Scene {
+impl ScrubFixture {
     async fn new(dedupe: bool) -> Self {
         let root = tempfile::tempdir().unwrap();
         let local = open(root.path(), dedupe).await;
@@ -135,7 +135,7 @@ async fn damage_is_named_with_its_images_and_no_others_and_a_push_repairs_it_eve
         (remove, ContentDamage::Missing),
     ];
     for (damage, flaw) in damages {
-        let scene = Scene::new(true).await;
+        let scene = ScrubFixture::new(true).await;
         let [a, b, c] = ["a", "b/c", "c"].map(|name| scene.client(name));
         let layer = push(&a, "v1", 1).await;
         push(&a, "other", 2).await;
@@ -168,7 +168,7 @@ async fn damage_is_named_with_its_images_and_no_others_and_a_push_repairs_it_eve
 
 #[tokio::test]
 async fn content_that_cannot_be_read_is_named_with_its_images_and_not_marked() {
-    let scene = Scene::new(true).await;
+    let scene = ScrubFixture::new(true).await;
     let client = scene.client("a");
     let layer = push(&client, "v1", 1).await;
     push(&client, "v2", 2).await;
@@ -194,7 +194,7 @@ async fn content_that_cannot_be_read_is_named_with_its_images_and_not_marked() {
 
 #[tokio::test]
 async fn without_dedupe_each_repository_is_judged_by_its_own_copy() {
-    let scene = Scene::new(false).await;
+    let scene = ScrubFixture::new(false).await;
     let [a, b] = ["a", "b"].map(|name| scene.client(name));
     let layer = push(&a, "v1", 1).await;
     push(&b, "v1", 1).await;
@@ -209,7 +209,7 @@ async fn without_dedupe_each_repository_is_judged_by_its_own_copy() {
 
 #[tokio::test]
 async fn a_damaged_manifest_is_pushed_again_and_breaks_the_indexes_that_list_it() {
-    let scene = Scene::new(true).await;
+    let scene = ScrubFixture::new(true).await;
     let client = scene.client("a");
     // Too large for a row.
     let image = client.image(1).await.annotation("note", &"x".repeat(20_000));
@@ -240,7 +240,7 @@ impl RetentionRules for KeepTagged {
 
 #[tokio::test]
 async fn a_damaged_manifest_can_be_deleted_and_frees_its_space() {
-    let scene = Scene::new(true).await;
+    let scene = ScrubFixture::new(true).await;
     let (client, days) = (scene.client("a"), Arc::new(AtomicU64::new(0)));
     let pushed = client.image(1).await.annotation("note", &"x".repeat(20_000)).push(&["v1"]);
     client.put(pushed.clone()).await.unwrap();
@@ -272,7 +272,7 @@ async fn a_damaged_manifest_can_be_deleted_and_frees_its_space() {
 #[tokio::test]
 async fn after_a_power_cut_the_next_start_finds_what_lacks_its_bytes() {
     for dedupe in [true, false] {
-        let scene = Scene::new(dedupe).await;
+        let scene = ScrubFixture::new(dedupe).await;
         let (client, engine) = (scene.client("a"), scene.local.engine.clone());
         let synced = push(&client, "synced", 1).await;
         // Times are in milliseconds.
@@ -290,7 +290,7 @@ async fn after_a_power_cut_the_next_start_finds_what_lacks_its_bytes() {
 
         [layer, large.digest].iter().for_each(|digest| empty(&scene.file("a", digest)));
         engine.content.metadata.close().await.unwrap();
-        let Scene { root, local, registry } = scene;
+        let ScrubFixture { root, local, registry } = scene;
         drop((client, engine, local, registry));
         let local = open(root.path(), dedupe).await;
         let registry: Arc<dyn Registry> = Arc::new(local.engine.clone());
@@ -310,7 +310,7 @@ async fn after_a_power_cut_the_next_start_finds_what_lacks_its_bytes() {
 
 #[tokio::test]
 async fn content_is_hashed_with_the_algorithm_of_its_digest() {
-    let scene = Scene::new(true).await;
+    let scene = ScrubFixture::new(true).await;
     let (client, content) = (scene.client("a"), blob_of(1, LARGE));
     let digest = Digest::of(DigestAlgorithm::Sha512, &content);
     let upload = client.open_with(DigestAlgorithm::Sha512).await;
@@ -328,7 +328,7 @@ async fn content_is_hashed_with_the_algorithm_of_its_digest() {
 
 #[tokio::test]
 async fn a_lost_file_comes_back_from_an_image_layout() {
-    let scene = Scene::new(true).await;
+    let scene = ScrubFixture::new(true).await;
     let client = scene.client("a");
     let layer = push(&client, "v1", 1).await;
     scene.local.engine.content.project().await.unwrap();
@@ -343,7 +343,7 @@ async fn a_lost_file_comes_back_from_an_image_layout() {
 
 #[tokio::test]
 async fn a_push_that_repairs_a_blob_repairs_the_image_layouts_too() {
-    let scene = Scene::new(true).await;
+    let scene = ScrubFixture::new(true).await;
     let layer = push(&scene.client("a"), "v1", 1).await;
     scene.local.engine.content.project().await.unwrap();
     // The image layout shows the same file.
@@ -357,7 +357,7 @@ async fn a_push_that_repairs_a_blob_repairs_the_image_layouts_too() {
 
 #[tokio::test]
 async fn an_interrupted_round_continues_after_a_restart_and_reads_everything_once() {
-    let Scene { root, local, registry } = Scene::new(true).await;
+    let ScrubFixture { root, local, registry } = ScrubFixture::new(true).await;
     for layer in 0..5 {
         push(&SuiteClient::new(&registry, "a"), &format!("v{layer}"), layer).await;
     }

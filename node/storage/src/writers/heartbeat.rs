@@ -91,22 +91,15 @@ pub struct HeartbeatStores {
 impl HeartbeatStores {
     /// Reads the heartbeats in the database, by their processes.
     pub(super) async fn list_rows(&self) -> Result<BTreeMap<String, Heartbeat>> {
-        let (mut rows, mut after) = (BTreeMap::new(), None);
-        let Some(metadata) = &self.metadata else { return Ok(rows) };
-        loop {
-            let range = RowRange::Progress(ROWS.to_owned(), after.take());
-            let page = metadata.scan(&range, ROWS_PAGE).await?;
-            let is_last = page.len() < ROWS_PAGE;
-            for (key, row) in page {
-                let RowKey::Progress(name) = key else { continue };
-                let heartbeat = Heartbeat::decode(name.trim_start_matches(ROWS), &row.value);
-                rows.insert(heartbeat.process.clone(), heartbeat);
-                after = Some(name);
-            }
-            if is_last {
-                return Ok(rows);
-            }
+        let mut heartbeats = BTreeMap::new();
+        let Some(metadata) = &self.metadata else { return Ok(heartbeats) };
+        let mut rows = metadata.scan_all(RowRange::Progress(ROWS.to_owned(), None), ROWS_PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Progress(name) = key else { continue };
+            let heartbeat = Heartbeat::decode(name.trim_start_matches(ROWS), &row.value);
+            heartbeats.insert(heartbeat.process.clone(), heartbeat);
         }
+        Ok(heartbeats)
     }
 
     pub(super) async fn get_object(&self, process: &str) -> Result<Option<Heartbeat>> {

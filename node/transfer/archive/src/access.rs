@@ -302,8 +302,8 @@ async fn patiently<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Re
 }
 
 /// Turns "not found" into nothing. A failure stays one.
-fn present<T>(answer: Result<T>) -> Result<Option<T>> {
-    match answer {
+fn present<T>(response: Result<T>) -> Result<Option<T>> {
+    match response {
         Ok(found) => Ok(Some(found)),
         Err(
             RegistryError::NameUnknown { .. }

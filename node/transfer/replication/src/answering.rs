@@ -13,8 +13,8 @@ use zot_sync::PeerError;
 use super::{
     Replicator,
     message::{
-        ChangeNotice, ChangePage, FailedChange, REFERENCES_MAX, SiteAnswer, SiteMessage,
-        SiteRequest, SiteResult,
+        ChangeNotice, ChangePage, FailedChange, REFERENCES_MAX, SiteMessage, SiteRequest,
+        SiteResponse, SiteResult,
     },
     site::OtherSite,
 };
@@ -44,7 +44,7 @@ impl TakingJobs {
 
 impl Replicator {
     /// Responds to a message of another site.
-    pub(super) async fn answer(
+    pub(super) async fn handle_message(
         self: &Arc<Self>,
         sender: &CallSubject,
         repository: &RepositoryName,
@@ -54,9 +54,9 @@ impl Replicator {
             Ok(message) => self.result(sender, repository, message).await?,
             Err(error) => SiteResult::Failed(format!("the message cannot be read: {error}")),
         };
-        let answer =
-            SiteAnswer { site: self.name.clone(), now_unix_ms: self.now_unix_ms(), result };
-        Ok(serde_json::to_vec(&answer).map_err(RegistryError::internal)?.into())
+        let response =
+            SiteResponse { site: self.name.clone(), now_unix_ms: self.now_unix_ms(), result };
+        Ok(serde_json::to_vec(&response).map_err(RegistryError::internal)?.into())
     }
 
     async fn result(

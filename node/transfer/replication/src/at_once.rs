@@ -76,11 +76,11 @@ impl ListedContent {
 
 impl Replicator {
     /// Whether any site is asked for images of a repository.
-    pub(super) fn asks_sites(&self, repository: &RepositoryName) -> bool {
-        !self.sites_to_ask(repository, false).is_empty()
+    pub(super) fn queries_sites(&self, repository: &RepositoryName) -> bool {
+        !self.sites_to_query(repository, false).is_empty()
     }
 
-    fn sites_to_ask(&self, repository: &RepositoryName, is_here: bool) -> Vec<&Arc<OtherSite>> {
+    fn sites_to_query(&self, repository: &RepositoryName, is_here: bool) -> Vec<&Arc<OtherSite>> {
         let is_asked = |site: &&Arc<OtherSite>| {
             let is_wanted = match site.pull_at_once {
                 PullAtOnce::Always => true,
@@ -117,11 +117,12 @@ impl Replicator {
             .as_ref()
             .filter(|here| here.stored_as.is_some())
             .and_then(|here| here.change.digest);
-        let sites = self.sites_to_ask(repository, current.is_some());
+        let sites = self.sites_to_query(repository, current.is_some());
         let asking: Vec<_> =
             sites.iter().map(|site| self.change_at(site, repository, reference, current)).collect();
-        let answers = join_all(asking).await;
-        let found = sites.into_iter().zip(answers).filter_map(|(site, known)| Some((site, known?)));
+        let responses = join_all(asking).await;
+        let found =
+            sites.into_iter().zip(responses).filter_map(|(site, known)| Some((site, known?)));
         let latest = found.reduce(|one, other| {
             let is_better = other.1.change.is_later_than(&one.1.change)
                 || one.1.stored_as.is_none() && !one.1.change.is_later_than(&other.1.change);
@@ -242,7 +243,7 @@ impl Replicator {
             }
         }
         // Another process may have responded for the manifest.
-        for site in self.sites_to_ask(repository, false) {
+        for site in self.sites_to_query(repository, false) {
             if takes_new_content(site) && !site.peer.selection.is_partial() {
                 let reading = site.link.read_blob(repository, digest, range);
                 if let Some(body) = in_time(site, repository, false, reading).await {
@@ -260,7 +261,7 @@ impl Replicator {
         subject: &Digest,
         here: &[Descriptor],
     ) -> Vec<Descriptor> {
-        let mut sites = self.sites_to_ask(repository, !here.is_empty());
+        let mut sites = self.sites_to_query(repository, !here.is_empty());
         sites.retain(|site| takes_new_content(site));
         let mut asking = Vec::new();
         for site in sites {
@@ -316,6 +317,6 @@ async fn in_time<T>(
     is_here: bool,
     asking: impl Future<Output = Result<T, PeerError>>,
 ) -> Option<T> {
-    let answer = timeout(if is_here { MOVED_PATIENCE } else { MISSING_PATIENCE }, asking).await;
-    answer.inspect_err(|_| site.note_silence(repository)).ok()?.ok()
+    let response = timeout(if is_here { MOVED_PATIENCE } else { MISSING_PATIENCE }, asking).await;
+    response.inspect_err(|_| site.note_silence(repository)).ok()?.ok()
 }

@@ -47,7 +47,7 @@ pub(super) struct ChangeNotice {
 /// The response to a [`SiteMessage`].
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct SiteAnswer {
+pub(super) struct SiteResponse {
     /// The name of the site that responds.
     pub(super) site: String,
     /// The time of its machine.
@@ -184,7 +184,8 @@ impl ChangeEntry {
 #[cfg(any(test, fuzzing))]
 pub fn read_any(bytes: &[u8]) {
     serde_json::from_slice::<SiteMessage>(bytes).ok();
-    if let Ok(SiteAnswer { result: SiteResult::Changes(page), .. }) = serde_json::from_slice(bytes)
+    if let Ok(SiteResponse { result: SiteResult::Changes(page), .. }) =
+        serde_json::from_slice(bytes)
     {
         let changes: Vec<_> = page.changes.into_iter().flat_map(|entry| entry.checked(0)).collect();
         for pair in changes.windows(2) {

@@ -28,8 +28,8 @@ pub(super) struct ReplicatedRegistry {
 impl ReplicatedRegistry {
     /// Whether other sites are asked for a call. Those of sites get what is here, so that no request
     /// goes in a circle, and so do jobs.
-    fn asks_sites(&self, cx: &CallContext, repository: &RepositoryName) -> bool {
-        self.replicator.asks_sites(repository)
+    fn queries_sites(&self, cx: &CallContext, repository: &RepositoryName) -> bool {
+        self.replicator.queries_sites(repository)
             && !zot_sync::is_request_of_site(&cx.request)
             && cx.request != CallContext::internal().request
     }
@@ -41,7 +41,7 @@ impl ReplicatedRegistry {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<Option<StoredManifest>> {
-        if !self.asks_sites(cx, repository) {
+        if !self.queries_sites(cx, repository) {
             return Ok(None);
         }
         match self.replicator.manifest_at_once(repository, reference).await {
@@ -67,7 +67,7 @@ impl ReplicatedRegistry {
         range: Option<ByteRange>,
         refusal: RegistryError,
     ) -> Result<BlobBody> {
-        if !is_absence(&refusal) || !self.asks_sites(cx, repository) {
+        if !is_absence(&refusal) || !self.queries_sites(cx, repository) {
             return Err(refusal);
         }
         match self.replicator.blob_at_once(repository, digest, range).await {
@@ -198,7 +198,7 @@ impl RegistryGate for ReplicatedRegistry {
         repository: &RepositoryName,
         renewal: LeaseRenewal,
     ) -> Result<Option<LeaseGrant>> {
-        if self.replicator.asks_sites(repository) && renewal.step != LeaseStep::Release {
+        if self.replicator.queries_sites(repository) && renewal.step != LeaseStep::Release {
             return Ok(None);
         }
         self.registry.renew_lease(cx, repository, renewal).await
@@ -210,7 +210,7 @@ impl RegistryGate for ReplicatedRegistry {
         repository: &RepositoryName,
         message: Bytes,
     ) -> Result<Option<Bytes>> {
-        self.replicator.answer(&cx.subject, repository, &message).await.map(Some)
+        self.replicator.handle_message(&cx.subject, repository, &message).await.map(Some)
     }
 
     /// A signature that was pushed at another site counts at once too.
@@ -222,7 +222,7 @@ impl RegistryGate for ReplicatedRegistry {
         page: &PageRequest<Digest>,
     ) -> Result<ListPage<Descriptor>> {
         let here = self.registry.list_referrers(cx, repository, subject, page).await?;
-        if !self.asks_sites(cx, repository) {
+        if !self.queries_sites(cx, repository) {
             return Ok(here);
         }
         let there = self.replicator.referrers_at_once(repository, subject, &here.entries).await;

@@ -14,7 +14,7 @@ use zot_sync::{PeerError, SiteLink};
 use super::{
     Replicator,
     message::{
-        ChangeNotice, ChangePage, FailedChange, SiteAnswer, SiteMessage, SiteRequest, SiteResult,
+        ChangeNotice, ChangePage, FailedChange, SiteMessage, SiteRequest, SiteResponse, SiteResult,
     },
     peer::{ImageSelection, ReplicationPeer},
     sending::ChangeRecipient,
@@ -97,10 +97,10 @@ impl Replicator {
             if matches!(request, SiteRequest::List(_)) { PAGE_PATIENCE } else { PATIENCE };
         let message = SiteMessage { site: self.name.clone(), request };
         let message = serde_json::to_vec(&message).map_err(PeerError::failed)?;
-        let answer = timeout(patience, site.link.exchange(repository, message.into())).await;
-        let answer = answer
+        let response = timeout(patience, site.link.exchange(repository, message.into())).await;
+        let response = response
             .unwrap_or_else(|_| Err(PeerError::unreachable(format!("{name} does not respond"))));
-        let result = answer.and_then(|answer| self.read_answer(site, &answer));
+        let result = response.and_then(|response| self.parse_response(site, &response));
         match &result {
             Err(PeerError::Unreachable { reason, .. }) => {
                 site.note_silence(repository);
@@ -119,24 +119,24 @@ impl Replicator {
         }
     }
 
-    fn read_answer(&self, site: &OtherSite, answer: &[u8]) -> Result<SiteResult, PeerError> {
+    fn parse_response(&self, site: &OtherSite, response: &[u8]) -> Result<SiteResult, PeerError> {
         let name = &site.peer.name;
-        let answer: SiteAnswer = serde_json::from_slice(answer).map_err(|error| {
+        let response: SiteResponse = serde_json::from_slice(response).map_err(|error| {
             PeerError::unreachable(format!(
                 "{name} did not respond like a replication site: {error}"
             ))
         })?;
-        if answer.site != *name {
-            let other = answer.site.escape_debug();
+        if response.site != *name {
+            let other = response.site.escape_debug();
             let reason =
                 format!("the `url` of {name} points to the site `{other}`; correct one of them");
             return Err(PeerError::unreachable(reason));
         }
         for clock in self.stores.all.iter().filter_map(|store| store.site_clock()) {
-            clock.note(name, answer.now_unix_ms);
+            clock.note(name, response.now_unix_ms);
         }
-        site.peer.progress.note_clock(answer.now_unix_ms, self.now_unix_ms());
-        match answer.result {
+        site.peer.progress.note_clock(response.now_unix_ms, self.now_unix_ms());
+        match response.result {
             SiteResult::Unavailable(reason) => {
                 Err(PeerError::unreachable(format!("{name} reports: {reason}")))
             }

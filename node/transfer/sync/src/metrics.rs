@@ -54,7 +54,7 @@ static WAITING: Gauges<1> = Gauges::new(
 );
 
 /// Counts a request, by the status of its response.
-pub(crate) fn answered(registry: &str, status: Option<StatusCode>) {
+pub(crate) fn count_response(registry: &str, status: Option<StatusCode>) {
     ANSWERS.add([registry, status.as_ref().map_or("none", StatusCode::as_str)], 1);
 }
 

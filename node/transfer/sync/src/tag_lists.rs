@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, num::NonZeroUsize, sync::Arc, time::Duration};
 use futures::future::join_all;
 use lru::LruCache;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use zot_contract::{ListPage, PAGE_ENTRIES_MAX, PageRequest, RegistryError, Result};
 use zot_oci::{RepositoryName, Tag};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
@@ -176,7 +176,13 @@ impl UpstreamTagLists {
         source: UpstreamRepository,
     ) -> Listed {
         let begun = Instant::now();
+        let Ok(turn) = timeout(PATIENCE, source.upstream.listings.acquire()).await else {
+            return Err(UpstreamFailure::unavailable(
+                "too many of its tag lists are being fetched",
+            ));
+        };
         let mut tags = source.tags().await?;
+        drop(turn);
         tags.sort_unstable();
         tags.dedup();
         let tags = SortedTags::from(tags);

@@ -369,7 +369,7 @@ declare_calls! {
 
     /// Stores the rows of projects, roles and robots, for `zot-projects`. `keeper` is
     /// [`UserName::of_projects`]: they are on the node that would have the record of that user.
-    pub trait Projects {
+    pub trait ProjectStorage {
         /// Returns the values of distinct rows, in the order of `keys`. The response may end early,
         /// but it is empty only if `keys` is.
         #[call(GetProjectRows, scope = User(keeper), effect = Read, needs = Users)]
@@ -396,7 +396,7 @@ declare_calls! {
     ///
     /// The gates of these features implement the calls. A store only reports that the feature is
     /// off.
-    pub trait Administration {
+    pub trait RegistryAdministration {
         /// Responds to a message of another site about the changes of a repository. Only the nodes
         /// of sites read these messages. Returns nothing if this registry is not a site.
         // A `Change`, because a second node would fetch the same blobs.

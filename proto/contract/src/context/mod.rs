@@ -88,7 +88,7 @@ impl CallContext {
     }
 
     /// Adds the client's request.
-    pub fn asked_by(self, client: Option<ClientRequest>) -> Self {
+    pub fn with_client_request(self, client: Option<ClientRequest>) -> Self {
         Self { client: client.map(Arc::new), ..self }
     }
 

@@ -5,13 +5,13 @@ use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::MemoryRegistry;
 use crate::{
-    Administration, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
-    QuotaStatus, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
-    WebhookDelivery,
+    CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest, QuotaStatus,
+    RegistryAdministration, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess,
+    UpstreamProbe, WebhookDelivery,
 };
 
 #[async_trait::async_trait]
-impl Administration for MemoryRegistry {
+impl RegistryAdministration for MemoryRegistry {
     async fn answer_site(
         &self,
         _: &CallContext,

@@ -107,6 +107,7 @@ impl MemoryRepository {
                 .map(|(digest, held)| described_referrer(held.describe(*digest)))
                 .collect(),
             indexes: indexes.map(|(digest, _)| *digest).collect(),
+            index_deleted_unix_ms: 0,
         })
     }
 }

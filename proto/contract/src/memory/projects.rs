@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::MemoryRegistry;
 use crate::{
-    CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, Projects, Result,
+    CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage, Result,
     UserName, project_rows_that_fit,
 };
 
 #[async_trait::async_trait]
-impl Projects for MemoryRegistry {
+impl ProjectStorage for MemoryRegistry {
     async fn get_project_rows(
         &self,
         _: &CallContext,

@@ -83,7 +83,7 @@ impl SuiteClient {
 
     /// Reads a whole blob if the registry sends it, or returns `None` if it sends a URL.
     pub async fn fetch(&self, digest: &Digest) -> Result<Option<Bytes>> {
-        let request = crate::BlobRequest::whole();
+        let request = crate::BlobRequest::full_blob();
         match self.registry.fetch_blob(&self.cx, &self.repository, digest, &request).await? {
             FetchedBlob::Here(body) => collect(body).await.map(Some),
             FetchedBlob::Elsewhere(_) => Ok(None),

@@ -29,7 +29,9 @@ impl RequestedRange {
     }
 }
 
-fn asked(offset: impl Strategy<Value = u64> + Clone) -> impl Strategy<Value = RequestedRange> {
+fn requested_ranges(
+    offset: impl Strategy<Value = u64> + Clone,
+) -> impl Strategy<Value = RequestedRange> {
     prop_oneof![
         offset.clone().prop_map(RequestedRange::From),
         (offset.clone(), offset.clone())
@@ -60,7 +62,7 @@ fn runs(parts: &[RequestedRange], size: u64) -> Vec<(u64, u64)> {
 proptest! {
     #[test]
     fn the_bytes_asked_for_are_those_that_each_part_wants(
-        parts in vec(asked(0..40_u64), 1..=16),
+        parts in vec(requested_ranges(0..40_u64), 1..=16),
         comma in "[ \t]?,[ ,]{0,2}",
         size in 0..36_u64,
     ) {
@@ -76,7 +78,7 @@ proptest! {
 
     #[test]
     fn ranges_lie_within_the_content_apart_and_in_order(
-        parts in vec(asked(prop_oneof![any::<u64>(), Just(u64::MAX), 0..3_u64]), 1..8),
+        parts in vec(requested_ranges(prop_oneof![any::<u64>(), Just(u64::MAX), 0..3_u64]), 1..8),
         size in prop_oneof![any::<u64>(), Just(u64::MAX)],
     ) {
         if let Ok(ranges) = RangeRequest::parse(&header(&parts, ",")).unwrap().resolve(size) {

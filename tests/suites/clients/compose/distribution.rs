@@ -1,7 +1,12 @@
 //! The images of `deploy/distribution/`, started as Distribution's deployment guide and Helm chart
 //! start `registry:2` and `registry:3`.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt as _, symlink},
+    path::Path,
+    process::Command,
+};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::json;
@@ -13,8 +18,31 @@ use crate::program::Program;
 const RELEASE_2: &str = "localhost/zot:distribution2";
 const RELEASE_3: &str = "localhost/zot:distribution3";
 
-/// A user whose password is `secret`. Distribution accepts only bcrypt.
-const ALICE: &str = "alice:$2b$04$nAzY3q80BC4oEOBd4s91SunVmor0bpVEtqrp58u.zOm5cYLrK2KnG\n";
+/// A user whose password is `secret`, as `htpasswd -Bbn` prints it.
+const ALICE: &str = "alice:$2y$04$nAzY3q80BC4oEOBd4s91SunVmor0bpVEtqrp58u.zOm5cYLrK2KnG\n\n";
+
+/// The settings of the twuni chart 3.0.0. Only its variables name a storage driver.
+const CHART_CONFIG: &str = "version: 0.1
+log: {fields: {service: registry}}
+storage: {cache: {blobdescriptor: inmemory}}
+health: {storagedriver: {enabled: true, interval: 10s, threshold: 3}}
+http:
+  addr: :5000
+  headers: {X-Content-Type-Options: [nosniff]}
+  debug: {addr: ':5001', prometheus: {enabled: false, path: /metrics}}
+";
+
+/// Its variables with `secrets.htpasswd`, and those of Kubernetes for a release named `registry`.
+const CHART_VARIABLES: &str = "REGISTRY_HTTP_SECRET=Zx81kQp0aLm3Vt7c
+REGISTRY_AUTH=htpasswd
+REGISTRY_AUTH_HTPASSWD_REALM=Registry Realm
+REGISTRY_AUTH_HTPASSWD_PATH=/auth/htpasswd
+REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY=/var/lib/registry
+REGISTRY_DOCKER_REGISTRY_SERVICE_HOST=127.0.0.1
+REGISTRY_DOCKER_REGISTRY_SERVICE_PORT_HTTP_5000=5000
+REGISTRY_DOCKER_REGISTRY_PORT=tcp://127.0.0.1:5000
+REGISTRY_DOCKER_REGISTRY_PORT_5000_TCP_PROTO=tcp
+";
 
 /// An engine with the images, and a directory with `certs`, `auth` and `data`.
 struct DockerHost {
@@ -120,6 +148,7 @@ async fn secured_registries(host: &DockerHost) {
     ))
     .await;
     host.expect("https://localhost/v2/my-ubuntu/tags/list", "200").await;
+    copy_an_image(engine, "localhost/over-tls").await;
     let collect = "bin/registry garbage-collect -m /etc/docker/registry/config.yml";
     for command in ["exec service".to_owned(), format!("run --rm {RELEASE_2}")] {
         assert!(engine.run(&format!("{command} {collect}")).await.contains("Nothing was removed"));
@@ -131,7 +160,6 @@ async fn secured_registries(host: &DockerHost) {
 async fn compose_changes_the_image(host: &DockerHost) -> Option<()> {
     let (engine, home) = (&host.engine, host.curl.home().display());
     let compose = Program::find("docker-compose-v2")?.environment("DOCKER_HOST", engine.host());
-    stand_in::make_distribution(engine, compose.home()).await?;
     let write_file = |image: &str| {
         let file = json!({"services": {"registry": {
             "restart": "always", "image": image, "ports": ["5000:5000"],
@@ -158,29 +186,86 @@ async fn compose_changes_the_image(host: &DockerHost) -> Option<()> {
         assert!(challenge.contains(text), "{challenge}");
     }
     host.expect("https://localhost:5000/", "200").await;
+    host.expect("https://localhost:5000/v2/old/manifests/latest", "401").await;
     engine.run("pull localhost:5000/old").await;
     copy_an_image(engine, "localhost:5000/new").await;
     Some(())
 }
 
-/// A file with passwords must count at the path of either release.
-async fn files_and_charts(host: &DockerHost) {
+/// Writes a ConfigMap or Secret with one file, which the kubelet puts behind two symbolic links.
+fn write_projected(directory: &Path, name: &str, content: &str) {
+    fs::create_dir_all(directory.join("..1")).unwrap();
+    fs::write(directory.join("..1").join(name), content).unwrap();
+    symlink("..1", directory.join("..data")).unwrap();
+    symlink(format!("..data/{name}"), directory.join(name)).unwrap();
+}
+
+/// Starts a container as the twuni chart's pod, named after its port, and waits for its probe.
+async fn start_chart_pod(host: &DockerHost, port: u16, image: &str) {
+    // With `fsGroup`, the kubelet does this for each pod, also while the previous one runs.
+    let group = "chgrp -R 1000 .; chmod -R g+rwX .; find . -type d -exec chmod g+s {} +";
+    let (chart, mut shell) = (host.curl.home().join("chart"), Command::new("sh"));
+    // The status does not count, because that pod may remove a file meanwhile.
+    shell.args(["-c", group]).current_dir(chart.join("claim")).output().unwrap();
+    let chart = chart.display();
+    host.run(&format!(
+        "--name pod-{port} -p {port}:5000 --env-file {chart}/variables \
+         --user 1000:1000 --read-only --cap-drop ALL --security-opt no-new-privileges \
+         -v {chart}/config:/etc/distribution:ro -v {chart}/secret:/auth:ro -v {chart}/claim:/var/lib/registry/ \
+         --entrypoint /bin/registry {image} serve /etc/distribution/config.yml"
+    ))
+    .await;
+    host.expect(&format!("localhost:{port}/"), "200").await;
+}
+
+/// Two rolling updates of the twuni chart: from Distribution to this registry, and to its next pod.
+/// Each old pod is stopped only after the new one has passed its probe.
+async fn chart_changes_the_image(host: &DockerHost) {
+    let (engine, chart) = (&host.engine, host.curl.home().join("chart"));
+    write_projected(&chart.join("config"), "config.yml", CHART_CONFIG);
+    write_projected(&chart.join("secret"), "htpasswd", ALICE);
+    fs::write(chart.join("variables"), CHART_VARIABLES).unwrap();
+    fs::create_dir_all(chart.join("claim/lost+found")).unwrap();
+    let push = async |port: u16, name: &str| {
+        engine.run(&format!("login -u alice -p secret localhost:{port}")).await;
+        engine.run(&format!("tag small localhost:{port}/{name}")).await;
+        engine.run(&format!("push localhost:{port}/{name}")).await;
+    };
+    let manifest = |port: u16, name: &str| {
+        format!("-u alice:secret localhost:{port}/v2/{name}/manifests/latest")
+    };
+    start_chart_pod(host, 5006, "registry:2").await;
+    push(5006, "old").await;
+
+    start_chart_pod(host, 5007, RELEASE_3).await;
+    host.expect(&manifest(5007, "old"), "200").await;
+    engine.run("stop -t 1 pod-5006").await;
+    host.expect("localhost:5007/v2/", "401").await;
+    // The image's own file would allow it.
+    host.expect(&format!("-X DELETE {}", manifest(5007, "old")), "405").await;
+
+    start_chart_pod(host, 5008, RELEASE_3).await;
+    push(5007, "new").await;
+    engine.run("stop -t 30 pod-5007").await;
+    for name in ["old", "new"] {
+        host.expect(&manifest(5008, name), "200").await;
+    }
+}
+
+/// A file with passwords must count at the path of release 2 too.
+async fn other_files(host: &DockerHost) {
     let home = host.curl.home().display();
     let file =
         "version: 0.1\nstorage: filesystem\nauth: {htpasswd: {realm: r, path: /auth/htpasswd}}\n";
     fs::write(host.curl.home().join("config.yml"), file).unwrap();
     let passwords = format!("-v {PASSWORDS}:/auth/htpasswd:ro");
-    let mount = |path: &str| format!("{passwords} -v {home}/config.yml:{path}/config.yml");
-    let chart = format!(
-        "--user 1000:1000 --read-only --cap-drop ALL --entrypoint /bin/registry {RELEASE_3} serve /etc/distribution/config.yml"
-    );
+    let mounted = format!("-v {home}/config.yml:/etc/docker/registry/config.yml");
     let variables = "-e REGISTRY_AUTH=htpasswd -e REGISTRY_AUTH_HTPASSWD_PATH=/auth/htpasswd";
     for (port, arguments) in [
-        (5003, format!("{} {RELEASE_2}", mount("/etc/docker/registry"))),
-        (5004, format!("{} {chart}", mount("/etc/distribution"))),
+        (5003, format!("{passwords} {mounted} {RELEASE_2}")),
         // The usual image follows the variables too, as long as it has its default configuration. Its
         // storage is a volume, so the rest may be read-only.
-        (5005, format!("--read-only {passwords} {variables} localhost/zot")),
+        (5004, format!("--read-only {passwords} {variables} localhost/zot")),
     ] {
         host.run(&format!("-p {port}:5000 {arguments}")).await;
         host.expect(&format!("localhost:{port}/v2/"), "401").await;
@@ -196,6 +281,9 @@ async fn the_commands_for_distributions_image_work_with_ours() {
     host.engine.build("small", &context.join("Dockerfile"), "", &context).await;
     local_registries(&host).await;
     secured_registries(&host).await;
-    compose_changes_the_image(&host).await;
-    files_and_charts(&host).await;
+    other_files(&host).await;
+    if stand_in::make_distribution(&host.engine, host.curl.home()).await.is_some() {
+        compose_changes_the_image(&host).await;
+        chart_changes_the_image(&host).await;
+    }
 }

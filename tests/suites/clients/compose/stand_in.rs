@@ -44,8 +44,9 @@ pub(super) async fn make_our_image(engine: &Engine, scratch: &Path) -> Option<()
 /// Builds `registry:2` with Debian's Distribution.
 pub(super) async fn make_distribution(engine: &Engine, scratch: &Path) -> Option<()> {
     let image = Image::of(scratch, "registry:2").with_programs(&["docker-registry"])?;
+    symlink("docker-registry", image.tree.join("usr/bin/registry")).expect("a link");
     image.add(&super::deploy().join("distribution/default2.yml"), "config.yml");
-    image.says(r#"CMD ["docker-registry", "serve", "/config.yml"]"#).make(engine).await;
+    image.says(r#"CMD ["registry", "serve", "/config.yml"]"#).make(engine).await;
     Some(())
 }
 
@@ -208,8 +209,14 @@ impl Image {
     }
 }
 
+/// PostgreSQL's compiler for queries, which is optional and five times as large as the rest.
+const UNUSED: [&str; 2] = ["bitcode", "llvmjit.so"];
+
 /// Copies files and follows links. Collects the files that may need libraries.
 fn copy(from: &Path, to: &Path, linked: &mut Vec<PathBuf>) {
+    if UNUSED.iter().any(|name| from.ends_with(name)) {
+        return;
+    }
     if from.is_dir() {
         for entry in fs::read_dir(from).expect("a directory").map(|entry| entry.expect("an entry"))
         {
@@ -218,6 +225,8 @@ fn copy(from: &Path, to: &Path, linked: &mut Vec<PathBuf>) {
     } else if from.is_file() {
         fs::create_dir_all(to.parent().expect("a parent")).expect("a directory");
         fs::copy(from, to).expect("a copy");
-        linked.push(from.to_owned());
+        if !from.starts_with("/usr/share") {
+            linked.push(from.to_owned());
+        }
     }
 }

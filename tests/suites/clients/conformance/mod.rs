@@ -13,7 +13,12 @@ use std::{
 
 use tempfile::TempDir;
 use tokio::{process::Command, time::timeout};
-use zot_tests::{Cluster, Sandbox, cluster::Services, shapes::Shape, skip::skip};
+use zot_tests::{
+    Cluster, Sandbox,
+    cluster::{Endpoints, Services},
+    shapes::Shape,
+    skip::skip,
+};
 
 use crate::authority::Authority;
 
@@ -39,20 +44,26 @@ async fn nothing_fails_or_is_skipped_in_the_profile_of_what_comes_next() {
     run_main("dev", registry.address(), registry.directory(), PLAIN).await;
 }
 
-/// Each request of a test reaches another gateway.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_fails_or_is_skipped_in_a_cluster() {
+async fn nothing_fails_or_is_skipped_in_a_cluster_with_dynamodb() {
+    run_in_cluster("dev", async || Services::shared().await.endpoints()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_fails_or_is_skipped_in_a_cluster_with_postgresql() {
+    run_in_cluster("1.1", Services::shared_with_postgresql).await;
+}
+
+/// Each request of a test reaches another gateway.
+async fn run_in_cluster(profile: &str, servers: impl AsyncFnOnce() -> Endpoints) {
     if let Err(reason) = Services::available() {
-        return skip("conformance in a cluster", &reason);
+        return skip(&format!("conformance {profile} in a cluster"), &reason);
     }
-    let cluster = Cluster::builder().shared(&Services::shared().await.endpoints()).start().await;
+    let cluster = Cluster::builder().shared(&servers().await).start().await;
     let front = cluster.front().await;
-    for profile in ["1.1", "dev"] {
-        if !run_main(profile, front.address(), cluster.directory(), PLAIN).await {
-            return;
-        }
+    if run_main(profile, front.address(), cluster.directory(), PLAIN).await {
+        assert!(front.shares().iter().all(|requests| *requests > 500), "{:?}", front.shares());
     }
-    assert!(front.shares().iter().all(|requests| *requests > 500), "{:?}", front.shares());
 }
 
 /// Go uses HTTP/2 if a server offers it over TLS.

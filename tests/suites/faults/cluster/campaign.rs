@@ -1,7 +1,7 @@
 //! Causes one kind of fault several times in one cluster under load, then compares the registry
 //! with the model.
 
-use std::{env, thread};
+use std::{thread, time::Duration};
 
 use zot_tests::{Cluster, cluster::Services, print_note, skip::skip};
 
@@ -12,12 +12,12 @@ use super::{
 use crate::{
     load::{AfterFailure, Load, WhenGone},
     model::{check, push_to_every_repository},
-    rounds::Rounds,
+    rounds::{Rounds, is_full_run},
 };
 
-/// The environment variable that selects a full run, which takes longer.
-const FULL: &str = "ZOT_TEST_FULL";
 const KILLS_OF_A_FULL_RUN: usize = 20;
+/// The writers work at full speed until a fault is this old, and again from its end.
+const FULL_SPEED_FOR: Duration = Duration::from_secs(2);
 
 /// Causes a fault `times` times in a cluster under load, and checks everything that it
 /// acknowledged.
@@ -26,14 +26,19 @@ pub(super) async fn campaign(nemesis: Nemesis, times: usize) {
         return skip(&this_test(), &reason);
     }
     // A full run has enough kills to measure how long the cluster needs to recover.
-    let is_full = env::var_os(FULL).is_some_and(|value| value == "1");
+    let is_full = is_full_run();
     let times = if is_full && nemesis.kills_nodes() { KILLS_OF_A_FULL_RUN } else { times };
     let rounds = Rounds::of(&format!("{nemesis:?} under load"), times);
     // A fault of a shared server would disturb the other tests of this binary.
     let services =
         if nemesis.breaks_services() { Services::start().await } else { Services::shared().await };
+    let endpoints = if is_full || nemesis.needs_dynamodb() {
+        services.endpoints()
+    } else {
+        services.endpoints_with_postgresql().await
+    };
     let mut cluster =
-        nemesis.tolerating(Cluster::builder().shared(&services.endpoints())).prepare();
+        nemesis.tolerating(Cluster::builder().shared_with_redis(&endpoints)).prepare();
     let mut tools = nemesis.arm(&mut cluster, &services).await;
     cluster.start().await;
     cluster.all_nodes_up().await;
@@ -45,7 +50,12 @@ pub(super) async fn campaign(nemesis: Nemesis, times: usize) {
     for round in 1..=rounds.count {
         let (running, probes) = (load.start(&front.url()), Probes::start(&front).await);
         tokio::time::sleep(rounds.random.milliseconds(500..1500)).await;
-        nemesis.strike(&mut cluster, &services, &mut tools, &rounds.random).await;
+        let strike = nemesis.strike(&mut cluster, &services, &mut tools, &rounds.random);
+        if is_full || nemesis == Nemesis::RollingRestart {
+            strike.await;
+        } else {
+            running.slow_down_during(strike, FULL_SPEED_FOR).await;
+        }
         cluster.all_nodes_up().await;
         load = running.stopped().await;
         gaps.push(probes.stop().await);

@@ -79,6 +79,19 @@ impl Nemesis {
         matches!(self, Self::EmptyRedis | Self::PauseS3 | Self::PauseDynamoDb)
     }
 
+    /// Returns whether the fault always runs with DynamoDB: its own faults, and one each of a kill,
+    /// a freeze and a restart. The others use PostgreSQL, which takes much less CPU time.
+    pub(super) fn needs_dynamodb(self) -> bool {
+        matches!(
+            self,
+            Self::PauseDynamoDb
+                | Self::CutFrom(Whom::DynamoDb)
+                | Self::KillLeader
+                | Self::FreezeNode
+                | Self::RollingRestart
+        )
+    }
+
     /// Returns whether the fault kills nodes. These faults run more often, to measure how long
     /// others need to take over.
     pub(super) fn kills_nodes(self) -> bool {

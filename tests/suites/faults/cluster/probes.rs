@@ -12,10 +12,14 @@ use std::{
 use tokio::{task::JoinSet, time::timeout};
 use zot_tests::{Client, Front, Image, client::Call};
 
+use crate::rounds::is_full_run;
+
 /// The number of concurrent probes. Each has its own repository.
 const PROBES: usize = 6;
-/// The pause between two attempts.
+/// The pause after a failed attempt, and between all attempts of a full run.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The pause while all is well. Without it, the probes would take more CPU time than the writers.
+const HEALTHY_PAUSE: Duration = Duration::from_millis(500);
 /// The timeout of an attempt.
 const ATTEMPT: Duration = Duration::from_secs(10);
 
@@ -117,7 +121,9 @@ impl Probes {
                     write
                         .attempt(client.put_manifest(&repository, "probe", &image.manifest), 201)
                         .await;
-                    tokio::time::sleep(PAUSE).await;
+                    let is_healthy = read.failing.is_none() && write.failing.is_none();
+                    let pause = if is_healthy && !is_full_run() { HEALTHY_PAUSE } else { PAUSE };
+                    tokio::time::sleep(pause).await;
                 }
                 finish(&client, &repository, &image, [read, write]).await
             });

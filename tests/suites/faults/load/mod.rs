@@ -6,18 +6,15 @@ mod content;
 mod upload;
 mod writer;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::{pin::pin, time::Duration};
 
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet, time::timeout};
 use zot_tests::Client;
 
 use crate::model::Model;
 use zot_services::SeededRandom;
 
-use self::writer::Writer;
+use self::writer::{Pace, Writer};
 pub(crate) use self::{
     upload::{AfterFailure, offset},
     writer::WhenGone,
@@ -35,7 +32,7 @@ pub(crate) struct Load {
 /// Running writers.
 pub(crate) struct Running {
     model: Model,
-    stop: Arc<AtomicBool>,
+    pace: watch::Sender<Pace>,
     writers: JoinSet<Writer>,
 }
 
@@ -55,16 +52,16 @@ impl Load {
 
     /// Starts all writers for the registry at `url`. Each has its own connections.
     pub(crate) fn start(self, url: &str) -> Running {
-        let stop = Arc::new(AtomicBool::new(false));
+        let pace = watch::Sender::new(Pace::Full);
         let mut writers = JoinSet::new();
         for mut writer in self.writers {
-            let (client, stop) = (Client::new(url), stop.clone());
+            let (client, pace) = (Client::new(url), pace.subscribe());
             writers.spawn(async move {
-                writer.work(&client, &stop).await;
+                writer.work(&client, pace).await;
                 writer
             });
         }
-        Running { model: self.model, stop, writers }
+        Running { model: self.model, pace, writers }
     }
 
     /// Finishes all uploads that were running when the registry failed, from the offsets that the
@@ -84,10 +81,21 @@ impl Load {
 }
 
 impl Running {
+    /// Awaits `fault`. If it lasts longer than `after`, the writers pause between their steps until
+    /// it ends. Otherwise they would take all CPU time from other tests while timers run out.
+    pub(crate) async fn slow_down_during(&self, fault: impl Future<Output = ()>, after: Duration) {
+        let mut fault = pin!(fault);
+        if timeout(after, &mut fault).await.is_err() {
+            self.pace.send_replace(Pace::Slow);
+            fault.await;
+            self.pace.send_replace(Pace::Full);
+        }
+    }
+
     /// Waits until every writer has noticed the end of the registry, or has finished its last
     /// request.
     pub(crate) async fn stopped(self) -> Load {
-        self.stop.store(true, Ordering::Relaxed);
+        self.pace.send_replace(Pace::Stopped);
         let mut writers = self.writers.join_all().await;
         writers.sort_by_key(Writer::number);
         Load { model: self.model, writers }

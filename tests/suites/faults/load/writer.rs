@@ -1,11 +1,9 @@
 //! One writer. It has its own images and tags, and competes with the others for `latest`.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use serde_json::Value as Json;
+use tokio::{sync::watch, time::timeout};
 use zot_tests::{Client, Image, Manifest, client::Call, content::media_type, digest_of};
 
 use super::{
@@ -23,6 +21,16 @@ const REPOSITORIES: [&str; 6] =
 const TAGS: u64 = 5;
 /// The pause of a writer after an error for unavailable storage.
 const REST: Duration = Duration::from_millis(5);
+/// The pause before each step at [`Pace::Slow`].
+const SLOW_PAUSE: Duration = Duration::from_millis(600);
+
+/// How fast the writers work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    Full,
+    Slow,
+    Stopped,
+}
 
 /// A manifest that a writer has pushed or tried to push.
 #[derive(Debug, Clone)]
@@ -86,8 +94,12 @@ impl Writer {
     }
 
     /// Works until the test stops it or the registry ends.
-    pub(super) async fn work(&mut self, client: &Client, stop: &AtomicBool) {
-        while !stop.load(Ordering::Relaxed) {
+    pub(super) async fn work(&mut self, client: &Client, mut pace: watch::Receiver<Pace>) {
+        loop {
+            timeout(SLOW_PAUSE, pace.wait_for(|pace| *pace != Pace::Slow)).await.ok();
+            if *pace.borrow() == Pace::Stopped {
+                return;
+            }
             match self.step(client).await {
                 Ok(()) => {}
                 Err(Stopped::Gone) if self.when_gone == WhenGone::Stop => return,

@@ -168,27 +168,26 @@ impl Cell {
 /// Formats the cell for the table.
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = |time: Duration| format!("{:.1} s", time.as_secs_f64());
         let mut told = Vec::new();
         let served = self
             .seen
             .iter()
             .filter_map(|seen| if let Seen::Served(time) = seen { Some(*time) } else { None });
         if let Some(longest) = served.max() {
-            told.push(format!("served within {longest:.1?}"));
+            told.push(seconds(longest));
         }
         let again = self.seen.iter().filter_map(|seen| {
             if let Seen::ServedAgain(time, after) = seen { Some((*time, *after)) } else { None }
         });
         if let Some((longest, after)) = again.max() {
-            told.push(format!(
-                "503 with `Retry-After: {after}` first, served within {longest:.1?}"
-            ));
+            told.push(format!("{} after a 503 with `Retry-After: {after}`", seconds(longest)));
         }
         let refused = self.seen.iter().filter_map(|seen| {
             if let Seen::Refused(time, after) = seen { Some((*time, *after)) } else { None }
         });
         if let Some((longest, after)) = refused.max() {
-            told.push(format!("503 within {longest:.1?}, `Retry-After: {after}`"));
+            told.push(format!("503 within {}, `Retry-After: {after}`", seconds(longest)));
         }
         if self.seen.iter().any(|seen| matches!(seen, Seen::Denied)) {
             told.push("401".to_owned());
@@ -202,13 +201,13 @@ impl fmt::Display for Cell {
 
 /// Runs the action once. A wrong answer is recorded, so that it does not hide the other results.
 async fn attempt(client: &Client, column: Column, number: u64) -> Result<(), Unserved> {
-    AssertUnwindSafe(ask(client, column, number))
+    AssertUnwindSafe(probe_column(client, column, number))
         .catch_unwind()
         .await
         .unwrap_or(Err(Unserved::Broken))
 }
 
-async fn ask(client: &Client, column: Column, number: u64) -> Result<(), Unserved> {
+async fn probe_column(client: &Client, column: Column, number: u64) -> Result<(), Unserved> {
     match column {
         Column::PullCached => pull(client, number, CACHED).await,
         Column::PullNew => pull(client, number, NEW).await,
@@ -246,10 +245,11 @@ fn served(reply: Reply, expected: u16) -> Result<Reply, Unserved> {
 async fn log_in(client: &Client, number: u64) -> Result<(), Unserved> {
     let attempt = async {
         let mut browser = Browser::default();
-        let location = served(browser.ask(client, "GET", LOGIN, false).await, 302)?.location();
+        let location =
+            served(browser.send_request(client, "GET", LOGIN, false).await, 302)?.location();
         let callback = browser.log_in_at_provider(&location, &format!("user-{number}")).await;
-        served(browser.ask(client, "GET", &callback, false).await, 302)?;
-        served(browser.ask(client, "GET", "/v2/", true).await, 200).map(drop)
+        served(browser.send_request(client, "GET", &callback, false).await, 302)?;
+        served(browser.send_request(client, "GET", "/v2/", true).await, 200).map(drop)
     };
     timeout(PATIENCE, attempt).await.expect("every request is answered in time")
 }

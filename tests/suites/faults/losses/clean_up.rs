@@ -16,6 +16,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const FAILING_RUN: Duration = Duration::from_secs(12);
 /// How long the job must be silent to count as resting. It is several times its interval.
 const RESTS: Duration = Duration::from_secs(10);
+/// The pause before each status command. The job runs every three seconds, and a command costs CPU
+/// time that other tests need.
+const POLL_PAUSE: Duration = Duration::from_millis(500);
 
 /// The expected behaviour of the job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,14 +60,15 @@ impl CleanUp {
 impl fmt::Display for CleanUp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Runs => "goes on",
-            Self::Fails => "fails, is tried again",
-            Self::Rests => "rests",
+            Self::Runs => "works",
+            Self::Fails => "fails, is retried",
+            Self::Rests => "waits",
         })
     }
 }
 
 async fn last_run(cluster: &Cluster) -> Option<Run> {
+    tokio::time::sleep(POLL_PAUSE).await;
     cluster.status().await?.runs.remove(JOB)
 }
 

@@ -69,21 +69,21 @@ impl Loss {
     pub(super) fn name(self) -> String {
         match self {
             Self::RedisDown => "Redis is down".to_owned(),
-            Self::RedisEmptied => "Redis starts again empty".to_owned(),
+            Self::RedisEmptied => "Redis restarts empty".to_owned(),
             Self::DynamoDbThrottles => "DynamoDB throttles every third call".to_owned(),
             Self::DynamoDbDown => "DynamoDB is down".to_owned(),
             Self::PostgreSqlDown => "PostgreSQL is down".to_owned(),
             Self::PostgreSqlFrozen => "PostgreSQL is frozen (SIGSTOP)".to_owned(),
             Self::PostgreSqlFailsOver => "PostgreSQL fails over".to_owned(),
-            Self::S3Fails => "S3 answers 500 to 10 % of requests".to_owned(),
-            Self::S3Slow => "S3 is slow by 2 s".to_owned(),
+            Self::S3Fails => "S3 returns 500 for 10 % of requests".to_owned(),
+            Self::S3Slow => "S3 responds 2 s late".to_owned(),
             Self::S3Down => "S3 is down".to_owned(),
-            Self::Majority => "two of three nodes are killed".to_owned(),
+            Self::Majority => "two of three nodes are killed (no quorum)".to_owned(),
             Self::NodeFrozen => "a node is frozen (SIGSTOP)".to_owned(),
-            Self::Clocks(offset) => format!("clock of a node and a gateway {offset}"),
-            Self::DiskFull => "disk of a node is full".to_owned(),
-            Self::UpstreamRefuses(status) => format!("an upstream registry answers {status}"),
-            Self::UpstreamSilent => "an upstream registry is silent".to_owned(),
+            Self::Clocks(offset) => format!("clock skew on a node and a gateway: {offset}"),
+            Self::DiskFull => "a node's disk is full".to_owned(),
+            Self::UpstreamRefuses(status) => format!("an upstream registry returns {status}"),
+            Self::UpstreamSilent => "an upstream registry does not respond".to_owned(),
         }
     }
 
@@ -91,6 +91,21 @@ impl Loss {
     /// there.
     pub(super) fn is_of_upstream(self) -> bool {
         matches!(self, Self::UpstreamRefuses(_) | Self::UpstreamSilent)
+    }
+
+    /// Returns whether the database makes no difference. Then only a full run uses DynamoDB, whose
+    /// emulator takes much CPU time.
+    pub(super) fn suits_any_database(self) -> bool {
+        self.is_of_upstream()
+            || matches!(
+                self,
+                Self::RedisDown
+                    | Self::RedisEmptied
+                    | Self::S3Fails
+                    | Self::S3Slow
+                    | Self::S3Down
+                    | Self::DiskFull
+            )
     }
 
     /// Returns why the fault cannot be caused here, if it cannot.

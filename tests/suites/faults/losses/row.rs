@@ -8,7 +8,7 @@ use zot_services::OpenIdProvider;
 use zot_tests::{
     Client, Cluster, Sandbox,
     browser::{REGISTRY, auth, callback},
-    cluster::Services,
+    cluster::{Builder, Services},
     print_note,
     skip::skip,
 };
@@ -21,6 +21,7 @@ use super::{
     clean_up::{self, CleanUp, EXPIRY},
     loss::Loss,
 };
+use crate::rounds::is_full_run;
 
 /// The rights of anonymous clients.
 const ACTIONS: [&str; 4] = ["read", "create", "update", "delete"];
@@ -37,12 +38,18 @@ pub(super) async fn row(loss: Loss, expected: [Expected; 5], clean_up: CleanUp) 
     {
         return skip(&test, &reason);
     }
-    let mut endpoints = Services::shared().await.endpoints();
+    let is_on_postgresql = !is_full_run() && loss.suits_any_database();
+    let mut endpoints = if is_on_postgresql {
+        Services::shared_with_postgresql().await
+    } else {
+        Services::shared().await.endpoints()
+    };
     let there = if loss.is_of_upstream() { Some(Sandbox::start().await) } else { None };
     let mut upstream = there.as_ref().map(Sandbox::url).unwrap_or_default();
     let Some(mut way) = loss.between(&mut endpoints, &mut upstream, &test).await else { return };
     let provider = OpenIdProvider::start(&callback()).await;
-    let builder = loss.tolerating(Cluster::builder().sized(1, 3).shared(&endpoints));
+    let share = if is_on_postgresql { Builder::shared_with_redis } else { Builder::shared };
+    let builder = loss.tolerating(share(Cluster::builder().sized(1, 3), &endpoints));
     let builder = builder
         .set("/storage/uploadExpiry", EXPIRY)
         .set("/http/externalUrl", REGISTRY)

@@ -8,7 +8,7 @@ use crate::key_path::KeyPath;
 use crate::pattern;
 use crate::report::ConfigReport;
 use crate::repository_pattern::{PatternUse, placeholder};
-use crate::setting::restriction::Restriction;
+use crate::setting::restriction::RestrictingSetting;
 use crate::setting::section::section;
 use crate::setting::word::words;
 
@@ -67,9 +67,9 @@ section! {
         "requireSignature" => require_signature: bool = false;
         /// Keyless signers, one of whom must sign an image before it can be pulled. With
         /// `requireSignature`, a trusted key is also accepted.
-        "signedBy" => signed_by: Restriction<Vec<KeylessSignerConfig>> = Restriction::default();
+        "signedBy" => signed_by: RestrictingSetting<Vec<KeylessSignerConfig>> = RestrictingSetting::default();
         /// Builders and sources, for one of which an image needs signed provenance to be pulled.
-        "provenance" => provenance: Restriction<Vec<ProvenanceConfig>> = Restriction::default();
+        "provenance" => provenance: RestrictingSetting<Vec<ProvenanceConfig>> = RestrictingSetting::default();
         /// The vulnerabilities that block a pull.
         "vulnerabilities" => vulnerabilities: Option<VulnerabilityRule> = None;
         /// The pull policies that only log what they would refuse.

@@ -2,7 +2,7 @@
 
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
-use crate::setting::restriction::Restriction;
+use crate::setting::restriction::RestrictingSetting;
 use crate::setting::section::section;
 
 const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
@@ -18,11 +18,11 @@ section! {
         /// The email address or workflow. For a reusable workflow, this is the called one.
         "identity" => identity: String = String::new();
         /// The owner of the repository for which the job ran, such as `https://github.com/acme`.
-        "owner" => owner: Restriction<Option<String>> = Restriction::default();
+        "owner" => owner: RestrictingSetting<Option<String>> = RestrictingSetting::default();
         /// The repository for which the job ran, such as `https://github.com/acme/app`.
-        "repository" => repository: Restriction<Option<String>> = Restriction::default();
+        "repository" => repository: RestrictingSetting<Option<String>> = RestrictingSetting::default();
         /// The branch or tag for which the job ran, such as `refs/heads/main` or `refs/tags/v*`.
-        "ref" => git_ref: Restriction<Option<String>> = Restriction::default();
+        "ref" => git_ref: RestrictingSetting<Option<String>> = RestrictingSetting::default();
     }
 }
 
@@ -34,6 +34,12 @@ pub fn is_github_issuer(issuer: &str) -> bool {
 }
 
 impl KeylessSignerConfig {
+    /// Whether every repository at GitHub passes that calls a matching reusable workflow.
+    #[must_use]
+    pub fn trusts_any_caller(&self) -> bool {
+        is_github_issuer(&self.issuer) && self.owner.is_none() && self.repository.is_none()
+    }
+
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         if !self.issuer.starts_with("https://") || self.issuer.contains('*') {
             let message = "must be the URL of an OIDC issuer, such as `https://token.actions.githubusercontent.com` or `https://gitlab.com`";
@@ -72,7 +78,7 @@ impl KeylessSignerConfig {
             let message = "must be a full Git ref, such as `refs/heads/main` or `refs/tags/v*`";
             report.problem(&path.key("ref"), message);
         }
-        if is_github && self.owner.is_none() && self.repository.is_none() {
+        if self.trusts_any_caller() {
             let message = "trusts any repository that calls a reusable workflow which matches `identity`: add `owner` or `repository`, such as `\"owner\": \"https://github.com/acme\"`";
             report.warning(path, message);
         }

@@ -5,6 +5,7 @@
 
 mod immutable_tags;
 mod name;
+mod pattern_cost;
 mod project;
 mod role;
 mod webhook;
@@ -17,9 +18,10 @@ pub use name::{
     DESCRIPTION_BYTES_MAX, PROJECT_COMPONENTS_MAX, SHORT_NAME_BYTES_MAX, below_project,
     is_project_name, is_short_name,
 };
+pub use pattern_cost::{PROJECT_PATTERNS_MAX, bytes_added_by_braces, compile_tag_regexes};
 pub use project::{
-    PROJECT_PATTERNS_MAX, PROJECT_POLICIES_MAX, Project, ProjectMember, ProjectPullPolicy,
-    ProjectVisibility, pattern_problems,
+    PROJECT_POLICIES_MAX, Project, ProjectMember, ProjectPullPolicy, ProjectVisibility,
+    pattern_problems,
 };
 pub use role::{ProjectAction, ProjectRole};
 pub use webhook::ProjectWebhook;
@@ -52,8 +54,8 @@ section! {
     pub struct ProjectsConfig {
         /// Whether the registry has projects.
         "enable" => enable: bool = false;
-        /// Whether the registry starts with `enable` off although it has stored projects, whose
-        /// repositories `http.accessControl` then governs alone.
+        /// Whether a process serves with `enable` off although the registry has stored projects,
+        /// whose repositories `http.accessControl` then governs alone.
         "ignoreStored" => ignore_stored: bool = false;
         /// The users who may create projects, in addition to administrators.
         "creators" => creators: UserSelection = UserSelection::default();
@@ -150,6 +152,12 @@ impl PersonalNamespaces {
 }
 
 impl ProjectsConfig {
+    /// Whether projects are off, although nobody has accepted that stored ones lose their effect.
+    #[must_use]
+    pub fn expects_none(&self) -> bool {
+        !self.enable && !self.ignore_stored
+    }
+
     pub(crate) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         if !self.enable && *self != (Self { ignore_stored: self.ignore_stored, ..Self::default() })
         {

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::immutable_tags::ImmutableTagRule;
 use super::name::{check_description, check_project_name, check_short_name};
+use super::pattern_cost::{are_cheap, bytes_added_by_braces, check_regexes};
 use super::webhook::ProjectWebhook;
 use crate::http::keyless_signer::KeylessSignerConfig;
 use crate::http::pull_rules::{ProvenanceConfig, PullRule, PullRules, VulnerabilityRule};
@@ -21,14 +22,11 @@ use crate::storage::RetentionPolicyConfig;
 /// The most entries in each list of policies or webhooks of a project.
 pub const PROJECT_POLICIES_MAX: usize = 32;
 
-/// The most patterns in one list.
-pub const PROJECT_PATTERNS_MAX: usize = 32;
-
-/// The longest pattern, and the longest name of a member.
+/// The longest name of a member.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// The most alternatives that the braces of a pattern may multiply to. Every process compiles them.
-const ALTERNATIVES_MAX: usize = 64;
+/// The most bytes that braces may add to all patterns of a project.
+const BRACE_BYTES_MAX: usize = 256 << 10;
 
 words! {
     /// The clients that may pull from a project without being members.
@@ -133,12 +131,22 @@ impl Project {
         shown
     }
 
+    /// All patterns of repositories in the project.
+    #[must_use]
+    pub fn repository_patterns(&self) -> Vec<&String> {
+        let members = self.members.iter().flat_map(|it| &it.repositories);
+        members
+            .chain(self.retention.iter().flat_map(|it| &it.repositories))
+            .chain(self.immutable_tags.iter().flat_map(|it| &it.repositories))
+            .chain(self.pull_policies.iter().flat_map(|it| &it.repositories))
+            .chain(self.webhooks.iter().flat_map(|it| &it.repositories))
+            .collect()
+    }
+
     /// The reasons why the project cannot be saved, whatever the registry's limits and roles are.
     #[must_use]
     pub fn problems(&self) -> Vec<ConfigProblem> {
-        let report = ConfigReport::default();
-        self.check(&KeyPath::root(), &report);
-        report.into_parts().0
+        ConfigReport::problems_of(|report| self.check(&KeyPath::root(), report))
     }
 
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
@@ -147,17 +155,23 @@ impl Project {
         if self.quota.is_some_and(|quota| quota.bytes() == 0) {
             report.problem(&path.key("quota"), "must be greater than zero: for example `10GB`");
         }
+        let of_tags = self.immutable_tags.iter().flat_map(|it| it.tags.iter().chain(&it.except));
+        let mut globs = self.repository_patterns().into_iter().chain(of_tags);
+        if bytes_added_by_braces(&mut globs) > BRACE_BYTES_MAX {
+            let message = "has too many alternatives in the braces of its patterns: use wildcards, or list the names as patterns of their own";
+            return report.problem(path, message);
+        }
         for (index, member) in self.members.iter().enumerate() {
             member.check(&path.key("members").index(index), report);
         }
+        let mut regexes = Vec::new();
         for (policy, path) in entries(&self.retention, &path.key("retention"), report) {
             check_patterns(&policy.repositories, &path.key("repositories"), report);
             for (keep, path) in entries(&policy.keep_tags, &path.key("keepTags"), report) {
-                if is_small(&keep.patterns, &path.key("patterns"), report) {
-                    pattern::check_regexes(&keep.patterns, &path.key("patterns"), report);
-                }
+                regexes.push((keep.patterns.as_slice(), path.key("patterns")));
             }
         }
+        check_regexes(&regexes, &path.key("retention"), report);
         for (rule, path) in entries(&self.immutable_tags, &path.key("immutableTags"), report) {
             let lists = [&rule.repositories, &rule.tags, &rule.except];
             if lists.iter().all(|patterns| are_cheap(patterns, &path, report)) {
@@ -214,9 +228,7 @@ impl ProjectMember {
 /// The problems of a list of patterns below a project, such as that of a robot's scope.
 #[must_use]
 pub fn pattern_problems(patterns: &[String], path: &KeyPath) -> Vec<ConfigProblem> {
-    let report = ConfigReport::default();
-    check_patterns(patterns, path, &report);
-    report.into_parts().0
+    ConfigReport::problems_of(|report| check_patterns(patterns, path, report))
 }
 
 /// The entries of a list with their paths, up to the limit. Reports a longer list.
@@ -242,30 +254,4 @@ fn check_patterns(patterns: &[String], path: &KeyPath, report: &ConfigReport) {
             report.problem(&path.index(index), message);
         }
     }
-}
-
-fn is_small(patterns: &[String], path: &KeyPath, report: &ConfigReport) -> bool {
-    let is_small = patterns.len() <= PROJECT_PATTERNS_MAX
-        && patterns.iter().all(|pattern| pattern.len() <= TEXT_BYTES_MAX);
-    if !is_small {
-        let message =
-            format!("may have at most {PROJECT_PATTERNS_MAX} patterns of {TEXT_BYTES_MAX} bytes");
-        report.problem(path, message);
-    }
-    is_small
-}
-
-/// Whether patterns are cheap to compile. Reports those that are not, without compiling them.
-fn are_cheap(patterns: &[String], path: &KeyPath, report: &ConfigReport) -> bool {
-    // An upper bound, whether the braces follow or contain each other.
-    let alternatives = |pattern: &String| {
-        let groups = pattern.split(['{', '}']).map(|group| group.matches(',').count() + 1);
-        groups.fold(1, usize::saturating_mul)
-    };
-    if patterns.iter().any(|pattern| alternatives(pattern) > ALTERNATIVES_MAX) {
-        let message = format!("has braces that expand to more than {ALTERNATIVES_MAX} patterns");
-        report.problem(path, message);
-        return false;
-    }
-    is_small(patterns, path, report)
 }

@@ -124,9 +124,7 @@ impl ProjectRole {
     /// The reasons why the role cannot be saved.
     #[must_use]
     pub fn problems(&self) -> Vec<ConfigProblem> {
-        let report = ConfigReport::default();
-        self.check(&KeyPath::root(), &report);
-        report.into_parts().0
+        ConfigReport::problems_of(|report| self.check(&KeyPath::root(), report))
     }
 
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {

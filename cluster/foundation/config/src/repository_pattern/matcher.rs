@@ -5,7 +5,7 @@
 
 use globset::{GlobBuilder, GlobSet};
 
-use super::{InvalidRepositoryPattern, Placeholder, placeholder};
+use super::{InvalidRepositoryPattern, Placeholder, placeholder, translation};
 
 /// The most globs in one set. `globset` limits the size of a set's automaton.
 const GLOBS_PER_SET_MAX: usize = 256;
@@ -25,6 +25,11 @@ enum GlobPart {
     Empty,
     /// `**`: any number of components, also none.
     Anything,
+    /// A name without wildcards. This and the next are most patterns, and thousands of robots have
+    /// their own, so they get no automaton.
+    Name(Box<str>),
+    /// A name without wildcards and `/**`: that name, and all below it.
+    Tree(Box<str>),
     /// At least one component.
     Globs(GlobSet),
 }
@@ -100,6 +105,14 @@ impl GlobPart {
         if globs.iter().any(|glob| glob == "**") {
             return Ok(Self::Anything);
         }
+        if let [glob] = globs {
+            let literal = translation::prefix(glob);
+            match &glob[literal.len()..] {
+                "" => return Ok(Self::Name(literal.into())),
+                "/**" => return Ok(Self::Tree(literal.into())),
+                _ => {}
+            }
+        }
         // To `globset`, `a/**` does not match `a`.
         let parents = globs.iter().filter_map(|glob| glob.strip_suffix("/**"));
         let parsed = globs.iter().map(String::as_str).chain(parents).map(|glob| {
@@ -114,6 +127,10 @@ impl GlobPart {
         match self {
             Self::Empty => components.is_empty(),
             Self::Anything => true,
+            Self::Name(name) => components == &**name,
+            Self::Tree(root) => components
+                .strip_prefix(&**root)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
             Self::Globs(set) => !components.is_empty() && set.is_match(components),
         }
     }

@@ -10,9 +10,9 @@ use crate::key_path::KeyPath;
 /// A setting that gets a warning if the file has it with an empty value. A template with an unset
 /// variable writes such a value, and would turn a check off unnoticed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Restriction<T>(T);
+pub struct RestrictingSetting<T>(T);
 
-impl<T> Deref for Restriction<T> {
+impl<T> Deref for RestrictingSetting<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -20,7 +20,7 @@ impl<T> Deref for Restriction<T> {
     }
 }
 
-impl<T: Setting> Setting for Restriction<T> {
+impl<T: Setting> Setting for RestrictingSetting<T> {
     fn read(found: &ConfigValue<'_>) -> Option<Self> {
         if is_empty(found.value) {
             let message = "is empty, so it restricts nothing: fill it in, or remove it";

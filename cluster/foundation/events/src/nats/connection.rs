@@ -243,17 +243,18 @@ impl NatsConnection {
                 // everything.
                 Err(error) => {
                     return Err(match denied {
-                        Some(answer) if answer.contains(TOO_LARGE) => {
-                            NatsPublishError::TooLarge(format!("the server responded: {answer}"))
+                        Some(response) if response.contains(TOO_LARGE) => {
+                            NatsPublishError::TooLarge(format!("the server responded: {response}"))
                         }
-                        Some(answer) => NatsPublishError::Broken(answer.into()),
+                        Some(response) => NatsPublishError::Broken(response.into()),
                         None => written.err().unwrap_or(error).into(),
                     });
                 }
             };
             match line.split(' ').next().unwrap_or_default() {
                 "PONG" => {
-                    return denied.map_or(Ok(()), |answer| Err(NatsPublishError::Denied(answer)));
+                    return denied
+                        .map_or(Ok(()), |response| Err(NatsPublishError::Denied(response)));
                 }
                 "PING" => self.write(b"PONG\r\n").await?,
                 "INFO" => {

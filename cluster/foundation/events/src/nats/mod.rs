@@ -76,8 +76,8 @@ impl CloudEventSink for NatsSink {
             Ok(Err(NatsPublishError::TooLarge(reason))) => {
                 Err(SendError::Refused(format!("it has {} bytes, and {reason}", message.len())))
             }
-            Ok(Err(NatsPublishError::Denied(answer))) => {
-                Err(SendError::failed(format!("the server responded: {answer}")))
+            Ok(Err(NatsPublishError::Denied(response))) => {
+                Err(SendError::failed(format!("the server responded: {response}")))
             }
             Ok(Err(NatsPublishError::Broken(error))) => Err(SendError::Failed(error)),
             Err(late) => Err(SendError::failed(late)),

@@ -80,6 +80,41 @@ async fn an_outage_stops_changes_at_once_and_pulls_after_their_limit() {
 }
 
 #[tokio::test]
+async fn an_emptied_database_opens_no_project() {
+    let database = Arc::<TestDatabase>::default();
+    let gateway = database.directory(json!({}));
+    write(&gateway, &[named("team")]).await;
+    let backup = database.dump().await;
+    database.reset_to(&[]).await;
+    let error = gateway.refresh().await.unwrap_err();
+    assert!(format!("{error:?}").contains("zot restore"), "{error:?}");
+    assert_eq!(names(&gateway.usable().unwrap()), ["team"]);
+
+    restore_projects(database.clone(), &backup, None, false).await.unwrap();
+    assert_eq!(names(&gateway.refresh().await.unwrap()), ["team"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_without_projects_notices_the_first_one_and_reads_little() {
+    let database = Arc::<TestDatabase>::default();
+    let waiting =
+        tokio::spawn(wait_for_projects(database.clone(), Arc::new(CallContext::internal)));
+    sleep(Duration::from_secs(58)).await;
+    assert_eq!(database.rows_read.load(Relaxed), 12);
+
+    let writer = database.directory(json!({}));
+    write(&writer, &[role("reader")]).await;
+    for is_down in [true, false] {
+        database.is_down.store(is_down, Relaxed);
+        sleep(Duration::from_secs(10)).await;
+        assert!(!waiting.is_finished());
+    }
+    write(&writer, &[named("team")]).await;
+    sleep(Duration::from_secs(5)).await;
+    assert!(waiting.is_finished());
+}
+
+#[tokio::test]
 async fn an_unreadable_record_is_not_taken_for_an_absent_one() {
     let database = Arc::<TestDatabase>::default();
     write(&database.directory(json!({})), &[named("team")]).await;

@@ -49,6 +49,30 @@ async fn the_audit_log_is_filtered_paged_and_bounded() {
     assert_eq!(targets(&directory, of_a()).await, "642");
 }
 
+#[tokio::test]
+async fn a_busy_project_does_not_empty_the_audit_log_of_another() {
+    let database = Arc::<TestDatabase>::default();
+    let directory = database.directory(json!({"auditLogSize": 3}));
+    write(&directory, &[named("busy"), named("quiet")]).await;
+    let of = |project: &str| AuditQuery { project: Some(project.into()), ..AuditQuery::default() };
+    let log_each = async |project: &str, targets: &str| {
+        for target in targets.split(' ') {
+            log(&directory, &[(project, "member.add", target)]).await;
+        }
+    };
+    log_each("quiet", "1 2 3 4").await;
+    log_each("busy", "a b c d e f").await;
+    assert_eq!(targets(&directory, AuditQuery::default()).await, "fed");
+    assert_eq!(targets(&directory, of("busy")).await, "fed");
+    assert_eq!(targets(&directory, of("quiet")).await, "432");
+
+    write(&directory, &[ProjectChange::DeleteProject("quiet".into())]).await;
+    log(&directory, &[("quiet", "project.delete", "5")]).await;
+    assert_eq!(targets(&directory, of("quiet")).await, "5432");
+    log_each("busy", "g h i").await;
+    assert_eq!(targets(&directory, of("quiet")).await, "");
+}
+
 async fn restore(into: &Arc<TestDatabase>, backup: &[ProjectRow]) -> RestoredProjects {
     restore_projects(into.clone(), backup, None, false).await.unwrap()
 }

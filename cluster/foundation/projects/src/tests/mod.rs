@@ -13,8 +13,8 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use zot_contract::{
-    CallContext, ListPage, MemoryRegistry, ProjectRow, ProjectRowRange, ProjectRowWrite, Projects,
-    Result, UserName,
+    CallContext, ListPage, MemoryRegistry, ProjectRow, ProjectRowRange, ProjectRowWrite,
+    ProjectStorage, RegistryError, Result, UserName,
 };
 
 use crate::{
@@ -28,6 +28,7 @@ struct TestDatabase {
     rows: ArcSwap<MemoryRegistry>,
     is_down: AtomicBool,
     loses_responses: AtomicBool,
+    has_older_member: AtomicBool,
     rows_read: AtomicUsize,
 }
 
@@ -68,7 +69,7 @@ impl TestDatabase {
 }
 
 #[async_trait::async_trait]
-impl Projects for TestDatabase {
+impl ProjectStorage for TestDatabase {
     async fn get_project_rows(
         &self,
         cx: &CallContext,
@@ -96,6 +97,9 @@ impl Projects for TestDatabase {
         keeper: &UserName,
         writes: &[ProjectRowWrite],
     ) -> Result<bool> {
+        if self.has_older_member.load(Relaxed) {
+            return Err(RegistryError::OlderMember { member: "node2".to_owned() });
+        }
         let written = self.registry().await?.write_project_rows(cx, keeper, writes).await;
         if self.loses_responses.load(Relaxed) { Err(unavailable("lost")) } else { written }
     }

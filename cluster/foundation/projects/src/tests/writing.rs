@@ -104,6 +104,16 @@ async fn a_lost_response_is_told_from_a_failure() {
 }
 
 #[tokio::test]
+async fn a_refusal_during_an_upgrade_names_the_older_member() {
+    let database = Arc::<TestDatabase>::default();
+    let directory = database.directory(json!({}));
+    database.has_older_member.store(true, Relaxed);
+    let refused = directory.update(&alice(), &|_| changing(&[named("a")])).await.unwrap_err();
+    assert!(refused.to_string().starts_with("node2 runs an older release"), "{refused}");
+    assert!(names(&directory.current()).is_empty());
+}
+
+#[tokio::test]
 async fn the_robots_of_a_deleted_project_never_come_back() {
     let database = Arc::<TestDatabase>::default();
     let directory = database.directory(json!({}));

@@ -119,12 +119,12 @@ fn write_request(line: &mut JsonLine<'_>, request: &AccessLine<'_>) {
     }
     if request.latency >= SLOW {
         let RequestLatency { access, client, registry } = request.phases;
-        let answer = request.latency.saturating_sub(access + client + registry);
+        let response = request.latency.saturating_sub(access + client + registry);
         for (name, part) in [
             ("accessMs", access),
             ("clientMs", client),
             ("registryMs", registry),
-            ("answerMs", answer),
+            ("answerMs", response),
         ] {
             line.json(name, part.as_millis());
         }

@@ -217,12 +217,12 @@ impl TrustedRoot {
     /// Returns when a timestamp authority has seen a signature.
     fn stamped_at(&self, stamp: &[u8], signed: &SignedMessage<'_>) -> Option<i64> {
         // The response of the timestamp authority is a status and the timestamp.
-        let mut answer = DerElements(stamp).sequence()?;
-        let _status = answer.sequence()?;
+        let mut response = DerElements(stamp).sequence()?;
+        let _status = response.sequence()?;
         self.times.iter().find_map(|authority| {
             let (root, others) = authority.chain.split_last()?;
             let trusted = HashSet::from([root.clone()]);
-            let confirmed = |data| timestamp::confirmed_with(answer.0, data, &trusted, others);
+            let confirmed = |data| timestamp::confirmed_with(response.0, data, &trusted, others);
             let time = confirmed(signed.signature).or_else(|| confirmed(signed.envelope?))?;
             let middle = i64::midpoint(*time.start(), *time.end());
             authority.valid.contains(middle).then_some(middle)

@@ -74,19 +74,19 @@ impl LanePool {
         asked: &v1::ReadBlobRequest,
     ) -> Option<Result<FetchedBlob>> {
         match self.request(Question::ReadBlob(asked.clone())).await? {
-            Ok(answer) => Some(answer.blob(asked).await),
+            Ok(response) => Some(response.blob(asked).await),
             Err(error) => Some(Err(error)),
         }
     }
 
     /// Sends a request that is not for a blob, and returns the response. Returns `None` if there is
     /// no lane, like `read_blob`.
-    pub(crate) async fn answer<M: Message + Default>(
+    pub(crate) async fn send_request<M: Message + Default>(
         &self,
         question: Question,
     ) -> Option<Result<M>> {
         match self.request(question).await? {
-            Ok(answer) => Some(answer.message().await),
+            Ok(response) => Some(response.message().await),
             Err(error) => Some(Err(error)),
         }
     }
@@ -106,7 +106,7 @@ impl LanePool {
         FrameKind::Request.put_message(&request, &mut bytes);
         let first = bytes.freeze();
         while let Some(mut lane) = self.rested() {
-            match asked(&mut lane.inbound, first.slice(MAGIC.len()..), is_blob).await {
+            match send_on_idle_lane(&mut lane.inbound, first.slice(MAGIC.len()..), is_blob).await {
                 // The other end closed the idle lane. These requests only read, so that they can be
                 // repeated.
                 Err(error) if error.kind() != io::ErrorKind::TimedOut => {}
@@ -127,7 +127,7 @@ impl LanePool {
                 return None;
             }
             Err(overdue) => Err(overdue),
-            Ok(()) => inbound.begin_answer(is_blob).await,
+            Ok(()) => inbound.wait_for_response(is_blob).await,
         };
         Some(
             begun
@@ -174,9 +174,13 @@ impl IdleLane {
 }
 
 /// Sends a request over an idle lane, and waits until the response begins.
-async fn asked(inbound: &mut LaneConnection, request: Bytes, is_blob: bool) -> io::Result<()> {
+async fn send_on_idle_lane(
+    inbound: &mut LaneConnection,
+    request: Bytes,
+    is_blob: bool,
+) -> io::Result<()> {
     timeout(SILENCE_MAX, inbound.write(request)).await??;
-    inbound.begin_answer(is_blob).await
+    inbound.wait_for_response(is_blob).await
 }
 
 /// Begins a lane with its first request, and waits until the other end begins it too.

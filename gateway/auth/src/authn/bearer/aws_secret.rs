@@ -154,14 +154,14 @@ impl SecretsManagerClient {
 
     async fn secret(&self, name: &str) -> Result<Vec<u8>, BoxError> {
         let mut pauses = READ_AGAIN.into_iter();
-        let answer = loop {
-            let failed = match self.ask(name).await {
-                Ok(answer) if answer.status().is_success() => break answer.into_body(),
-                Ok(answer) => {
+        let response = loop {
+            let failed = match self.request_secret(name).await {
+                Ok(response) if response.status().is_success() => break response.into_body(),
+                Ok(response) => {
                     let reason: String =
-                        String::from_utf8_lossy(answer.body()).chars().take(300).collect();
-                    let refused = SecretsManagerError { status: answer.status(), reason };
-                    if !refused.is_passing() && !self.requests.is_late(answer.headers()) {
+                        String::from_utf8_lossy(response.body()).chars().take(300).collect();
+                    let refused = SecretsManagerError { status: response.status(), reason };
+                    if !refused.is_passing() && !self.requests.is_late(response.headers()) {
                         return Err(refused.into());
                     }
                     refused.into()
@@ -172,12 +172,12 @@ impl SecretsManagerClient {
             tokio::time::sleep(pause).await;
         };
         let GetSecretValueResponse { secret_string, secret_binary } =
-            serde_json::from_slice(&answer)?;
+            serde_json::from_slice(&response)?;
         let binary = secret_binary.map(|binary| STANDARD.decode(binary)).transpose()?;
         Ok(secret_string.map(String::into_bytes).or(binary).unwrap_or_default())
     }
 
-    async fn ask(&self, name: &str) -> Result<http::Response<Vec<u8>>, BoxError> {
+    async fn request_secret(&self, name: &str) -> Result<http::Response<Vec<u8>>, BoxError> {
         let body = serde_json::json!({ "SecretId": name }).to_string();
         let request = self.requests.sign("GetSecretValue", body).await?;
         Ok(self.egress.send(request.map(String::into_bytes)).await?)

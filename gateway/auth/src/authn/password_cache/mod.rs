@@ -84,7 +84,13 @@ impl VerifiedPasswords {
     }
 
     /// Asks the source, for all requests that wait for this check.
-    async fn ask(&self, version: u64, key: Key, user: &str, password: &Secret) -> SharedVerdict {
+    async fn check_at_source(
+        &self,
+        version: u64,
+        key: Key,
+        user: &str,
+        password: &Secret,
+    ) -> SharedVerdict {
         match self.source.check(user, password).await {
             CredentialVerdict::Proved(proof) => {
                 let mut state = self.state.lock();
@@ -125,7 +131,7 @@ impl PasswordSource for PasswordCache {
         }
         let (verified, user, password) =
             (Arc::clone(&self.verified), user.to_owned(), password.clone());
-        let check = async move { verified.ask(version, key, &user, &password).await };
+        let check = async move { verified.check_at_source(version, key, &user, &password).await };
         match self.checks.result((version, key), check).await {
             Some(SharedVerdict::Proved(proof)) => CredentialVerdict::Proved(proof),
             Some(SharedVerdict::Wrong) => CredentialVerdict::Wrong,

@@ -61,13 +61,13 @@ fn over(available: bool, answers: usize) -> (Arc<Source>, Arc<PasswordCache>) {
 }
 
 impl Source {
-    fn asked(&self) -> usize {
+    fn request_count(&self) -> usize {
         self.asked.load(Ordering::Relaxed)
     }
 
     /// Waits until the source is asked, and lets it respond once.
     async fn answer(&self) {
-        while self.asked() == 0 {
+        while self.request_count() == 0 {
             tokio::task::yield_now().await;
         }
         self.answers.add_permits(1);
@@ -100,10 +100,10 @@ async fn what_was_found_good_is_not_asked_again_for_its_time() {
     for _ in 0..3 {
         assert!(lets_in(&verified, "alice", "secret").await);
     }
-    assert_eq!(source.asked(), 1);
+    assert_eq!(source.request_count(), 1);
     tokio::time::advance(Duration::from_secs(60)).await;
     assert!(lets_in(&verified, "alice", "secret").await);
-    assert_eq!(source.asked(), 2);
+    assert_eq!(source.request_count(), 2);
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn only_exactly_the_same_credentials_are_remembered() {
     ] {
         assert!(!lets_in(&verified, user, password).await, "{user} {password}");
     }
-    assert_eq!(source.asked(), 6);
+    assert_eq!(source.request_count(), 6);
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn what_was_found_wrong_is_asked_again() {
     let (source, verified) = over(true, 10);
     assert!(!lets_in(&verified, "alice", "wrong").await);
     assert!(!lets_in(&verified, "alice", "wrong").await);
-    assert_eq!(source.asked(), 2);
+    assert_eq!(source.request_count(), 2);
 }
 
 #[tokio::test]
@@ -144,14 +144,14 @@ async fn a_verdict_that_was_overtaken_is_not_remembered() {
     let (source, verified) = over(true, 0);
     let asking = Arc::clone(&verified);
     let overtaken = tokio::spawn(async move { lets_in(&asking, "alice", "secret").await });
-    while source.asked() == 0 {
+    while source.request_count() == 0 {
         tokio::task::yield_now().await;
     }
     source.learn("other");
     source.answers.add_permits(2);
     assert!(overtaken.await.unwrap(), "it was right when it was asked");
     assert!(!lets_in(&verified, "alice", "secret").await);
-    assert_eq!(source.asked(), 2);
+    assert_eq!(source.request_count(), 2);
 }
 
 #[tokio::test]
@@ -161,7 +161,7 @@ async fn of_a_burst_of_the_same_one_asks_for_all() {
         let burst = join_all((0..50).map(|_| lets_in(&verified, "alice", password)));
         let (verdicts, ()) = tokio::join!(burst, source.answer());
         assert_eq!(verdicts, [password == "secret"; 50]);
-        assert_eq!(source.asked(), 1, "{password}");
+        assert_eq!(source.request_count(), 1, "{password}");
     }
 }
 
@@ -170,7 +170,7 @@ async fn a_check_goes_on_without_the_client_that_began_it() {
     let (source, verified) = over(true, 0);
     assert!(lets_in(&verified, "alice", "secret").now_or_never().is_none());
     let (is_let_in, ()) = tokio::join!(lets_in(&verified, "alice", "secret"), source.answer());
-    assert!(is_let_in && source.asked() == 1);
+    assert!(is_let_in && source.request_count() == 1);
 }
 
 #[tokio::test]
@@ -182,7 +182,7 @@ async fn a_source_that_cannot_be_asked_is_not_remembered() {
             matches!(&verdict, CredentialVerdict::Unavailable { what: "the directory", source } if source.to_string() == "connection refused")
         );
     }
-    assert_eq!(source.asked(), 2);
+    assert_eq!(source.request_count(), 2);
 }
 
 #[test]

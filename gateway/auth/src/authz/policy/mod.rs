@@ -91,7 +91,7 @@ impl AccessPolicy {
     pub(crate) fn keep_private_upstreams(&mut self, previous: &Self) {
         if self.private.keep(&previous.private) {
             tracing::warn!(
-                "an upstream with `clientCredentials` was changed or removed: its previous repositories stay private only until the next restart, so delete their cached images first"
+                "an upstream with `clientCredentials` was changed or removed: its previous repositories stay private, and nodes refuse to start again until you delete their cached images or restore the entry"
             );
         }
     }
@@ -344,7 +344,7 @@ impl AccessPolicy {
             AccessPolicyMode::Open => true,
             AccessPolicyMode::LoggedIn => false,
             AccessPolicyMode::Rules(rules) => {
-                let widest = self.snapshot().map(|snapshot| snapshot.widest_visibility());
+                let widest = self.projects.lend().map(|snapshot| snapshot.widest_visibility());
                 widest == Some(ProjectVisibility::Public)
                     || rules.all().any(|rules| !rules.anonymous.is_empty())
             }

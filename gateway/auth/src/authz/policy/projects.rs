@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use zot_config::http::pull_rules::PullRules;
-use zot_projects::{ProjectAction, ProjectDirectory, ProjectSnapshot, RecordSource};
+use zot_projects::{ProjectAction, ProjectDirectory, RecordSource};
 
 use super::{AccessPolicy, AccessPolicyMode};
 use crate::{
@@ -35,10 +35,6 @@ impl AccessPolicy {
         &self.projects
     }
 
-    pub(super) fn snapshot(&self) -> Option<Arc<ProjectSnapshot>> {
-        self.projects.is_enabled().then(|| self.projects.current())
-    }
-
     /// Whether the repository's project or the rules grant an action. `holds` evaluates conditions.
     pub(super) fn grants(
         &self,
@@ -47,7 +43,7 @@ impl AccessPolicy {
         wish: &RequestedAction<'_>,
         holds: impl FnMut(&[CompiledCondition]) -> bool,
     ) -> bool {
-        let snapshot = self.snapshot();
+        let snapshot = self.projects.lend();
         let found =
             snapshot.as_deref().and_then(|all| Some((all, all.project_of(wish.repository)?)));
         let Some((snapshot, (project, relative))) = found else {
@@ -79,7 +75,7 @@ impl AccessPolicy {
                 rules.of(repository).and_then(|found| found.pull_rules.clone())
             }
         };
-        let of_project = self.snapshot().and_then(|snapshot| {
+        let of_project = self.projects.lend().and_then(|snapshot| {
             let (project, relative) = snapshot.project_of(repository)?;
             project.pull_rules(relative).cloned()
         });
@@ -100,7 +96,7 @@ impl AccessPolicy {
             (RepositoryAction::ReadVulnerable, _) => ProjectAction::ReadVulnerable,
             _ => return false,
         };
-        self.snapshot().is_some_and(|snapshot| {
+        self.projects.lend().is_some_and(|snapshot| {
             snapshot.project_of(wish.repository).is_some_and(|(project, relative)| {
                 ProjectRights::of_owner(&snapshot, project, who).may_in(action, relative)
             })
@@ -109,7 +105,7 @@ impl AccessPolicy {
 
     /// Whether a repository is in a project whose settings can change without a change of the file.
     pub fn is_self_managed(&self, repository: &str) -> bool {
-        self.snapshot().is_some_and(|snapshot| {
+        self.projects.lend().is_some_and(|snapshot| {
             let found = snapshot.project_of(repository);
             found.is_some_and(|(project, _)| project.info.source == RecordSource::Api)
         })

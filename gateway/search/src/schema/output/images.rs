@@ -292,6 +292,7 @@ mod tests {
             config: "{}".into(),
             referrers: Vec::new(),
             indexes: Vec::new(),
+            index_deleted_unix_ms: 0,
         };
         let summary = Arc::new(ManifestFacts::read(digest, &described));
         let found =

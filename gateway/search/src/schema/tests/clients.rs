@@ -36,7 +36,7 @@ fn queries(digest: &str) -> Vec<String> {
 
 async fn all_succeed(library: &Library, digest: &str) {
     for query in queries(digest) {
-        library.ask(&query).await;
+        library.run_query(&query).await;
     }
 }
 
@@ -76,7 +76,7 @@ async fn an_empty_registry_has_empty_lists() {
             .iter()
             .any(|about_one| query.starts_with(about_one))
         {
-            library.ask(&query).await;
+            library.run_query(&query).await;
         }
     }
     assert_eq!(

@@ -28,7 +28,7 @@ async fn fixed(library: &Library, filter: &str) -> Vec<String> {
     let query = format!(
         "{{ImageListWithCVEFixed(id: \"CVE-1\", image: \"app\" {filter}) {{Results {{Tag}}}}}}"
     );
-    names(&library.ask(&query).await["ImageListWithCVEFixed"]["Results"], "Tag")
+    names(&library.run_query(&query).await["ImageListWithCVEFixed"]["Results"], "Tag")
 }
 
 #[tokio::test]

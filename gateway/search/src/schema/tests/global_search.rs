@@ -7,7 +7,7 @@ async fn a_text_finds_repositories_images_tags_or_digests() {
     let library = Library::of(some_images).await;
     let search = async |query: &str| {
         let found = library
-            .ask(&format!("{{GlobalSearch(query: \"{query}\") {{Page {{TotalCount}} Repos {{Name}} Images {{RepoName Tag}}}}}}"))
+            .run_query(&format!("{{GlobalSearch(query: \"{query}\") {{Page {{TotalCount}} Repos {{Name}} Images {{RepoName Tag}}}}}}"))
             .await;
         let found = &found["GlobalSearch"];
         let images = found["Images"].as_array().unwrap().iter();
@@ -45,7 +45,7 @@ async fn lists_are_filtered_sorted_and_cut() {
     let repos = async |arguments: &str| {
         names(
             &library
-                .ask(&format!("{{GlobalSearch(query: \"\" {arguments}) {{Repos {{Name}}}}}}"))
+                .run_query(&format!("{{GlobalSearch(query: \"\" {arguments}) {{Repos {{Name}}}}}}"))
                 .await["GlobalSearch"]["Repos"],
             "Name",
         )
@@ -95,7 +95,7 @@ async fn images_with_a_digest_are_filtered_too() {
         [("Arch: \"arm64\"", &["team/other"][..]), ("HasToBeSigned: true", &["base", "base"])]
     {
         let found = library
-            .ask(&format!(
+            .run_query(&format!(
                 "{{GlobalSearch(query: \"{layer}\" filter: {{{filter}}}) {{Images {{RepoName}}}}}}"
             ))
             .await;
@@ -111,7 +111,7 @@ async fn an_architecture_is_found_with_and_without_its_variant() {
     .await;
     for (arch, found) in [("arm", 1), ("arm/v7", 1), ("arm/v6", 0), ("arm64", 0)] {
         let answer = library
-            .ask(&format!(
+            .run_query(&format!(
                 "{{GlobalSearch(query: \"\" filter: {{Arch: \"{arch}\"}}) {{Page {{TotalCount}}}}}}"
             ))
             .await;
@@ -123,6 +123,6 @@ async fn an_architecture_is_found_with_and_without_its_variant() {
 #[tokio::test]
 async fn a_page_after_the_last_one_still_has_the_number_of_all_entries() {
     let library = Library::of(some_images).await;
-    let answer = library.ask("{GlobalSearch(query: \"\" requestedPage: {limit: 3, offset: 3}) {Page {TotalCount ItemCount}}}").await;
+    let answer = library.run_query("{GlobalSearch(query: \"\" requestedPage: {limit: 3, offset: 3}) {Page {TotalCount ItemCount}}}").await;
     assert_eq!(answer["GlobalSearch"]["Page"], json!({ "TotalCount": 3, "ItemCount": 0 }));
 }

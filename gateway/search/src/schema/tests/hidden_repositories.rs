@@ -5,37 +5,37 @@ use super::*;
 #[tokio::test]
 async fn others_images_look_as_if_they_were_not_there() {
     let library = Library::of(some_images).await;
-    let ask = async |query: &str| {
+    let run_query = async |query: &str| {
         let person = Person { name: None, sees: Some(["base"].into()) };
-        let (_, answer) = library.ask_as(person, query).await;
+        let (_, answer) = library.run_query_as(person, query).await;
         assert_eq!(answer.get("errors"), None, "{query}");
         answer["data"].clone()
     };
     assert_eq!(
-        ask("{GlobalSearch(query: \"\") {Repos {Name}}}").await["GlobalSearch"]["Repos"],
+        run_query("{GlobalSearch(query: \"\") {Repos {Name}}}").await["GlobalSearch"]["Repos"],
         json!([{ "Name": "base" }])
     );
     assert_eq!(
-        ask("{Image(image: \"team/app:v1\") {RepoName Digest}}").await["Image"],
+        run_query("{Image(image: \"team/app:v1\") {RepoName Digest}}").await["Image"],
         json!({ "RepoName": null, "Digest": null })
     );
     assert_eq!(
-        ask("{ExpandedRepoInfo(repo: \"team/app\") {Images {Tag} Summary {Name}}}").await["ExpandedRepoInfo"],
+        run_query("{ExpandedRepoInfo(repo: \"team/app\") {Images {Tag} Summary {Name}}}").await["ExpandedRepoInfo"],
         json!({ "Images": null, "Summary": null })
     );
     assert_eq!(
-        ask("{DerivedImageList(image: \"base:1\") {Results {RepoName}}}").await["DerivedImageList"]
+        run_query("{DerivedImageList(image: \"base:1\") {Results {RepoName}}}").await["DerivedImageList"]
             ["Results"],
         json!([])
     );
     let layer = Digest::sha256(b"b");
     assert_eq!(
-        ask(&format!("{{ImageListForDigest(id: \"{layer}\") {{Results {{Tag}}}}}}")).await["ImageListForDigest"]
+        run_query(&format!("{{ImageListForDigest(id: \"{layer}\") {{Results {{Tag}}}}}}")).await["ImageListForDigest"]
             ["Results"],
         json!([])
     );
     let referrers = format!("{{Referrers(repo: \"team/app\" digest: \"{layer}\") {{Digest}}}}");
-    assert_eq!(ask(&referrers).await["Referrers"], json!([]));
+    assert_eq!(run_query(&referrers).await["Referrers"], json!([]));
 }
 
 #[tokio::test]
@@ -63,12 +63,12 @@ async fn others_repositories_are_answered_like_those_that_do_not_exist() {
         ]
     };
     for (hidden, absent) in queries("team/app").into_iter().zip(queries("team/none")) {
-        let ask = async |query: &str| {
+        let run_query = async |query: &str| {
             let person = Person { name: None, sees: Some(["base"].into()) };
-            library.ask_as(person, &format!("{{{query}}}")).await.1
+            library.run_query_as(person, &format!("{{{query}}}")).await.1
         };
-        let answer = ask(&hidden).await;
+        let answer = run_query(&hidden).await;
         assert_eq!(answer.get("errors"), None, "{hidden}: {answer}");
-        assert_eq!(answer, ask(&absent).await, "{hidden}");
+        assert_eq!(answer, run_query(&absent).await, "{hidden}");
     }
 }

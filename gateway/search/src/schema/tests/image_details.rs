@@ -24,7 +24,7 @@ async fn all_referrers_of_an_image_are_listed_in_the_order_of_their_pushes() {
     .await;
     let subject = subject.unwrap();
     let found = library
-        .ask(&format!("{{Referrers(repo: \"app\" digest: \"{subject}\") {{Digest}}}}"))
+        .run_query(&format!("{{Referrers(repo: \"app\" digest: \"{subject}\") {{Digest}}}}"))
         .await;
     let found = found["Referrers"].as_array().unwrap();
     assert_eq!(found.len(), REFERRERS);
@@ -46,7 +46,8 @@ async fn the_date_of_an_index_comes_before_those_of_its_images() {
     })
     .await;
     for (tag, date) in [("plain", "2020-01-02T03:04:05Z"), ("dated", "2024-05-01T10:00:00Z")] {
-        let answer = library.ask(&format!("{{Image(image: \"app:{tag}\") {{LastUpdated}}}}")).await;
+        let answer =
+            library.run_query(&format!("{{Image(image: \"app:{tag}\") {{LastUpdated}}}}")).await;
         assert_eq!(answer["Image"]["LastUpdated"], date);
     }
 }
@@ -54,7 +55,7 @@ async fn the_date_of_an_index_comes_before_those_of_its_images() {
 #[tokio::test]
 async fn an_image_is_described_whole() {
     let library = Library::of(some_images).await;
-    let image = library.ask("{Image(image: \"base:1\") {Size Vendor IsSigned SignatureInfo {Tool IsTrusted} LastUpdated Referrers {ArtifactType} Manifests {Platform {Os Arch} Layers {Size} History {Layer {Size} HistoryDescription {CreatedBy EmptyLayer}}}}}").await;
+    let image = library.run_query("{Image(image: \"base:1\") {Size Vendor IsSigned SignatureInfo {Tool IsTrusted} LastUpdated Referrers {ArtifactType} Manifests {Platform {Os Arch} Layers {Size} History {Layer {Size} HistoryDescription {CreatedBy EmptyLayer}}}}}").await;
     let image = &image["Image"];
     assert_eq!(image["Vendor"], "ACME");
     assert_eq!(image["SignatureInfo"], json!([{ "Tool": "cosign", "IsTrusted": false }]));

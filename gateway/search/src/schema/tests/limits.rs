@@ -50,7 +50,7 @@ fn aliases(count: usize, field: &str) -> String {
 async fn responses_have_limits() {
     let library = library(300, QueryLimits { shared_bytes: 64 << 20, ..LIMITS }).await;
     let select = |fields: &str| format!("{{{LIST} {{Results {{{fields}}}}}}}");
-    let listed = library.ask(&select("Description")).await;
+    let listed = library.run_query(&select("Description")).await;
     assert_eq!(names(&listed["ImageList"]["Results"], "Description"), vec!["a".repeat(4000); 300]);
     for (query, expected) in [
         (select("Description Title"), "response exceeds 2 MiB"),
@@ -80,7 +80,8 @@ async fn copies_from_the_index_and_reads_of_configs_count() {
 #[tokio::test]
 async fn repeated_fields_are_merged() {
     let library = library(1, LIMITS).await;
-    let found = library.ask(&format!("{{{LIST} {{Results {{Tag}} Results {{RepoName}}}}}}")).await;
+    let found =
+        library.run_query(&format!("{{{LIST} {{Results {{Tag}} Results {{RepoName}}}}}}")).await;
     assert_eq!(found["ImageList"]["Results"], json!([{ "Tag": "v0", "RepoName": "app" }]));
 }
 
@@ -89,7 +90,7 @@ async fn unsent_responses_hold_back_large_queries_and_no_small_ones() {
     let library = library(300, LIMITS).await;
     let large = format!("{{{LIST} {{Results {{Description}}}}}}");
     let send = async |text: &str| {
-        library.search.answer(query(text), Arc::new(Person { name: None, sees: None })).await
+        library.search.execute_query(query(text), Arc::new(Person { name: None, sees: None })).await
     };
     let unsent = send(&large).await;
     assert_eq!(unsent.outcome, GraphqlOutcome::Executed);
@@ -139,7 +140,7 @@ async fn a_query_stops_when_its_client_leaves() {
     });
     let query = query("{ExpandedRepoInfo(repo: \"app\") {Images {Tag}}}");
     tokio::select! {
-        _ = library.search.answer(query, reader.clone()) => panic!("the query is blocked"),
+        _ = library.search.execute_query(query, reader.clone()) => panic!("the query is blocked"),
         () = reader.blocked.notified() => {}
     }
     reader.resume.wait();

@@ -8,7 +8,7 @@ async fn an_image_that_was_not_scanned_has_no_severity() {
     for (are_scanned, numbers) in
         [(true, json!({ "MaxSeverity": "", "Count": 0 })), (false, Value::Null)]
     {
-        let answer = Library::scanned(are_scanned, some_images).await.ask(query).await;
+        let answer = Library::scanned(are_scanned, some_images).await.run_query(query).await;
         assert_eq!(
             answer["Image"],
             json!({ "Vulnerabilities": numbers, "Manifests": [{ "Vulnerabilities": numbers }] })

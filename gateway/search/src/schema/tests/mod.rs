@@ -77,22 +77,23 @@ impl Library {
         Self { registry, search }
     }
 
-    async fn ask_as(&self, person: Person, query: &str) -> (bool, Value) {
+    async fn run_query_as(&self, person: Person, query: &str) -> (bool, Value) {
         let query = GraphqlQuery { query: query.to_owned(), ..GraphqlQuery::default() };
-        let GraphqlResponse { outcome, json } = self.search.answer(query, Arc::new(person)).await;
+        let GraphqlResponse { outcome, json } =
+            self.search.execute_query(query, Arc::new(person)).await;
         (outcome == GraphqlOutcome::Executed, serde_json::from_slice(&json).unwrap())
     }
 
     /// The result data of a query by someone who sees everything.
-    async fn ask(&self, query: &str) -> Value {
-        let (_, answer) = self.ask_as(Person { name: None, sees: None }, query).await;
+    async fn run_query(&self, query: &str) -> Value {
+        let (_, answer) = self.run_query_as(Person { name: None, sees: None }, query).await;
         assert_eq!(answer.get("errors"), None, "{query}");
         answer["data"].clone()
     }
 
     /// The text of the error that a query returns.
     async fn refusal(&self, query: &str) -> String {
-        let (_, answer) = self.ask_as(Person { name: None, sees: None }, query).await;
+        let (_, answer) = self.run_query_as(Person { name: None, sees: None }, query).await;
         assert_eq!(answer["data"], Value::Null, "{query}");
         answer["errors"][0]["message"].as_str().unwrap().to_owned()
     }
@@ -152,7 +153,8 @@ async fn queries_that_are_wrong_or_too_large_are_not_executed() {
         .map(|number| format!("q{number}: ImageList(repo: \"\") {{Page {{TotalCount}}}} "))
         .collect();
     for query in ["", "{", "{Nothing}", "{Image(image: 7) {Tag}}", &format!("{{{many}}}")] {
-        let (is_executed, answer) = library.ask_as(Person { name: None, sees: None }, query).await;
+        let (is_executed, answer) =
+            library.run_query_as(Person { name: None, sees: None }, query).await;
         assert!(!is_executed && answer["errors"][0]["message"].is_string(), "{query}: {answer}");
     }
     assert_eq!(

@@ -6,8 +6,9 @@ use super::*;
 async fn images_are_related_by_their_layers() {
     let library = Library::of(some_images).await;
     let related = async |query: &str, image: &str| {
-        let found =
-            library.ask(&format!("{{{query}(image: \"{image}\") {{Results {{RepoName}}}}}}")).await;
+        let found = library
+            .run_query(&format!("{{{query}(image: \"{image}\") {{Results {{RepoName}}}}}}"))
+            .await;
         names(&found[query]["Results"], "RepoName")
     };
     assert_eq!(
@@ -47,7 +48,7 @@ async fn the_digest_of_one_platform_finds_only_this_one() {
     for (digest, manifests) in
         [(arm, vec![platform("arm64")]), (index, vec![platform("amd64"), platform("arm64")])]
     {
-        let found = library.ask(&format!("{{ImageListForDigest(id: \"{digest}\") {{Results {{Manifests {{Platform {{Arch}}}}}}}}}}")).await;
+        let found = library.run_query(&format!("{{ImageListForDigest(id: \"{digest}\") {{Results {{Manifests {{Platform {{Arch}}}}}}}}}}")).await;
         assert_eq!(found["ImageListForDigest"]["Results"], json!([{ "Manifests": manifests }]));
     }
 }

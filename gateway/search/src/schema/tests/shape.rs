@@ -105,7 +105,7 @@ fn the_schema_is_that_of_zot() {
 async fn the_schema_can_be_asked_for() {
     let library = Library::of(async |_| {}).await;
     let asked = "{__schema {queryType {fields {name args {name} type {name kind}} __typename} types {name fields {name}}}}";
-    let answer = library.ask(asked).await;
+    let answer = library.run_query(asked).await;
     let fields = answer["__schema"]["queryType"]["fields"].as_array().unwrap();
     let derived = fields.iter().find(|field| field["name"] == "DerivedImageList").unwrap();
     assert_eq!(names(&derived["args"], "name"), ["image", "digest", "requestedPage"]);

@@ -29,26 +29,26 @@ async fn stars_are_counted_and_bookmarks_are_ones_own() {
         }
     })
     .await;
-    let ask = async |query: &str| {
+    let run_query = async |query: &str| {
         let person = Person { name: Some("alice".parse().unwrap()), sees: None };
-        library.ask_as(person, query).await.1["data"].clone()
+        library.run_query_as(person, query).await.1["data"].clone()
     };
     let starred = "{StarredRepos(requestedPage: {sortBy: STARS}) {Results {Name StarCount IsStarred IsBookmarked}}}";
     let (base, app) = (
         json!({ "Name": "base", "StarCount": 2, "IsStarred": true, "IsBookmarked": true }),
         json!({ "Name": "team/app", "StarCount": 1, "IsStarred": true, "IsBookmarked": false }),
     );
-    assert_eq!(ask(starred).await["StarredRepos"]["Results"], json!([base, app]));
+    assert_eq!(run_query(starred).await["StarredRepos"]["Results"], json!([base, app]));
     assert_eq!(
-        ask("{BookmarkedRepos {Results {Name}}}").await["BookmarkedRepos"]["Results"],
+        run_query("{BookmarkedRepos {Results {Name}}}").await["BookmarkedRepos"]["Results"],
         json!([{ "Name": "base" }])
     );
     assert_eq!(
-        library.ask("{BookmarkedRepos {Results {Name}}}").await["BookmarkedRepos"]["Results"],
+        library.run_query("{BookmarkedRepos {Results {Name}}}").await["BookmarkedRepos"]["Results"],
         json!([])
     );
     library.search.note_user(&"alice".parse().unwrap(), &UserRecord::default());
-    assert_eq!(ask(starred).await["StarredRepos"]["Results"], json!([]));
+    assert_eq!(run_query(starred).await["StarredRepos"]["Results"], json!([]));
     assert!(
         library
             .registry

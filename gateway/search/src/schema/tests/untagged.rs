@@ -25,14 +25,18 @@ async fn images_without_a_tag_are_found_by_their_digest() {
         (format!("app@{index}"), json!([])),
         (absent.to_string(), json!([])),
     ] {
-        let found =
-            library.ask(&format!("{{GlobalSearch(query: \"{text}\") {{Images {fields}}}}}")).await;
+        let found = library
+            .run_query(&format!("{{GlobalSearch(query: \"{text}\") {{Images {fields}}}}}"))
+            .await;
         assert_eq!(found["GlobalSearch"]["Images"], expected, "{text}");
     }
     let query = format!("{{ImageListForDigest(id: \"{moved}\") {{Results {fields}}}}}");
-    assert_eq!(library.ask(&query).await["ImageListForDigest"]["Results"], image("app", "amd64"));
+    assert_eq!(
+        library.run_query(&query).await["ImageListForDigest"]["Results"],
+        image("app", "amd64")
+    );
     let (_, answer) =
-        library.ask_as(Person { name: None, sees: Some(["ci/build"].into()) }, &query).await;
+        library.run_query_as(Person { name: None, sees: Some(["ci/build"].into()) }, &query).await;
     assert_eq!(
         answer["data"]["ImageListForDigest"]["Results"],
         json!([]),

@@ -4,7 +4,7 @@ use axum::body::Body;
 use serde_json::{Value, json};
 use zot_auth::{BearerChallenge, LoginChallenges};
 
-use super::{Who, access, asked_by, sandbox};
+use super::{Who, access, sandbox, with_caller};
 use crate::{
     http::tests::logs::Logged,
     sandbox::{GatewaySandbox, SandboxResponse},
@@ -108,7 +108,7 @@ async fn a_client_that_may_pull_without_a_password_learns_how_to_send_one() {
 
 /// The response to `GET /v2/`, with which clients find out whether this is a registry.
 async fn ping(sandbox: &GatewaySandbox, who: Who, agent: &str) -> u16 {
-    let request = asked_by(sandbox.request("GET", "/v2/"), who).header("user-agent", agent);
+    let request = with_caller(sandbox.request("GET", "/v2/"), who).header("user-agent", agent);
     sandbox.send(request.body(Body::empty()).unwrap()).await.status
 }
 
@@ -142,7 +142,7 @@ async fn helm_is_asked_for_a_password_before_it_pushes_where_everybody_may_pull(
         sandbox.push_blob_as(Who::User("alice"), "charts/app", "a chart").await
     );
     let look = async |who: Who, method: &str, agent: &str| {
-        let request = asked_by(sandbox.request(method, &path), who).header("user-agent", agent);
+        let request = with_caller(sandbox.request(method, &path), who).header("user-agent", agent);
         sandbox.send(request.body(Body::empty()).unwrap()).await
     };
     let asked = look(Who::Nobody, "HEAD", "Helm/3.16.4").await;

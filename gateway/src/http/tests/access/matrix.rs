@@ -229,7 +229,8 @@ const PEOPLE: [Who; 9] = [
     Who::Token(RepositoryAction::Delete, "own/a"),
 ];
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// The requests go one by one. With several threads, each would also wait for a thread to wake up.
+#[tokio::test]
 async fn everybody_may_do_what_the_table_and_the_rules_say() {
     let sandbox =
         sandbox(&json!({ "repositories": { "**": { "anonymousPolicy": ["read"] } } })).await;

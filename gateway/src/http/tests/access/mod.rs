@@ -163,7 +163,7 @@ async fn sandbox(access_control: &Value) -> GatewaySandbox {
     .await
 }
 
-fn asked_by(request: Builder, who: Who) -> Builder {
+fn with_caller(request: Builder, who: Who) -> Builder {
     match who.authorization() {
         Some(authorization) => request.header("authorization", authorization),
         None => request,
@@ -172,12 +172,12 @@ fn asked_by(request: Builder, who: Who) -> Builder {
 
 impl GatewaySandbox {
     async fn call_as(&self, who: Who, method: &str, path: &str) -> SandboxResponse {
-        self.send(asked_by(self.request(method, path), who).body(Body::empty()).unwrap()).await
+        self.send(with_caller(self.request(method, path), who).body(Body::empty()).unwrap()).await
     }
 
     async fn push_blob_as(&self, who: Who, name: &str, content: &'static str) -> String {
         let digest = zot_oci::Digest::sha256(content.as_bytes()).to_string();
-        let request = asked_by(
+        let request = with_caller(
             self.request("POST", &format!("/v2/{name}/blobs/uploads/?digest={digest}")),
             who,
         );
@@ -194,7 +194,7 @@ impl GatewaySandbox {
         content: &str,
     ) -> SandboxResponse {
         let request =
-            asked_by(self.request("PUT", &format!("/v2/{name}/manifests/{reference}")), who);
+            with_caller(self.request("PUT", &format!("/v2/{name}/manifests/{reference}")), who);
         let request = request.header("content-type", "application/vnd.oci.image.index.v1+json");
         self.send(request.body(content.to_owned().into()).unwrap()).await
     }

@@ -43,9 +43,11 @@ async fn a_digest_is_not_enough() {
             let path = format!("/v2/alice/a/blobs/{digest}");
             assert_eq!(sandbox.call_as(ALICE, method, &path).await.status, 404, "{method} {path}");
         }
-        let request =
-            super::asked_by(sandbox.request("GET", &format!("/v2/alice/a/blobs/{digest}")), ALICE)
-                .header("range", "bytes=0-3");
+        let request = super::with_caller(
+            sandbox.request("GET", &format!("/v2/alice/a/blobs/{digest}")),
+            ALICE,
+        )
+        .header("range", "bytes=0-3");
         assert_eq!(sandbox.send(request.body("".into()).unwrap()).await.status, 404);
         assert_eq!(
             sandbox.call_as(ALICE, "GET", &format!("/v2/alice/a/blobs/{digest}")).await.status,

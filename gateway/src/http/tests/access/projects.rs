@@ -112,7 +112,7 @@ fn may(who: Who, action: &str, repository: &str) -> bool {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn every_role_may_do_what_the_table_says() {
     let (access, secret) = projects();
     let sandbox = GatewaySandbox::with(SandboxSettings { access, ..Default::default() }).await;

@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 
-use super::{Who, asked_by, sandbox};
+use super::{Who, sandbox, with_caller};
 use crate::sandbox::{FaultyRegistry, GatewaySandbox, RegistryFault, SandboxResponse};
 
 const UPLOAD: &str = "2f8e0d2c-2b6a-4a56-8a56-0d3d2f1f9f10";
@@ -45,7 +45,7 @@ fn paths() -> (Vec<String>, Vec<&'static str>) {
 }
 
 async fn send(sandbox: &GatewaySandbox, who: Who, method: &str, path: &str) -> SandboxResponse {
-    sandbox.send(asked_by(sandbox.request(method, path), who).body(Body::empty()).unwrap()).await
+    sandbox.send(with_caller(sandbox.request(method, path), who).body(Body::empty()).unwrap()).await
 }
 
 #[tokio::test]

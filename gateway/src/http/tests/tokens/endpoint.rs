@@ -9,23 +9,24 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-use super::{Issuer, ask, now, registry, send};
+use super::{Issuer, now, registry, send, send_with_token};
 use crate::sandbox::{GatewaySandbox, SandboxResponse};
 
 /// An OpenID provider and a token service at one address. It records its requests.
-pub(super) struct Party {
+pub(super) struct MockTokenService {
     pub(super) url: String,
     pub(super) issuer: Issuer,
     asked: Arc<Mutex<Vec<String>>>,
 }
 
-impl Party {
+impl MockTokenService {
     /// Starts it. `answer` is the response of the token service, with status and headers.
     pub(super) fn start(answer: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let party = Self { url: url.clone(), issuer: Issuer::new(), asked: Arc::default() };
-        let (keys, asked) = (party.issuer.keys().to_string(), Arc::clone(&party.asked));
+        let token_service = Self { url: url.clone(), issuer: Issuer::new(), asked: Arc::default() };
+        let (keys, asked) =
+            (token_service.issuer.keys().to_string(), Arc::clone(&token_service.asked));
         let discovery = json!({"issuer": url, "jwks_uri": format!("{url}/keys"), "id_token_signing_alg_values_supported": ["ES256"]});
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
@@ -49,7 +50,7 @@ impl Party {
                 let _ = stream.write_all(reply.as_bytes());
             }
         });
-        party
+        token_service
     }
 
     async fn registry(&self, more: &Value) -> GatewaySandbox {
@@ -64,13 +65,13 @@ impl Party {
         self.issuer.sign(&json!({"iss": self.url, "sub": "job", "aud": audience, "exp": now() + 100, "iat": now()}))
     }
 
-    pub(super) fn asked(&self) -> Vec<String> {
+    pub(super) fn received_requests(&self) -> Vec<String> {
         self.asked.lock().unwrap().clone()
     }
 }
 
-pub(super) fn upstream(party: &Party) -> Value {
-    json!({"upstreamTokenEndpoint": {"realm": format!("{}/issue?tenant=a", party.url), "service": "there", "allowInsecureHttp": true}})
+pub(super) fn upstream(token_service: &MockTokenService) -> Value {
+    json!({"upstreamTokenEndpoint": {"realm": format!("{}/issue?tenant=a", token_service.url), "service": "there", "allowInsecureHttp": true}})
 }
 
 pub(super) const ISSUED: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nset-cookie: a=b\r\ncontent-length: 15\r\n\
@@ -97,9 +98,9 @@ async fn with_form(sandbox: &GatewaySandbox, form: String) -> SandboxResponse {
 
 #[tokio::test]
 async fn an_identity_token_is_handed_back_and_opens_the_registry() {
-    let party = Party::start(ISSUED);
-    let sandbox = party.registry(&Value::Null).await;
-    let token = party.token("zot");
+    let token_service = MockTokenService::start(ISSUED);
+    let sandbox = token_service.registry(&Value::Null).await;
+    let token = token_service.token("zot");
     let mut replies = vec![with_password(&sandbox, &token).await];
     for field in ["password", "id_token", "access_token", "refresh_token", "token"] {
         replies.push(with_form(&sandbox, format!("grant_type=password&{field}={token}")).await);
@@ -118,13 +119,13 @@ async fn an_identity_token_is_handed_back_and_opens_the_registry() {
         assert!((95..=100).contains(&json["expires_in"].as_u64().unwrap()), "{json}");
         assert!(json["issued_at"].as_str().unwrap().ends_with('Z'), "{json}");
     }
-    assert_eq!(ask(&sandbox, "GET", "/v2/", &token).await.status, 200);
+    assert_eq!(send_with_token(&sandbox, "GET", "/v2/", &token).await.status, 200);
     assert_eq!(
-        ask(&sandbox, "GET", "/v2/_catalog", &token).await.status,
+        send_with_token(&sandbox, "GET", "/v2/_catalog", &token).await.status,
         200,
         "no policy: everybody who is known may do everything"
     );
-    let refused = ask(&sandbox, "GET", "/v2/", &party.token("other")).await;
+    let refused = send_with_token(&sandbox, "GET", "/v2/", &token_service.token("other")).await;
     assert_eq!(
         refused.header("www-authenticate"),
         "Bearer realm=\"https://registry/zot/auth/token\",error=\"invalid_token\""
@@ -133,12 +134,12 @@ async fn an_identity_token_is_handed_back_and_opens_the_registry() {
 
 #[tokio::test]
 async fn what_is_no_token_of_a_provider_is_refused_with_a_challenge() {
-    let party = Party::start(ISSUED);
-    let sandbox = party.registry(&Value::Null).await;
+    let token_service = MockTokenService::start(ISSUED);
+    let sandbox = token_service.registry(&Value::Null).await;
     let strangers = Issuer::new()
-        .sign(&json!({"iss": party.url, "sub": "job", "aud": "zot", "exp": now() + 100}));
+        .sign(&json!({"iss": token_service.url, "sub": "job", "aud": "zot", "exp": now() + 100}));
     let mut replies = vec![sandbox.get(PATH).await, with_form(&sandbox, String::new()).await];
-    for password in ["", "secret", strangers.as_str(), party.token("other").as_str()] {
+    for password in ["", "secret", strangers.as_str(), token_service.token("other").as_str()] {
         replies.push(with_password(&sandbox, password).await);
     }
     for reply in replies {
@@ -164,14 +165,14 @@ async fn a_registry_without_identity_tokens_has_no_such_endpoint() {
 
 #[tokio::test]
 async fn other_tokens_come_from_the_token_service() {
-    let party = Party::start(ISSUED);
-    let sandbox = party.registry(&upstream(&party)).await;
+    let token_service = MockTokenService::start(ISSUED);
+    let sandbox = token_service.registry(&upstream(&token_service)).await;
     let reply = with_password(&sandbox, "secret").await;
     assert_eq!((reply.status, reply.json()), (200, json!({"token": "abc"})));
     assert_eq!((reply.header("set-cookie"), reply.header("cache-control")), ("", "no-store"));
     let origins: Vec<_> = reply.headers.get_all("access-control-allow-origin").iter().collect();
     assert_eq!(origins, ["*"], "browsers refuse two");
-    let asked = party.asked().pop().unwrap().to_lowercase();
+    let asked = token_service.received_requests().pop().unwrap().to_lowercase();
     assert!(
         asked.starts_with("get /issue?tenant=a&service=there&scope=repository%3aa%3apull http/1.1"),
         "{asked}"
@@ -183,28 +184,32 @@ async fn other_tokens_come_from_the_token_service() {
         with_form(&sandbox, "grant_type=password&username=u&password=p&service=zot".to_owned())
             .await;
     assert_eq!(reply.status, 200, "{reply:?}");
-    let asked = party.asked().pop().unwrap();
+    let asked = token_service.received_requests().pop().unwrap();
     assert!(
         asked.starts_with("POST ")
             && asked.ends_with("grant_type=password&username=u&password=p&service=there"),
         "{asked}"
     );
 
-    let before = party.asked().len();
+    let before = token_service.received_requests().len();
     assert_eq!(
-        with_password(&sandbox, &party.token("zot")).await.json()["expires_in"]
+        with_password(&sandbox, &token_service.token("zot")).await.json()["expires_in"]
             .as_u64()
             .map(|seconds| seconds > 90),
         Some(true)
     );
-    assert_eq!(party.asked().len(), before, "a token of ours is not shown to others");
+    assert_eq!(
+        token_service.received_requests().len(),
+        before,
+        "a token of ours is not shown to others"
+    );
 }
 
 #[tokio::test]
 async fn credentials_are_not_sent_on_to_where_a_token_service_points() {
-    let party = Party::start(ELSEWHERE);
-    let sandbox = party.registry(&upstream(&party)).await;
+    let token_service = MockTokenService::start(ELSEWHERE);
+    let sandbox = token_service.registry(&upstream(&token_service)).await;
     let reply = with_password(&sandbox, "secret").await;
     assert_eq!(reply.refusal(), (502, "UNSUPPORTED".to_owned()), "{reply:?}");
-    assert_eq!((reply.header("location"), party.asked().len()), ("", 1));
+    assert_eq!((reply.header("location"), token_service.received_requests().len()), ("", 1));
 }

@@ -100,7 +100,12 @@ async fn with_projects(
 }
 
 /// Sends a request with a token.
-async fn ask(sandbox: &GatewaySandbox, method: &str, path: &str, token: &str) -> SandboxResponse {
+async fn send_with_token(
+    sandbox: &GatewaySandbox,
+    method: &str,
+    path: &str,
+    token: &str,
+) -> SandboxResponse {
     let request = sandbox.request(method, path).header("authorization", format!("Bearer {token}"));
     sandbox.send(request.body(Body::empty()).unwrap()).await
 }

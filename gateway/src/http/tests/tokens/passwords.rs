@@ -10,7 +10,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{Issuer, ask, configured, send};
+use super::{Issuer, configured, send, send_with_token};
 use crate::sandbox::{GatewaySandbox, SandboxResponse};
 
 const HTPASSWD: &str = "alice:$2y$05$eS1aorlxRnr0Eudh5V5bBORSe8v3HJEDxIIRmi7lLzOUiXYm4rO7i\n\
@@ -60,7 +60,7 @@ impl Guarded {
     /// The status of a request for the tags of a repository with a token.
     async fn tags(&self, repository: &str, token: &SandboxResponse) -> u16 {
         assert_eq!(token.status, 200, "{token:?}");
-        ask(
+        send_with_token(
             &self.sandbox,
             "GET",
             &format!("/v2/{repository}/tags/list"),
@@ -180,9 +180,13 @@ async fn an_anonymous_client_gets_a_token_for_what_everybody_may_pull() {
 async fn a_token_for_a_password_makes_no_api_keys() {
     let guarded = Guarded::start().await;
     let alice = guarded.token(Some("alice:pw-alice")).await;
-    let reply =
-        ask(&guarded.sandbox, "GET", "/zot/auth/apikey", alice.json()["token"].as_str().unwrap())
-            .await;
+    let reply = send_with_token(
+        &guarded.sandbox,
+        "GET",
+        "/zot/auth/apikey",
+        alice.json()["token"].as_str().unwrap(),
+    )
+    .await;
     assert_ne!(reply.status, 200, "{reply:?}");
 }
 

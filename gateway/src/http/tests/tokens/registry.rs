@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use zot_oci::Digest;
 
-use super::{Issuer, ask, registry, send};
+use super::{Issuer, registry, send, send_with_token};
 use crate::sandbox::{GatewaySandbox, SandboxResponse, image};
 
 /// A registry that accepts the tokens of an issuer.
@@ -25,8 +25,8 @@ impl Guarded {
         Self { sandbox, issuer, _cert: cert }
     }
 
-    async fn ask(&self, method: &str, path: &str, actions: &[&str]) -> SandboxResponse {
-        ask(&self.sandbox, method, path, &self.issuer.token("team/app", actions)).await
+    async fn send_with_token(&self, method: &str, path: &str, actions: &[&str]) -> SandboxResponse {
+        send_with_token(&self.sandbox, method, path, &self.issuer.token("team/app", actions)).await
     }
 
     /// Pushes a blob as a user who may push.
@@ -88,7 +88,7 @@ async fn a_token_opens_what_its_words_say_and_nothing_else() {
     {
         for (method, path, needed) in endpoints("team/app", &digest) {
             let allowed = words.contains(&needed) || words.contains(&"*");
-            let reply = guarded.ask(method, &path, words).await;
+            let reply = guarded.send_with_token(method, &path, words).await;
             assert_eq!(reply.status != 401, allowed, "{words:?} {method} {path}: {reply:?}");
             assert_ne!(reply.status, 403, "{words:?} {method} {path}");
             if !allowed {
@@ -102,7 +102,7 @@ async fn a_token_opens_what_its_words_say_and_nothing_else() {
     // repositories.
     for name in ["team/other", "team", "team/app/deep", "other/app"] {
         for (method, path, _) in endpoints(name, &digest) {
-            let reply = guarded.ask(method, &path, &["*"]).await;
+            let reply = guarded.send_with_token(method, &path, &["*"]).await;
             assert_eq!(reply.status, 401, "{method} {path}: {reply:?}");
         }
     }
@@ -123,7 +123,10 @@ async fn whoever_has_no_good_token_is_told_where_to_get_one() {
         let without = guarded.sandbox.get(path).await;
         let mut replies = vec![(without, "")];
         for token in [expired.as_str(), strangers.as_str(), "nonsense", ""] {
-            replies.push((ask(&guarded.sandbox, "GET", path, token).await, "invalid_token"));
+            replies.push((
+                send_with_token(&guarded.sandbox, "GET", path, token).await,
+                "invalid_token",
+            ));
         }
         for (reply, error) in replies {
             assert_eq!(reply.refusal(), (401, "UNAUTHORIZED".to_owned()), "{path}");
@@ -136,8 +139,11 @@ async fn whoever_has_no_good_token_is_told_where_to_get_one() {
 async fn any_good_token_says_that_this_is_a_registry() {
     let guarded = Guarded::start().await;
     let nothing = guarded.issuer.token_for(&Value::Null, 60);
-    assert_eq!(ask(&guarded.sandbox, "GET", "/v2/", &nothing).await.status, 200);
-    assert_eq!(ask(&guarded.sandbox, "GET", "/v2/team/app/tags/list", &nothing).await.status, 401);
+    assert_eq!(send_with_token(&guarded.sandbox, "GET", "/v2/", &nothing).await.status, 200);
+    assert_eq!(
+        send_with_token(&guarded.sandbox, "GET", "/v2/team/app/tags/list", &nothing).await.status,
+        401
+    );
 }
 
 #[tokio::test]
@@ -157,14 +163,14 @@ async fn the_catalog_needs_a_token_for_the_catalog() {
     let all = guarded
         .issuer
         .token_for(&json!([{"type": "registry", "name": "catalog", "actions": ["*"]}]), 60);
-    let reply = ask(&guarded.sandbox, "GET", "/v2/_catalog", &all).await;
+    let reply = send_with_token(&guarded.sandbox, "GET", "/v2/_catalog", &all).await;
     assert_eq!((reply.status, reply.json()["repositories"].clone()), (200, json!(["team/app"])));
     assert_eq!(
-        ask(&guarded.sandbox, "GET", "/v2/team/app/tags/list", &all).await.status,
+        send_with_token(&guarded.sandbox, "GET", "/v2/team/app/tags/list", &all).await.status,
         401,
         "the list is not what is in it"
     );
-    assert_eq!(guarded.ask("GET", "/v2/_catalog", &["*"]).await.status, 401);
+    assert_eq!(guarded.send_with_token("GET", "/v2/_catalog", &["*"]).await.status, 401);
 }
 
 #[tokio::test]
@@ -173,12 +179,15 @@ async fn a_blob_is_mounted_only_from_where_it_may_be_pulled() {
     let digest = guarded.push_blob("team/secret", "a secret").await;
     let path = format!("/v2/team/app/blobs/uploads/?mount={digest}&from=team/secret");
     assert_eq!(
-        guarded.ask("POST", &path, &["*"]).await.status,
+        guarded.send_with_token("POST", &path, &["*"]).await.status,
         202,
         "an upload, as if there were no such blob"
     );
     assert_eq!(
-        guarded.ask("HEAD", &format!("/v2/team/app/blobs/{digest}"), &["*"]).await.status,
+        guarded
+            .send_with_token("HEAD", &format!("/v2/team/app/blobs/{digest}"), &["*"])
+            .await
+            .status,
         404
     );
     let both = json!([
@@ -186,5 +195,5 @@ async fn a_blob_is_mounted_only_from_where_it_may_be_pulled() {
         {"type": "repository", "name": "team/secret", "actions": ["pull"]},
     ]);
     let token = guarded.issuer.token_for(&both, 60);
-    assert_eq!(ask(&guarded.sandbox, "POST", &path, &token).await.status, 201);
+    assert_eq!(send_with_token(&guarded.sandbox, "POST", &path, &token).await.status, 201);
 }

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use zot_projects::{ProjectChange, UtcTime};
 
 use super::{
-    Issuer, ask,
-    endpoint::{ISSUED, Party, upstream},
-    now, send, with_projects,
+    Issuer,
+    endpoint::{ISSUED, MockTokenService, upstream},
+    now, send, send_with_token, with_projects,
 };
 use crate::{
     http::tests::access::projects::{put_project, put_robot},
@@ -17,16 +17,19 @@ use crate::{
 const TAGS: &str = "/v2/team/app/tags/list";
 const TOKEN: &str = "/zot/auth/token?scope=repository:team/app:pull";
 
-/// A registry with the project `team`. `party` is its token service, and issues identity tokens
-/// for robots and, with another audience, for users whose name is the subject.
-async fn registry(party: &Party, mut changes: Vec<ProjectChange>) -> GatewaySandbox {
-    let mut bearer = upstream(party);
+/// A registry with the project `team`. Its token service also issues identity tokens for robots
+/// and, with another audience, for users whose name is the subject.
+async fn registry(
+    token_service: &MockTokenService,
+    mut changes: Vec<ProjectChange>,
+) -> GatewaySandbox {
+    let mut bearer = upstream(token_service);
     bearer["realm"] = json!("https://registry/zot/auth/token");
     let mapping = json!({"username": "claims.sub"});
     bearer["oidc"] =
-        json!([{"issuer": party.url, "audiences": ["users"], "claimMapping": mapping}]);
+        json!([{"issuer": token_service.url, "audiences": ["users"], "claimMapping": mapping}]);
     let validations = json!([{"expression": "claims.owner == 'acme'", "message": "only acme"}]);
-    let issuer = json!({"issuer": party.url, "audiences": ["zot"], "claimMapping": {"validations": validations}});
+    let issuer = json!({"issuer": token_service.url, "audiences": ["zot"], "claimMapping": {"validations": validations}});
     let rules = json!({"repositories": {"**": {"defaultPolicy": ["read"]}}});
     changes.insert(0, put_project(json!({"name": "team"})));
     let http = json!({"auth": {"bearer": bearer}, "accessControl": rules});
@@ -50,8 +53,8 @@ async fn assert_reads(sandbox: &GatewaySandbox, name: &str, password: &str) {
     assert_eq!(get(sandbox, TAGS, name, password).await.status, 404);
     let issued = get(sandbox, TOKEN, name, password).await.json();
     let token = issued["token"].as_str().unwrap();
-    assert_eq!(ask(sandbox, "GET", TAGS, token).await.status, 404);
-    let outside = ask(sandbox, "GET", "/v2/other/tags/list", token).await;
+    assert_eq!(send_with_token(sandbox, "GET", TAGS, token).await.status, 404);
+    let outside = send_with_token(sandbox, "GET", "/v2/other/tags/list", token).await;
     assert_eq!(outside.status, 403, "`defaultPolicy` is not for robots");
 }
 
@@ -65,7 +68,7 @@ async fn assert_refused(sandbox: &GatewaySandbox, name: &str, password: &str, re
 
 #[tokio::test]
 async fn only_the_right_secret_learns_why_a_robot_is_refused() {
-    let party = Party::start(ISSUED);
+    let token_service = MockTokenService::start(ISSUED);
     let (expired, of_expired) = reader("expired", &json!({"expiresAt": "2020-01-02"}));
     let (disabled, of_disabled) = reader("disabled", &json!({"disabled": true}));
     let mut changes = vec![expired, disabled];
@@ -79,7 +82,7 @@ async fn only_the_right_secret_learns_why_a_robot_is_refused() {
         changes.push(change);
         rotated.push((old, new.reveal().to_owned()));
     }
-    let sandbox = registry(&party, changes).await;
+    let sandbox = registry(&token_service, changes).await;
     assert_reads(&sandbox, "rotating", &rotated[0].0).await;
     assert_reads(&sandbox, "rotating", &rotated[0].1).await;
     assert_reads(&sandbox, "rotated", &rotated[1].1).await;
@@ -90,20 +93,25 @@ async fn only_the_right_secret_learns_why_a_robot_is_refused() {
         assert_refused(&sandbox, name, &of_disabled, "password").await;
         assert_refused(&sandbox, name, "mistyped", "password").await;
     }
-    assert_eq!(party.asked(), Vec::<String>::new(), "the token service sees no login of a robot");
+    assert_eq!(
+        token_service.received_requests(),
+        Vec::<String>::new(),
+        "the token service sees no login of a robot"
+    );
 }
 
 #[tokio::test]
 async fn a_robot_logs_in_with_the_identity_token_of_its_subject() {
-    let party = Party::start(ISSUED);
-    let subjects = json!([{"issuer": party.url, "subject": "repo:acme/app:ref:refs/tags/*"}]);
+    let token_service = MockTokenService::start(ISSUED);
+    let subjects =
+        json!([{"issuer": token_service.url, "subject": "repo:acme/app:ref:refs/tags/*"}]);
     let robots = [reader("ci", &json!({"subjects": subjects})), reader("other", &json!({}))];
-    let sandbox = registry(&party, robots.map(|(change, _)| change).into()).await;
+    let sandbox = registry(&token_service, robots.map(|(change, _)| change).into()).await;
     let claims = json!({
-        "iss": party.url, "aud": "zot", "exp": now() + 600, "owner": "acme",
+        "iss": token_service.url, "aud": "zot", "exp": now() + 600, "owner": "acme",
         "sub": "repo:acme/app:ref:refs/tags/v1",
     });
-    let token = party.issuer.sign(&claims);
+    let token = token_service.issuer.sign(&claims);
     assert_reads(&sandbox, "ci", &token).await;
     for name in ["other", "unknown"] {
         assert_refused(&sandbox, name, &token, "no robot of this name").await;
@@ -118,13 +126,23 @@ async fn a_robot_logs_in_with_the_identity_token_of_its_subject() {
     ] {
         let mut claims = claims.clone();
         claims[claim] = value;
-        assert_refused(&sandbox, "ci", &party.issuer.sign(&claims), reason).await;
+        assert_refused(&sandbox, "ci", &token_service.issuer.sign(&claims), reason).await;
     }
-    assert_eq!(ask(&sandbox, "GET", "/v2/", &token).await.status, 401, "it logs in no user");
+    assert_eq!(
+        send_with_token(&sandbox, "GET", "/v2/", &token).await.status,
+        401,
+        "it logs in no user"
+    );
 
     for (name, status) in [("alice", 200), ("robot+team+ci", 401)] {
-        let claims = json!({"iss": party.url, "aud": "users", "exp": now() + 600, "sub": name});
-        assert_eq!(ask(&sandbox, "GET", "/v2/", &party.issuer.sign(&claims)).await.status, status);
+        let claims =
+            json!({"iss": token_service.url, "aud": "users", "exp": now() + 600, "sub": name});
+        assert_eq!(
+            send_with_token(&sandbox, "GET", "/v2/", &token_service.issuer.sign(&claims))
+                .await
+                .status,
+            status
+        );
     }
-    assert_eq!(party.asked(), Vec::<String>::new());
+    assert_eq!(token_service.received_requests(), Vec::<String>::new());
 }

@@ -13,7 +13,7 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde_json::json;
-
+use tokio::sync::OnceCell;
 use zot_azure::AzureDriver;
 use zot_bucket::{
     BucketBlobs, BucketLimits,
@@ -33,15 +33,21 @@ use zot_storage::{BlobAddress, blobs::BlobStore, layouts::LayoutStore as _};
 /// The container of all tests.
 const CONTAINER: &str = "registry";
 
-/// Starts an emulator. Returns `None` if the test `name` is skipped.
-async fn started(name: &str) -> Option<Azurite> {
+/// The emulator that the tests share. Each test has its own root directory.
+static SERVER: OnceCell<Azurite> = OnceCell::const_new();
+
+/// Returns the shared emulator, or `None` if the test `name` is skipped.
+async fn started(name: &str) -> Option<&'static Azurite> {
     if let Err(reason) = Azurite::available() {
         skip(&format!("zot_azure::container::{name}"), &reason);
         return None;
     }
-    let server = Azurite::start().await;
-    server.create_container(CONTAINER);
-    Some(server)
+    let start = async || {
+        let server = Azurite::start().await;
+        server.create_container(CONTAINER);
+        server
+    };
+    Some(SERVER.get_or_init(start).await)
 }
 
 fn config(server: &Azurite, root: &str) -> AzureConfig {
@@ -62,7 +68,7 @@ async fn open(config: &AzureConfig) -> BucketBlobs {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_keeps_the_rules_of_all_services() {
     let Some(server) = started("a_container_keeps_the_rules_of_all_services").await else { return };
-    bucket_suite(async |root| open(&config(&server, root)).await).await;
+    bucket_suite(async |root| open(&config(server, root)).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +76,7 @@ async fn what_cannot_be_used_is_named_with_the_reason() {
     let Some(server) = started("what_cannot_be_used_is_named_with_the_reason").await else {
         return;
     };
-    let good = config(&server, "r");
+    let good = config(server, "refused");
     let refused = async |config: AzureConfig| {
         let limits = BucketLimits { attempts_max: 1, ..BucketLimits::default() };
         AzureDriver::new(&config).open_blobs(limits).await.unwrap_err()
@@ -123,7 +129,7 @@ async fn an_account_with_a_hierarchical_namespace_is_refused() {
 async fn an_index_that_zot_wrote_is_replaced() {
     let Some(server) = started("an_index_that_zot_wrote_is_replaced").await else { return };
     server.create_append_blob(&format!("/{CONTAINER}/zot/app/index.json"));
-    let layouts = open(&config(&server, "/zot")).await.layouts();
+    let layouts = open(&config(server, "/zot")).await.layouts();
     let app = "app".parse().unwrap();
     assert_eq!(layouts.index(&app).await.unwrap().unwrap(), "");
     layouts.write_index(&app, "{}".into()).await.unwrap();
@@ -133,7 +139,7 @@ async fn an_index_that_zot_wrote_is_replaced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_needs_no_credentials() {
     let Some(server) = started("a_link_needs_no_credentials").await else { return };
-    let store = open(&config(&server, "r")).await;
+    let store = open(&config(server, "r")).await;
     expect_link(&store, &[]).await;
 }
 

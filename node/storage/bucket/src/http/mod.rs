@@ -101,7 +101,7 @@ impl ServiceHttpClient {
             request.headers_mut().entry(CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
         }
         let request = request.map(|body| SentBody::new(body, progress.clone()));
-        let answer = progress.watch(self.client.request(request)).await??;
-        Ok(answer.map(|body| ReceivedBody::new(body, stall)))
+        let response = progress.watch(self.client.request(request)).await??;
+        Ok(response.map(|body| ReceivedBody::new(body, stall)))
     }
 }

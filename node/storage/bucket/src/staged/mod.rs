@@ -252,7 +252,7 @@ impl StagedUpload {
     /// remove.
     fn left_over(&self) -> impl Iterator<Item = String> {
         let mut objects = self.objects();
-        objects.extend(self.tail.wholes().iter().map(|fragment| fragment.name.clone()));
+        objects.extend(self.tail.written_places().iter().map(|fragment| fragment.name.clone()));
         objects.into_iter().filter(|name| self.tail.is_ours(name))
     }
 }

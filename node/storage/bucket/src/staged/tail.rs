@@ -92,7 +92,7 @@ impl UploadTail {
     }
 
     /// Returns the objects that this process wrote to places, including those that were replaced.
-    pub(super) fn wholes(&self) -> &[UploadFragment] {
+    pub(super) fn written_places(&self) -> &[UploadFragment] {
         &self.wholes
     }
 

@@ -39,13 +39,10 @@ pub fn root() -> String {
 /// Returns bytes that do not repeat at short distances.
 #[must_use]
 pub fn content(length: usize) -> Bytes {
-    let mut state = length as u64 | 1;
-    let mut next = || {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state
-    };
-    (0..length.div_ceil(8)).flat_map(|_| next().to_be_bytes()).take(length).collect()
+    // The tests need hundreds of megabytes, and BLAKE3 is optimised in debug builds too.
+    let mut bytes = vec![0; length];
+    blake3::Hasher::new().update(&length.to_le_bytes()).finalize_xof().fill(&mut bytes);
+    bytes.into()
 }
 
 /// Returns the key of shared content.

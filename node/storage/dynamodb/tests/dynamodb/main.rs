@@ -10,32 +10,23 @@ mod rows;
 mod tables;
 
 use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
-use tokio::sync::Mutex;
+use tokio::sync::OnceCell;
 use zot_config::storage::DynamoDb as Config;
 use zot_dynamodb::{AccessKeys, DynamoMetadata, DynamoOptions};
 use zot_services::DynamoDb;
 use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 
-/// The server that most tests share, as long as any of them runs.
-static SERVER: Mutex<Weak<DynamoDb>> = Mutex::const_new(Weak::new());
+/// The server that most tests share.
+static SERVER: OnceCell<DynamoDb> = OnceCell::const_new();
 
 /// Returns the shared server. If it cannot run, reports that `test` is skipped, and returns `None`.
-async fn server(test: &str) -> Option<Arc<DynamoDb>> {
+async fn server(test: &str) -> Option<&'static DynamoDb> {
     available(test)?;
-    let mut running = SERVER.lock().await;
-    if let Some(server) = running.upgrade() {
-        return Some(server);
-    }
-    let server = Arc::new(DynamoDb::start().await);
-    *running = Arc::downgrade(&server);
-    Some(server)
+    Some(SERVER.get_or_init(DynamoDb::start_in_memory).await)
 }
 
 /// Returns `None` if no server can run here, after reporting that `test` is skipped.

@@ -171,7 +171,7 @@ async fn a_refused_login_is_no_outage() {
         return skip(&format!("zot-postgresql::{test}"), &reason);
     }
     let Some(server) = server(test).await else { return };
-    let bouncer = PgBouncer::start(&server).await;
+    let bouncer = PgBouncer::start(server).await;
     let (port, closed) = (server.port(), zot_services::port::free());
     for url in [
         bouncer.url("postgres").replace("//zot@", "//stranger@"),

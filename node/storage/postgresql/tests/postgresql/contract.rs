@@ -29,7 +29,7 @@ async fn tables_behind_pgbouncer_keep_the_contract() {
     if let Err(reason) = PgBouncer::available() {
         return zot_services::skip::skip(&format!("zot-postgresql::{test}"), &reason);
     }
-    let bouncer = PgBouncer::start(&server).await;
+    let bouncer = PgBouncer::start(server).await;
     metadata_suite(&open(&schema(&bouncer.url("postgres"))).await).await;
 }
 
@@ -38,10 +38,13 @@ async fn an_engine_over_tables_keeps_the_contract() {
     let Some(server) = server("contract::an_engine_over_tables_keeps_the_contract").await else {
         return;
     };
+    // Emptying the rows takes far less time than new tables and connections for each test.
+    let config = schema(&server.url("postgres"));
+    let metadata = Arc::new(open(&config).await);
     registry_suite(async || {
-        let metadata = open(&schema(&server.url("postgres"))).await;
+        server.query(&format!("DELETE FROM {}.metadata", config.schema()));
         RegistryFixture::new(Engine::new(
-            Arc::new(metadata),
+            metadata.clone(),
             Arc::<MemoryBlobs>::default(),
             Arc::<MemorySessions>::default(),
             true,

@@ -9,32 +9,23 @@ mod sessions;
 mod tables;
 
 use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
-use tokio::sync::Mutex;
+use tokio::sync::OnceCell;
 use zot_config::{Secret, postgresql::PostgresConfig};
 use zot_postgresql::{PostgresMetadata, PostgresOptions};
 use zot_services::{Postgres, skip::skip};
 use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 
-/// The server that most tests share, as long as any of them runs.
-static SERVER: Mutex<Weak<Postgres>> = Mutex::const_new(Weak::new());
+/// The server that most tests share.
+static SERVER: OnceCell<Postgres> = OnceCell::const_new();
 
 /// Returns the shared server. If it cannot run, reports that `test` is skipped, and returns `None`.
-async fn server(test: &str) -> Option<Arc<Postgres>> {
+async fn server(test: &str) -> Option<&'static Postgres> {
     available(test)?;
-    let mut running = SERVER.lock().await;
-    if let Some(server) = running.upgrade() {
-        return Some(server);
-    }
-    let server = Arc::new(Postgres::start().await);
-    *running = Arc::downgrade(&server);
-    Some(server)
+    Some(SERVER.get_or_init(Postgres::start).await)
 }
 
 /// Returns `None` if no server can run here, after reporting that `test` is skipped.

@@ -32,7 +32,7 @@ async fn tables_keep_the_contract_of_sessions() {
     if let Err(reason) = PgBouncer::available() {
         return zot_services::skip::skip(&format!("zot-postgresql::{test}"), &reason);
     }
-    let bouncer = PgBouncer::start(&server).await;
+    let bouncer = PgBouncer::start(server).await;
     let config = schema(&bouncer.url("postgres"));
     open(&config).await;
     sessions_suite(&sessions(&config)).await;

@@ -52,7 +52,7 @@ impl ChecksumRequirement {
 }
 
 fn is_for_want_of_checksum<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
-    error.raw_response().is_some_and(|answer| answer.status().as_u16() == 400)
+    error.raw_response().is_some_and(|response| response.status().as_u16() == 400)
         && error.code().is_some_and(|code| REFUSALS.contains(&code))
 }
 

@@ -5,7 +5,7 @@ use std::error::Error as StdError;
 
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_smithy_runtime_api::client::{orchestrator::HttpResponse, result::SdkError};
-use zot_bucket::{ServiceRefusal, unanswered};
+use zot_bucket::{ServiceRefusal, no_response_error};
 use zot_storage::Error;
 
 /// The error code for a multipart upload that does not exist, or no longer exists.
@@ -29,9 +29,9 @@ where
     E: ProvideErrorMetadata + StdError + Send + Sync + 'static,
 {
     let (act, passes) = (act.into(), passes(&error));
-    let Some(answer) = error.raw_response() else { return unanswered(act, error, passes) };
+    let Some(response) = error.raw_response() else { return no_response_error(act, error, passes) };
     let (status, text) =
-        (answer.status().as_u16(), |text: Option<&str>| text.unwrap_or("no text").to_owned());
+        (response.status().as_u16(), |text: Option<&str>| text.unwrap_or("no text").to_owned());
     let refusal = ServiceRefusal {
         act,
         status,
@@ -50,8 +50,8 @@ pub(crate) fn passes<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>)
         SdkError::DispatchFailure(failure) => {
             failure.is_io() || failure.is_timeout() || failure.as_other().is_some()
         }
-        SdkError::ServiceError(answer) => {
-            let status = answer.raw().status().as_u16();
+        SdkError::ServiceError(response) => {
+            let status = response.raw().status().as_u16();
             matches!(status, 429 | 500..)
                 || error.code().map_or(status == 200, |code| PASSING.contains(&code))
         }
@@ -66,7 +66,7 @@ pub(crate) fn is<E: ProvideErrorMetadata>(
     status: u16,
     code: &str,
 ) -> bool {
-    match error.raw_response().map(|answer| answer.status().as_u16()) {
+    match error.raw_response().map(|response| response.status().as_u16()) {
         Some(200) => error.code() == Some(code),
         answered => answered == Some(status) && error.code().is_none_or(|found| found == code),
     }

@@ -189,8 +189,8 @@ impl S3Bucket {
     ) -> Result<Option<ObjectResponse>> {
         let asked = range.map(|range| format!("bytes={}-{}", range.first(), range.last()));
         match self.client.get_object().bucket(&self.name).key(key).set_range(asked).send().await {
-            Ok(answer) => found(key, &answer, range).map(|size| {
-                Some(ObjectResponse { size, body: Box::pin(answer.body.into_inner()) })
+            Ok(response) => found(key, &response, range).map(|size| {
+                Some(ObjectResponse { size, body: Box::pin(response.body.into_inner()) })
             }),
             Err(error) if is(&error, 404, "NoSuchKey") || is(&error, 416, "InvalidRange") => {
                 Ok(None)
@@ -357,7 +357,7 @@ fn found(key: &str, answer: &GetObjectOutput, range: Option<ByteRange>) -> Resul
     size.ok_or_else(|| {
         Error::remote(
             format!("get object {key}"),
-            "the answer does not say which bytes it contains",
+            "the response does not say which bytes it contains",
         )
     })
 }

@@ -22,7 +22,7 @@ use zot_bucket::{
     BoxError, ResendableBody,
     http::ServiceHttpClient,
     login::{
-        AccessToken, AccessTokenCache, LoginError, request_answer, request_json, request_token,
+        AccessToken, AccessTokenCache, LoginError, request_bytes, request_json, request_token,
     },
 };
 
@@ -124,7 +124,7 @@ impl GoogleCredentials {
             }
             GoogleIdentity::Machine { host } => {
                 let find = || async {
-                    let email = request_answer(client, machine_request(host, "email")?).await?;
+                    let email = request_bytes(client, machine_request(host, "email")?).await?;
                     // A pod without a service account gets the name of its pool.
                     let email = String::from_utf8_lossy(&email).trim().to_owned();
                     Ok(Some(email).filter(|email| email.contains('@')))
@@ -152,8 +152,8 @@ impl GoogleCredentials {
             .header("content-type", "application/json")
             .header("authorization", self.header(client).await?)
             .body(ResendableBody::from(bytes::Bytes::from(body)));
-        let answer = request_json(client, built(request, &url)?).await?;
-        let signature = answer.get("signedBlob").and_then(Value::as_str);
+        let response = request_json(client, built(request, &url)?).await?;
+        let signature = response.get("signedBlob").and_then(Value::as_str);
         let signature = signature.ok_or_else(|| failed("the response has no signature".into()))?;
         BASE64_STANDARD.decode(signature).map_err(|error| failed(error.into()))
     }

@@ -9,9 +9,9 @@ use zot_config::{
 };
 use zot_macros::boxed;
 use zot_storage::{
-    Error, Result,
+    Result,
     backup::BackupFiles,
-    drivers::{BucketDriver, ImageBucket, OpenBucketError},
+    drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 
 use super::login::{ACCESS_ADVICE, GoogleLogin};
@@ -80,14 +80,6 @@ impl GcsDriver {
             error => error.into(),
         }
     }
-
-    async fn backups(&self) -> Result<BucketBackups> {
-        let root = &self.0.root_directory;
-        let place = format!("gs://{}/{}", self.0.bucket, root.trim_matches('/'));
-        let opened = self.open_blobs(BucketLimits::default()).await;
-        let bucket = opened.map_err(|error| Error::backups(&place, error))?;
-        Ok(BucketBackups::new(&bucket, root, place))
-    }
 }
 
 #[async_trait::async_trait]
@@ -96,11 +88,10 @@ impl BucketDriver for GcsDriver {
         Ok(Arc::new(self.open_blobs(BucketLimits::default()).await?))
     }
 
-    async fn open_backups(&self) -> Result<Arc<dyn BackupFiles>> {
-        Ok(Arc::new(self.backups().await?))
-    }
-
-    async fn open_backups_to_write(&self) -> Result<Arc<dyn BackupFiles>> {
-        Ok(Arc::new(self.backups().await?.to_write().await?))
+    async fn open_backups(&self, access: BackupAccess) -> Result<Arc<dyn BackupFiles>> {
+        let root = &self.0.root_directory;
+        let place = format!("gs://{}/{}", self.0.bucket, root.trim_matches('/'));
+        let bucket = self.open_blobs(BucketLimits::default()).await;
+        BucketBackups::open(bucket, root, place, access).await
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use zot_bucket::{
     BoxError, ResendableBody,
     http::ServiceHttpClient,
-    login::{AccessToken, LoginError, request_answer, request_json, request_token},
+    login::{AccessToken, LoginError, request_bytes, request_json, request_token},
 };
 
 use super::escaping::encoded;
@@ -100,8 +100,8 @@ impl ExternalAccount {
             .header("content-type", "application/json")
             .header("authorization", exchanged.header())
             .body(ResendableBody::from(Bytes::from(body)));
-        let answer = request_json(client, built(request, url)?).await?;
-        impersonated(&answer).ok_or_else(|| wrong(url, "the response has no access token".into()))
+        let response = request_json(client, built(request, url)?).await?;
+        impersonated(&response).ok_or_else(|| wrong(url, "the response has no access token".into()))
     }
 
     /// Reads the current token of the provider, which renews it.
@@ -115,8 +115,8 @@ impl ExternalAccount {
             ProviderTokenSource::Url { url, headers } => {
                 let mut request = built(Request::get(url).body(Bytes::new().into()), url)?;
                 request.headers_mut().extend(headers.clone());
-                let answer = request_answer(client, request).await?;
-                (url.clone(), String::from_utf8_lossy(&answer).into_owned())
+                let response = request_bytes(client, request).await?;
+                (url.clone(), String::from_utf8_lossy(&response).into_owned())
             }
         };
         let Some(field) = &self.field else { return Ok(token.trim().to_owned()) };
@@ -158,10 +158,10 @@ impl ProviderTokenSource {
 }
 
 /// Reads the response with a token of a service account.
-fn impersonated(answer: &Value) -> Option<AccessToken> {
-    let end = humantime::parse_rfc3339(answer.get("expireTime")?.as_str()?).ok()?;
+fn impersonated(response: &Value) -> Option<AccessToken> {
+    let end = humantime::parse_rfc3339(response.get("expireTime")?.as_str()?).ok()?;
     let left = end.duration_since(SystemTime::now()).ok()?;
-    AccessToken::new(answer.get("accessToken")?.as_str()?, left)
+    AccessToken::new(response.get("accessToken")?.as_str()?, left)
 }
 
 fn wrong(place: &str, source: BoxError) -> LoginError {

@@ -17,9 +17,9 @@ pub(crate) struct RetryAfterClassifier;
 
 impl ClassifyRetry for RetryAfterClassifier {
     fn classify_retry(&self, context: &InterceptorContext) -> RetryAction {
-        let Some(answer) = context.response() else { return RetryAction::NoActionIndicated };
-        let named = answer.headers().get("retry-after").and_then(|seconds| seconds.parse().ok());
-        let pause = match (answer.status().as_u16(), named) {
+        let Some(response) = context.response() else { return RetryAction::NoActionIndicated };
+        let named = response.headers().get("retry-after").and_then(|seconds| seconds.parse().ok());
+        let pause = match (response.status().as_u16(), named) {
             (429 | 503, Some(seconds)) => Duration::from_secs(seconds),
             (429, None) => PAUSE,
             _ => return RetryAction::NoActionIndicated,

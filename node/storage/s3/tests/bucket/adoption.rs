@@ -1,15 +1,15 @@
-//! The number of requests with which Distribution's storage is adopted.
+//! The adoption of Distribution's storage: its requests, and objects that are lost afterwards.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zot_bucket::RequestCounts;
+use zot_bucket::{BucketBlobs, RequestCounts};
 use zot_contract::suite::content::{CONFIG, LAYER, ManifestBuilder, describe};
 use zot_oci::Digest;
 use zot_services::S3;
 use zot_storage::{
     SharedStores,
-    adoption::{AdoptionContext, DistributionAdoption},
+    adoption::{AdoptionContext, DistributionAdoption, DistributionTree},
     drivers::ImageBucket as _,
     metadata::MemoryMetadata,
     sessions::MemorySessions,
@@ -38,8 +38,11 @@ fn files_of_image(number: usize) -> Vec<(String, Bytes)> {
     files
 }
 
-/// Adopts a repository with this many images. Returns the requests that it took.
-async fn adopt(server: &S3, images: usize) -> RequestCounts {
+/// Writes a repository with this many images, and prepares its adoption.
+async fn prepare(
+    server: &S3,
+    images: usize,
+) -> (BucketBlobs, Arc<dyn DistributionTree>, DistributionAdoption) {
     let (config, plain) = (config(&server.endpoint()), client(server));
     let prefix = format!("{}/", config.root_directory.trim_start_matches('/'));
     for (path, bytes) in (0..images).flat_map(files_of_image) {
@@ -59,7 +62,13 @@ async fn adopt(server: &S3, images: usize) -> RequestCounts {
     };
     let (engine, _) = stores.open(&|_, _| {}).await.unwrap();
     let tree = store.distribution_tree(prefix);
-    let adoption = DistributionAdoption::open(engine, tree, None).await.unwrap();
+    let adoption = DistributionAdoption::open(engine, Arc::clone(&tree), None).await.unwrap();
+    (store, tree, adoption)
+}
+
+/// Adopts a repository with this many images. Returns the requests that it took.
+async fn adopt(server: &S3, images: usize) -> RequestCounts {
+    let (store, _, adoption) = prepare(server, images).await;
     let before = store.calls();
     let cx = AdoptionContext { serves: &|_| true, progress: &|_, _, _| {} };
     let report = adoption.adopt_at_start(cx).await.unwrap().unwrap();
@@ -71,6 +80,20 @@ async fn adopt(server: &S3, images: usize) -> RequestCounts {
 async fn each_tag_and_each_manifest_takes_one_request() {
     needs_server!("adoption::each_tag_and_each_manifest_takes_one_request");
     let server = shared().await;
-    let (one, six) = (adopt(&server, 1).await, adopt(&server, 6).await);
+    let (one, six) = (adopt(server, 1).await, adopt(server, 6).await);
     assert_eq!(six.since(&one), RequestCounts { get: 2 * 5, ..RequestCounts::default() });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_comparison_reports_blobs_that_distribution_has_collected() {
+    needs_server!("adoption::the_comparison_reports_blobs_that_distribution_has_collected");
+    let (_, tree, adoption) = prepare(shared().await, 1).await;
+    let cx = AdoptionContext { serves: &|_| true, progress: &|_, _, _| {} };
+    assert!(adoption.migrate(cx).await.unwrap().unwrap().is_complete());
+    let blobs = files_of_image(0).into_iter().filter(|(path, _)| path.starts_with("blobs/"));
+    let paths = blobs.map(|(path, _)| format!("docker/registry/v2/{path}"));
+    tree.remove_files(paths.collect()).await.unwrap();
+    let report = adoption.migrate(cx).await.unwrap().unwrap();
+    let lost = report.findings.iter().filter(|finding| finding.detail.contains("`zot scrub`"));
+    assert_eq!((lost.count(), report.is_complete()), (2, false), "{report:?}");
 }

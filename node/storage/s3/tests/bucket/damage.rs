@@ -20,7 +20,7 @@ async fn a_damaged_object_is_not_served_and_a_push_repairs_it_for_all_repositori
     );
     let server = shared().await;
     let (config, objects, metadata) =
-        (config(&server.endpoint()), server::client(&server), Arc::<MemoryMetadata>::default());
+        (config(&server.endpoint()), server::client(server), Arc::<MemoryMetadata>::default());
     let mut schema = Transaction::new();
     // Version 2, with all its rows.
     schema.put(RowKey::Schema, RowCondition::Absent, vec![0x08, 0x02, 0x18, 0x01]);

@@ -12,8 +12,7 @@ use zot_storage::{
     Engine, Result,
     blobs::BlobStore,
     metadata::{
-        CommitOutcome, MemoryMetadata, MetadataStore, Row, RowCondition, RowCursor, RowKey,
-        RowKind, RowRange, Transaction,
+        CommitHook, CommitOutcome, MemoryMetadata, MetadataStore, RowCondition, RowKey, Transaction,
     },
     sessions::{MemorySessions, UploadSessionStore},
 };
@@ -24,39 +23,14 @@ use crate::server::{config, content, needs_server, open, shared};
 #[derive(Debug)]
 struct Killed(Arc<MemoryMetadata>, Arc<Semaphore>);
 
-#[async_trait::async_trait]
-impl MetadataStore for Killed {
-    async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
-        self.0.get(key).await
+impl CommitHook for Killed {
+    fn wrapped(&self) -> &dyn MetadataStore {
+        &*self.0
     }
 
-    async fn get_many(&self, keys: &[RowKey]) -> Result<Vec<Option<Row>>> {
-        self.0.get_many(keys).await
-    }
-
-    async fn scan(&self, scan: &RowRange, limit: usize) -> Result<Vec<(RowKey, Row)>> {
-        self.0.scan(scan, limit).await
-    }
-
-    async fn walk(
-        &self,
-        kind: RowKind,
-        after: Option<&RowCursor>,
-    ) -> Result<(Vec<(RowKey, Row)>, Option<RowCursor>)> {
-        self.0.walk(kind, after).await
-    }
-
-    fn changes_max(&self) -> usize {
-        self.0.changes_max()
-    }
-
-    async fn commit(&self, _: Transaction) -> Result<CommitOutcome> {
+    async fn on_commit(&self, _: Transaction) -> Result<CommitOutcome> {
         self.1.add_permits(1);
         std::future::pending().await
-    }
-
-    async fn close(&self) -> Result<()> {
-        self.0.close().await
     }
 }
 

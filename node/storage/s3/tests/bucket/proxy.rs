@@ -131,7 +131,7 @@ async fn serve(mut client: TcpStream, tls: Option<TlsAcceptor>, server: String, 
             let ((from, to), (answers, questions)) = (client.split(), server.split());
             let lost = AtomicBool::new(false);
             let unknown = tokio::select! {
-                asked = ask(from, questions, &cuts, &lost) => asked.unwrap_or_default(),
+                asked = forward_request(from, questions, &cuts, &lost) => asked.unwrap_or_default(),
                 _ = pass(answers, to, &cuts, &lost) => false,
             };
             if unknown {
@@ -169,7 +169,7 @@ async fn answer(mut client: TcpStream, status: &str, body: &str) {
 
 /// Forwards requests until one end closes or a request must not reach the server. Returns whether
 /// the response is that the upload does not exist.
-async fn ask(
+async fn forward_request(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     cuts: &Cuts,

@@ -80,7 +80,7 @@ async fn a_signed_url_needs_no_credentials() {
     let before = store.calls();
     let url = store.url(&at, 1000, Duration::from_secs(1200)).await.unwrap().unwrap();
     assert_eq!((store.calls().since(&before).all(), store.calls().since(&before).head), (1, 1));
-    assert!(ask(url.as_str()).await.ends_with(&bytes));
+    assert!(get_url(url.as_str()).await.ends_with(&bytes));
     assert!(is_refused(url.as_str().split('?').next().unwrap()).await);
     assert_eq!(read(&store, &at, 1000).await, bytes);
 }
@@ -114,7 +114,7 @@ async fn there_is_no_url_for_what_is_not_there_or_cut() {
 }
 
 /// Returns the server's response to a client that only has a URL.
-async fn ask(url: &str) -> Vec<u8> {
+async fn get_url(url: &str) -> Vec<u8> {
     let (host, path) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
     let mut stream = TcpStream::connect(host).await.unwrap();
     let request = format!("GET /{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
@@ -125,5 +125,5 @@ async fn ask(url: &str) -> Vec<u8> {
 }
 
 async fn is_refused(url: &str) -> bool {
-    ask(url).await.starts_with(b"HTTP/1.1 403")
+    get_url(url).await.starts_with(b"HTTP/1.1 403")
 }

@@ -1,12 +1,10 @@
 //! The S3 server of this test binary. Each test has its own root directory.
 
-use std::sync::{Arc, Weak};
-
 use aws_sdk_s3::{
     Client,
     config::{BehaviorVersion, Credentials, Region},
 };
-use tokio::sync::Mutex;
+use tokio::sync::OnceCell;
 use zot_bucket::{BucketBlobs, BucketLimits};
 use zot_config::{Secret, storage};
 use zot_contract::UploadId;
@@ -18,7 +16,7 @@ pub(crate) use zot_bucket::testing::{content, key, read};
 /// The bucket of all tests.
 pub(crate) const BUCKET: &str = "registry";
 
-static SHARED: Mutex<Weak<S3>> = Mutex::const_new(Weak::new());
+static SHARED: OnceCell<S3> = OnceCell::const_new();
 
 /// Ends the test if no server can run here.
 macro_rules! needs_server {
@@ -30,16 +28,9 @@ macro_rules! needs_server {
 }
 pub(crate) use needs_server;
 
-/// Returns the server that the tests share. The first test starts it, and it ends with the last
-/// one.
-pub(crate) async fn shared() -> Arc<S3> {
-    let mut shared = SHARED.lock().await;
-    if let Some(server) = shared.upgrade() {
-        return server;
-    }
-    let server = Arc::new(start().await);
-    *shared = Arc::downgrade(&server);
-    server
+/// Returns the server that the tests share. The first test starts it, and it ends with the binary.
+pub(crate) async fn shared() -> &'static S3 {
+    SHARED.get_or_init(start).await
 }
 
 /// Starts a server with the bucket, for a test that stops it.

@@ -58,7 +58,7 @@ impl CachedBlobs {
 
     /// Returns the one file with all bytes of a blob, if the cache has it. Older releases wrote such
     /// files for blobs of any size.
-    fn whole_file(&self, at: &BlobAddress, size: u64) -> Option<BlobSegment> {
+    fn unsegmented_file(&self, at: &BlobAddress, size: u64) -> Option<BlobSegment> {
         let span = ByteRange::full(size)?;
         let whole = BlobSegment { key: self.key(at), blob: self.blob(at, size), span };
         self.cache.has(&whole).then_some(whole)
@@ -76,7 +76,7 @@ impl CachedBlobs {
         }
         self.cache.wait_until_loaded().await;
         if size > SEGMENT_BYTES
-            && let Some(whole) = self.whole_file(at, size)
+            && let Some(whole) = self.unsegmented_file(at, size)
             && let Some(opened) = self.cache.read_file(&whole, range).await
         {
             MeasuredCache::Disk.read(true);
@@ -211,7 +211,8 @@ impl BlobStore for CachedBlobs {
             return None;
         }
         let own = BlobSegment::containing(self.key(at), &self.blob(at, size), range);
-        let segment = self.whole_file(at, size).or_else(|| self.cache.has(&own).then_some(own))?;
+        let segment =
+            self.unsegmented_file(at, size).or_else(|| self.cache.has(&own).then_some(own))?;
         self.cache.read_file(&segment, range).await
     }
 
@@ -245,7 +246,7 @@ impl BlobStore for CachedBlobs {
         valid_for: Duration,
     ) -> Result<Option<BlobUrl>> {
         let segments = self.cache.state.lock().shelf.segments_of(self.key(at)).len() as u64;
-        if segments >= size.div_ceil(SEGMENT_BYTES) || self.whole_file(at, size).is_some() {
+        if segments >= size.div_ceil(SEGMENT_BYTES) || self.unsegmented_file(at, size).is_some() {
             Ok(None)
         } else {
             self.remote.url(at, size, valid_for).await

@@ -186,7 +186,7 @@ mod tests {
     }
 
     /// Asks for a blob as the cache does; whether it was held.
-    fn ask(shelf: &mut EvictionPolicy, number: u32, size: u64) -> bool {
+    fn request_blob(shelf: &mut EvictionPolicy, number: u32, size: u64) -> bool {
         if shelf.touch(&name(number), size, size) {
             return true;
         }
@@ -201,29 +201,29 @@ mod tests {
         let mut shelf = EvictionPolicy::new(100 * BLOCK_BYTES);
         let hot = 0..50;
         for number in hot.clone().chain(hot.clone()) {
-            ask(&mut shelf, number, BLOCK_BYTES);
+            request_blob(&mut shelf, number, BLOCK_BYTES);
         }
         for number in 1000..50_000 {
-            ask(&mut shelf, number, BLOCK_BYTES);
+            request_blob(&mut shelf, number, BLOCK_BYTES);
         }
-        assert!(hot.into_iter().all(|number| ask(&mut shelf, number, BLOCK_BYTES)));
+        assert!(hot.into_iter().all(|number| request_blob(&mut shelf, number, BLOCK_BYTES)));
     }
 
     #[test]
     fn a_full_cache_admits_a_segment_at_its_first_request() {
         let mut shelf = EvictionPolicy::new(10 * BLOCK_BYTES);
         for number in (0..10).chain(0..10) {
-            ask(&mut shelf, number, BLOCK_BYTES);
+            request_blob(&mut shelf, number, BLOCK_BYTES);
         }
-        assert!(!ask(&mut shelf, 99, BLOCK_BYTES));
-        assert!(ask(&mut shelf, 99, BLOCK_BYTES));
+        assert!(!request_blob(&mut shelf, 99, BLOCK_BYTES));
+        assert!(request_blob(&mut shelf, 99, BLOCK_BYTES));
     }
 
     #[test]
     fn what_fills_most_of_the_cache_is_not_let_in() {
         let mut shelf = EvictionPolicy::new(10 * BLOCK_BYTES);
         for _ in 0..3 {
-            assert!(!ask(&mut shelf, 1, 6 * BLOCK_BYTES));
+            assert!(!request_blob(&mut shelf, 1, 6 * BLOCK_BYTES));
         }
         assert_eq!(shelf.bytes(), 0);
     }
@@ -232,12 +232,12 @@ mod tests {
     fn a_disk_with_less_room_keeps_what_is_read_all_day() {
         let mut shelf = EvictionPolicy::new(100 * BLOCK_BYTES);
         for number in (0..10).chain(0..10).chain(20..80) {
-            ask(&mut shelf, number, BLOCK_BYTES);
+            request_blob(&mut shelf, number, BLOCK_BYTES);
         }
         let mut evicted = Vec::new();
         assert!(shelf.fit(20 * BLOCK_BYTES, &mut evicted));
         assert_eq!((evicted.len(), shelf.bytes()), (50, 20 * BLOCK_BYTES));
-        assert!((0..10).all(|number| ask(&mut shelf, number, BLOCK_BYTES)));
+        assert!((0..10).all(|number| request_blob(&mut shelf, number, BLOCK_BYTES)));
         assert!(shelf.reserve(BLOCK_BYTES, &mut evicted));
         assert_eq!(shelf.bytes(), 20 * BLOCK_BYTES);
         assert!(!shelf.fit(0, &mut evicted), "the fetch under way takes more room than there is");
@@ -250,14 +250,14 @@ mod tests {
     fn a_blob_that_is_larger_than_the_cache_evicts_nothing_that_is_settled() {
         let mut shelf = EvictionPolicy::new(100 * BLOCK_BYTES);
         for number in (0..50).chain(0..50) {
-            ask(&mut shelf, number, BLOCK_BYTES);
+            request_blob(&mut shelf, number, BLOCK_BYTES);
         }
         for number in 1000..1200 {
             assert!(shelf.reserve(BLOCK_BYTES, &mut Vec::new()));
             shelf.keep(name(number), BLOCK_BYTES);
             assert!(shelf.touch(&name(number), BLOCK_BYTES, 200 * BLOCK_BYTES));
         }
-        assert!((0..50).all(|number| ask(&mut shelf, number, BLOCK_BYTES)));
+        assert!((0..50).all(|number| request_blob(&mut shelf, number, BLOCK_BYTES)));
     }
 
     proptest! {

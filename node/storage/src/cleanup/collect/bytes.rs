@@ -81,11 +81,9 @@ impl GarbageCollector {
         if row.read::<BlobRow>(&key)?.address(digest).as_ref() == Some(at) {
             return Ok(false);
         }
-        let mut after = None;
-        loop {
-            let range = RowRange::Holders(*digest, after.take());
-            let holders = self.content.metadata.keys(&range, HOLDERS_AT_A_TIME).await?;
-            let is_full = holders.len() == HOLDERS_AT_A_TIME;
+        let mut keys =
+            self.content.metadata.all_keys(RowRange::Holders(*digest, None), HOLDERS_AT_A_TIME);
+        while let Some(holders) = keys.next_page().await? {
             let names: Vec<RepositoryName> = holders.into_iter().filter_map(holder).collect();
             let links: Vec<RowKey> =
                 names.iter().map(|name| RowKey::Link(name.clone(), *digest)).collect();
@@ -96,11 +94,8 @@ impl GarbageCollector {
                     return Ok(false);
                 }
             }
-            after = names.into_iter().next_back().filter(|_| is_full);
-            if after.is_none() {
-                return self.content.delete_bytes(at).await.map(|()| true);
-            }
         }
+        self.content.delete_bytes(at).await.map(|()| true)
     }
 
     /// Removes the bytes of a shared blob if no repository has it. [`crate::engine::links`] says

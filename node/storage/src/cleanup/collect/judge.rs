@@ -4,6 +4,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::milliseconds;
 
 use super::removals::{RemovalReason, RepositoryPlan};
 use crate::{
@@ -106,24 +107,13 @@ impl GarbageCollector {
         &self,
         name: &RepositoryName,
     ) -> Result<HashSet<Digest>> {
-        let (mut tagged, mut after) = (HashSet::new(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::Tags(name.clone(), after.take()), TAGS_AT_A_TIME)
-                .await?;
-            let is_full = rows.len() == TAGS_AT_A_TIME;
-            for (key, row) in rows {
-                tagged.insert(Digest::try_from(&row.read::<TagRow>(&key)?.digest)?);
-                if let RowKey::Tag(_, tag) = key {
-                    after = Some(tag.to_string());
-                }
-            }
-            if !is_full {
-                return Ok(tagged);
-            }
+        let mut tagged = HashSet::new();
+        let mut rows =
+            self.content.metadata.scan_all(RowRange::Tags(name.clone(), None), TAGS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            tagged.insert(Digest::try_from(&row.read::<TagRow>(&key)?.digest)?);
         }
+        Ok(tagged)
     }
 
     /// Decides about the manifest of a candidate, or about the one that a client deleted. Returns
@@ -268,5 +258,5 @@ impl GarbageCollector {
 
 /// The time that is `later` than `unix_ms`.
 fn after(unix_ms: u64, later: Duration) -> u64 {
-    unix_ms.saturating_add(u64::try_from(later.as_millis()).unwrap_or(u64::MAX))
+    unix_ms.saturating_add(milliseconds(later))
 }

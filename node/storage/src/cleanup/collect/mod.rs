@@ -44,6 +44,7 @@ use futures::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_timing::milliseconds;
 
 use super::garbage::{GarbageCandidate, GarbageCollectionResult, UntaggedRules};
 use crate::{
@@ -112,11 +113,7 @@ impl GarbageCollector {
         loop {
             let page =
                 self.content.metadata.keys(&RowRange::Candidates(after.take()), PAGE).await?;
-            let limit = self
-                .content
-                .wall
-                .unix_ms()
-                .saturating_sub(u64::try_from(kept_for.as_millis()).unwrap_or(u64::MAX));
+            let limit = self.content.wall.unix_ms().saturating_sub(milliseconds(kept_for));
             let is_full = page.len() == PAGE;
             let mut due: BTreeMap<RepositoryName, Vec<GarbageCandidate>> = BTreeMap::new();
             let due_keys = page.into_iter().filter_map(|key| match key {

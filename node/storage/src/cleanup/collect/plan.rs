@@ -206,21 +206,12 @@ impl GarbageCollector {
         target: &Digest,
         planned: &RepositoryPlan,
     ) -> Result<Option<u64>> {
-        let (mut since, mut after) = (0, None);
-        loop {
-            let keys = self
-                .content
-                .metadata
-                .keys(
-                    &RowRange::References(name.clone(), *target, after.take()),
-                    REFERENCES_AT_A_TIME,
-                )
-                .await?;
-            let is_full = keys.len() == REFERENCES_AT_A_TIME;
+        let (mut since, range) = (0, RowRange::References(name.clone(), *target, None));
+        let mut references = self.content.metadata.all_keys(range, REFERENCES_AT_A_TIME);
+        while let Some(keys) = references.next_page().await? {
             let mut others = Vec::new();
             for key in keys {
                 let RowKey::Reference(_, _, manifest) = key else { continue };
-                after = Some(manifest);
                 match planned.manifest_goes_at(&manifest) {
                     Some(gone) => since = since.max(gone),
                     None => others.extend([
@@ -233,10 +224,8 @@ impl GarbageCollector {
             if self.content.metadata.get_many(&others).await?.iter().any(Option::is_some) {
                 return Ok(None);
             }
-            if !is_full {
-                return Ok(Some(since));
-            }
         }
+        Ok(Some(since))
     }
 
     /// Adds the bytes of shared blobs that no repository keeps to the last removal of each.
@@ -275,18 +264,12 @@ impl GarbageCollector {
     ) -> Result<u64> {
         let key = RowKey::Blob(*digest);
         let Some(row) = self.content.metadata.get(&key).await? else { return Ok(0) };
-        let mut after = None;
-        loop {
-            let holders = self
-                .content
-                .metadata
-                .keys(&RowRange::Holders(*digest, after.take()), REFERENCES_AT_A_TIME)
-                .await?;
-            let is_full = holders.len() == REFERENCES_AT_A_TIME;
+        let range = RowRange::Holders(*digest, None);
+        let mut keys = self.content.metadata.all_keys(range, REFERENCES_AT_A_TIME);
+        while let Some(holders) = keys.next_page().await? {
             let mut others = Vec::new();
             for holder in holders {
                 let RowKey::Holder(_, name) = holder else { continue };
-                after = Some(name.clone());
                 if !leaving.contains(&name) {
                     others.push(RowKey::Link(name, *digest));
                 }
@@ -294,9 +277,7 @@ impl GarbageCollector {
             if self.content.metadata.get_many(&others).await?.iter().any(Option::is_some) {
                 return Ok(0);
             }
-            if !is_full {
-                return Ok(row.read::<BlobRow>(&key)?.size);
-            }
         }
+        Ok(row.read::<BlobRow>(&key)?.size)
     }
 }

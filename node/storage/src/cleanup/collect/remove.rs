@@ -193,29 +193,16 @@ impl GarbageCollector {
         if manifests.is_empty() {
             return Ok(());
         }
-        let (mut forgotten, mut after, mut tags) = (Transaction::new(), None, BTreeSet::new());
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::PastTags(name.clone(), after.take()), PAGE)
-                .await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let past: PastTagRow = row.read(&key)?;
-                if let RowKey::PastTag(_, tag, until) = &key {
-                    after = Some((tag.clone(), *until));
+        let (mut forgotten, mut tags) = (Transaction::new(), BTreeSet::new());
+        let mut rows = self.content.metadata.scan_all(RowRange::PastTags(name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let past: PastTagRow = row.read(&key)?;
+            if manifests.contains(&Digest::try_from(&past.tag.digest)?) {
+                if let RowKey::PastTag(_, tag, _) = &key {
+                    deleted.extend(DeletionId::of_past_tag(tag, &past)?);
+                    tags.insert(tag.clone());
                 }
-                if manifests.contains(&Digest::try_from(&past.tag.digest)?) {
-                    if let RowKey::PastTag(_, tag, _) = &key {
-                        deleted.extend(DeletionId::of_past_tag(tag, &past)?);
-                        tags.insert(tag.clone());
-                    }
-                    forgotten.delete(key, RowCondition::Anything);
-                }
-            }
-            if !is_full {
-                break;
+                forgotten.delete(key, RowCondition::Anything);
             }
         }
         if self.remembers_deletions.load(std::sync::atomic::Ordering::Relaxed) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use zot_oci::Digest;
+use zot_timing::milliseconds;
 
 use super::{
     RemovalReason,
@@ -136,7 +137,7 @@ impl GarbageCollector {
         }
         // Collection waits for its own time from then on.
         let waits = kept_for.max(self.content.kept_for.unwrap_or_default());
-        let waits = u64::try_from(waits.as_millis()).unwrap_or(u64::MAX);
+        let waits = milliseconds(waits);
         settled.later = Some(due.saturating_sub(waits).max(settled.candidate.since));
         false
     }

@@ -135,18 +135,13 @@ impl GarbageCollector {
         tagged: &HashSet<Digest>,
         pulls: &HashMap<ManifestReference, PullStatistics>,
     ) -> Result<UntaggedTimes> {
-        let (mut found, mut after) = (UntaggedTimes::default(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::Manifests(name.clone(), after.take()), MANIFESTS_AT_A_TIME)
-                .await?;
-            let is_full = rows.len() == MANIFESTS_AT_A_TIME;
+        let mut found = UntaggedTimes::default();
+        let range = RowRange::Manifests(name.clone(), None);
+        let mut manifests = self.content.metadata.scan_all(range, MANIFESTS_AT_A_TIME);
+        while let Some(rows) = manifests.next_page().await? {
             let mut untagged = Vec::new();
             for (key, row) in rows {
                 let RowKey::Manifest(_, digest) = key else { continue };
-                after = Some(digest);
                 if !tagged.contains(&digest) {
                     let manifest: ManifestRow = row.read(&key)?;
                     let pulled_unix_ms =
@@ -182,10 +177,8 @@ impl GarbageCollector {
                     None => found.images.push(times),
                 }
             }
-            if !is_full {
-                return Ok(found);
-            }
         }
+        Ok(found)
     }
 
     /// Returns why `deleteUntagged` alone does not remove a manifest, if that is so.
@@ -263,25 +256,15 @@ impl GarbageCollector {
 
     /// Returns when manifests lost a tag for the last time, as far as that is known.
     async fn untagged_since(&self, name: &RepositoryName) -> Result<HashMap<Digest, u64>> {
-        let (mut since, mut after) = (HashMap::new(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::PastTags(name.clone(), after.take()), PAGE)
-                .await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let past: PastTagRow = row.read(&key)?;
-                let RowKey::PastTag(_, tag, until) = key else { continue };
-                let last = since.entry(Digest::try_from(&past.tag.digest)?).or_default();
-                *last = until.max(*last);
-                after = Some((tag, until));
-            }
-            if !is_full {
-                return Ok(since);
-            }
+        let mut since = HashMap::new();
+        let mut rows = self.content.metadata.scan_all(RowRange::PastTags(name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let past: PastTagRow = row.read(&key)?;
+            let RowKey::PastTag(_, _, until) = key else { continue };
+            let last = since.entry(Digest::try_from(&past.tag.digest)?).or_default();
+            *last = until.max(*last);
         }
+        Ok(since)
     }
 }
 
@@ -293,29 +276,22 @@ impl ContentStore {
         name: &RepositoryName,
         pulls: &HashMap<ManifestReference, PullStatistics>,
     ) -> Result<Vec<ImageTimes>> {
-        let (mut tags, mut after) = (Vec::new(), None);
-        loop {
-            let rows =
-                self.metadata.scan(&RowRange::Tags(name.clone(), after.take()), PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let tagged: TagRow = row.read(&key)?;
-                let RowKey::Tag(_, tag) = key else { continue };
-                after = Some(tag.to_string());
-                let digest = Digest::try_from(&tagged.digest)?;
-                let pulled_unix_ms = tag_pulled_at(pulls, &tag, digest);
-                tags.push(ImageTimes {
-                    tag: Some(tag),
-                    digest,
-                    pushed_unix_ms: tagged.pushed_unix_ms,
-                    pulled_unix_ms,
-                    arrival: tagged.arrival,
-                });
-            }
-            if !is_full {
-                return Ok(tags);
-            }
+        let mut tags = Vec::new();
+        let mut rows = self.metadata.scan_all(RowRange::Tags(name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let tagged: TagRow = row.read(&key)?;
+            let RowKey::Tag(_, tag) = key else { continue };
+            let digest = Digest::try_from(&tagged.digest)?;
+            let pulled_unix_ms = tag_pulled_at(pulls, &tag, digest);
+            tags.push(ImageTimes {
+                tag: Some(tag),
+                digest,
+                pushed_unix_ms: tagged.pushed_unix_ms,
+                pulled_unix_ms,
+                arrival: tagged.arrival,
+            });
         }
+        Ok(tags)
     }
 }
 

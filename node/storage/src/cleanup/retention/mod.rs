@@ -24,15 +24,12 @@ pub(super) mod hold;
 mod removal_extent;
 mod remove;
 
-use std::{
-    collections::HashSet,
-    fmt::Debug,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{collections::HashSet, fmt::Debug};
 
 use futures::{StreamExt, stream};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_timing::printable_time;
 
 use super::{
     AUDITED,
@@ -51,10 +48,6 @@ use remove::log_removed;
 
 /// The user in the history of a tag that a policy removed.
 pub const RETENTION: &str = "storage.retention";
-
-/// The last time that can be written as a date, in milliseconds since the Unix epoch. A file may
-/// have any time.
-const SHOWN_MAX_MS: u64 = 253_402_300_799_999;
 
 /// Repositories read at a time.
 const PAGE: usize = 1000;
@@ -243,7 +236,7 @@ impl GarbageCollector {
         rules: &dyn RetentionRules,
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
     ) -> Result<RetentionResult> {
-        let (mut retained, mut after, mut failed) = (RetentionResult::default(), None, None);
+        let (mut retained, mut failed) = (RetentionResult::default(), None);
         if self.content.kept_for.is_none()
             || !(rules.is_dry_run() || self.content.is_indexed().await?)
         {
@@ -251,17 +244,14 @@ impl GarbageCollector {
         }
         let (begun, has_kept_untagged) =
             (self.content.wall.unix_ms(), self.has_kept_untagged().await?);
-        loop {
-            let page =
-                self.content.metadata.keys(&RowRange::Repositories(after.take()), PAGE).await?;
-            let is_full = page.len() == PAGE;
+        let mut keys = self.content.metadata.all_keys(RowRange::Repositories(None), PAGE);
+        while let Some(page) = keys.next_page().await? {
             let names: Vec<RepositoryName> = page
                 .into_iter()
                 .filter_map(
                     |key| if let RowKey::Repository(name) = key { Some(name) } else { None },
                 )
                 .collect();
-            after = names.last().map(ToString::to_string);
             let retaining = stream::iter(names).map(|name| async move {
                 let done = if owns(&name) {
                     self.retain_repository(rules, &name, has_kept_untagged).await
@@ -284,17 +274,15 @@ impl GarbageCollector {
                     }
                 }
             }
-            if !is_full {
-                if retained.tags > 0 {
-                    let run = date(begun);
-                    tracing::info!(
-                        target: AUDITED, module = "retention", %run, tags = retained.tags,
-                        "removed tags: until their images are collected, `zot tags restore FILE --removed-since {run}` restores them"
-                    );
-                }
-                return failed.map_or(Ok(retained), Err);
-            }
         }
+        if retained.tags > 0 {
+            let run = date(begun);
+            tracing::info!(
+                target: AUDITED, module = "retention", %run, tags = retained.tags,
+                "removed tags: until their images are collected, `zot tags restore FILE --removed-since {run}` restores them"
+            );
+        }
+        failed.map_or(Ok(retained), Err)
     }
 
     async fn retain_repository(
@@ -360,5 +348,5 @@ impl GarbageCollector {
 
 /// Writes a time as a date, to the second.
 fn date(unix_ms: u64) -> humantime::Rfc3339Timestamp {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(unix_ms.min(SHOWN_MAX_MS)))
+    humantime::format_rfc3339_seconds(printable_time(unix_ms))
 }

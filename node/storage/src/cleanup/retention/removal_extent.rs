@@ -3,6 +3,8 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use zot_timing::milliseconds;
+
 use super::TagDecision;
 use crate::metadata::rows::{RetentionRow, RulesRow};
 
@@ -129,7 +131,7 @@ impl RemovalExtent {
 
 /// The time that is `later` than `unix_ms`.
 pub(super) fn after(unix_ms: u64, later: Duration) -> u64 {
-    unix_ms.saturating_add(u64::try_from(later.as_millis()).unwrap_or(u64::MAX))
+    unix_ms.saturating_add(milliseconds(later))
 }
 
 #[cfg(test)]

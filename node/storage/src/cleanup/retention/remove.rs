@@ -1,14 +1,13 @@
 //! Removes tags and manifests that a policy does not keep, unless clients have used them since the
 //! decision.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use futures::{StreamExt, stream};
 use prost::Message as _;
 use zot_contract::{CallContext, CallSubject};
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_timing::printable_time;
 
-use super::{SHOWN_MAX_MS, TagDecision};
+use super::TagDecision;
 use crate::{
     GarbageCollector, Result,
     cleanup::{
@@ -133,12 +132,7 @@ impl GarbageCollector {
 pub(super) fn log_removed(decision: &TagDecision, is_dry_run: bool, media_type: Option<&str>) {
     let TagDecision { repository, tag, digest, reason, pushed_unix_ms, pulled_unix_ms, .. } =
         decision;
-    let time = |unix_ms: u64| {
-        humantime::format_rfc3339_millis(
-            UNIX_EPOCH + Duration::from_millis(unix_ms.min(SHOWN_MAX_MS)),
-        )
-        .to_string()
-    };
+    let time = |unix_ms: u64| humantime::format_rfc3339_millis(printable_time(unix_ms)).to_string();
     let (pushed, pulled) = (time(*pushed_unix_ms), pulled_unix_ms.map(time));
     let message = if tag.is_some() { "applied policy" } else { "applied untagged policy" };
     // The target has to be a constant.

@@ -171,38 +171,30 @@ impl Engine {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Vec<Vec<RowChange>>> {
-        let (mut found, mut after) = (Vec::new(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::Tags(repository.clone(), after.take()), TAGS_AT_A_TIME)
-                .await?;
-            let full = rows.len() == TAGS_AT_A_TIME;
-            for (key, row) in rows {
-                let RowKey::Tag(_, tag) = &key else { continue };
-                after = Some(tag.to_string());
-                let tagged: TagRow = row.read(&key)?;
-                if Digest::try_from(&tagged.digest)? == *digest {
-                    let TagDeletion::Allowed(tombstone) =
-                        self.content.decide_tag_deletion(repository, tag, digest).await?
-                    else {
-                        return Err(undeletable(repository, tag, digest));
-                    };
-                    let past = self.content.past_tag(cx, repository, tag, tagged, true);
-                    let (reference, deletion) =
-                        ([tag.clone().into()], OwnChange::Deletion(cx, None));
-                    let stamps = self.content.stamps(repository, &reference, deletion).await?;
-                    let expect = RowCondition::Version(row.version);
-                    let removal = RowChange { key, expect, write: RowWrite::Delete };
-                    found.push(
-                        [vec![removal, past], Vec::from_iter(tombstone), stamps.concat()].concat(),
-                    );
-                }
-            }
-            if !full {
-                return Ok(found);
+        let mut found = Vec::new();
+        let mut rows = self
+            .content
+            .metadata
+            .scan_all(RowRange::Tags(repository.clone(), None), TAGS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            let RowKey::Tag(_, tag) = &key else { continue };
+            let tagged: TagRow = row.read(&key)?;
+            if Digest::try_from(&tagged.digest)? == *digest {
+                let TagDeletion::Allowed(tombstone) =
+                    self.content.decide_tag_deletion(repository, tag, digest).await?
+                else {
+                    return Err(undeletable(repository, tag, digest));
+                };
+                let past = self.content.past_tag(cx, repository, tag, tagged, true);
+                let (reference, deletion) = ([tag.clone().into()], OwnChange::Deletion(cx, None));
+                let stamps = self.content.stamps(repository, &reference, deletion).await?;
+                let expect = RowCondition::Version(row.version);
+                let removal = RowChange { key, expect, write: RowWrite::Delete };
+                found.push(
+                    [vec![removal, past], Vec::from_iter(tombstone), stamps.concat()].concat(),
+                );
             }
         }
+        Ok(found)
     }
 }

@@ -109,24 +109,13 @@ impl Engine {
         name: &RepositoryName,
         removed_since_unix_ms: Option<u64>,
     ) -> crate::Result<(LostByManifest, usize)> {
-        let (mut last, mut after) = (BTreeMap::<Tag, (u64, PastTagRow)>::new(), None);
-        loop {
-            let rows = self
-                .content
-                .metadata
-                .scan(&RowRange::PastTags(name.clone(), after.take()), PAGE)
-                .await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let past = row.read(&key)?;
-                let RowKey::PastTag(_, tag, until) = key else { continue };
-                after = Some((tag.clone(), until));
-                // The last value of a tag comes last.
-                last.insert(tag, (until, past));
-            }
-            if !is_full {
-                break;
-            }
+        let mut last = BTreeMap::<Tag, (u64, PastTagRow)>::new();
+        let mut rows = self.content.metadata.scan_all(RowRange::PastTags(name.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            let past = row.read(&key)?;
+            let RowKey::PastTag(_, tag, until) = key else { continue };
+            // The last value of a tag comes last.
+            last.insert(tag, (until, past));
         }
         last.retain(|_, (until, past)| {
             let is_wanted = removed_since_unix_ms

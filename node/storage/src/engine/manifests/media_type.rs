@@ -84,21 +84,13 @@ impl Engine {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> crate::Result<bool> {
-        let mut after = None;
-        loop {
-            let range = RowRange::Tags(repository.clone(), after.take());
-            let rows = self.content.metadata.scan(&range, PAGE).await?;
-            let is_full = rows.len() == PAGE;
-            for (key, row) in rows {
-                let RowKey::Tag(_, tag) = &key else { continue };
-                after = Some(tag.to_string());
-                if Digest::try_from(&row.read::<TagRow>(&key)?.digest)? == *digest {
-                    return Ok(true);
-                }
-            }
-            if !is_full {
-                return Ok(false);
+        let mut rows =
+            self.content.metadata.scan_all(RowRange::Tags(repository.clone(), None), PAGE);
+        while let Some((key, row)) = rows.next().await? {
+            if Digest::try_from(&row.read::<TagRow>(&key)?.digest)? == *digest {
+                return Ok(true);
             }
         }
+        Ok(false)
     }
 }

@@ -27,9 +27,8 @@ struct ReferrerRow {
 
 /// Encodes an entry as a row. If it is too large, leaves out what the manifest has.
 pub(super) fn row(entry: &Descriptor) -> Result<Vec<u8>> {
-    let encoded = serde_json::to_vec(entry).map_err(Error::metadata("encode"))?;
-    if encoded.len() <= ROW_BYTES_MAX {
-        return Ok(encoded);
+    if entry.json_bytes() <= ROW_BYTES_MAX {
+        return serde_json::to_vec(entry).map_err(Error::metadata("encode"));
     }
     let entry =
         Descriptor { artifact_type: None, annotations: Annotations::default(), ..entry.clone() };

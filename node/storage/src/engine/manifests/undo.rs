@@ -81,23 +81,18 @@ impl Engine {
         tag: &Tag,
         digest: &Digest,
     ) -> crate::Result<Option<HistoryEntry>> {
-        let (mut found, mut after) = (None::<HistoryEntry>, Some((tag.clone(), 0)));
-        while let Some(last) = after.take() {
-            let range = RowRange::PastTags(repository.clone(), Some(last));
-            let rows = self.content.metadata.scan(&range, PAST_TAGS_MAX).await?;
-            let is_full = rows.len() == PAST_TAGS_MAX;
-            for (key, row) in rows {
-                let RowKey::PastTag(_, named, until) = &key else { continue };
-                if named != tag {
-                    return Ok(found);
-                }
-                after = is_full.then(|| (named.clone(), *until));
-                let row: PastTagRow = row.read(&key)?;
-                if Digest::try_from(&row.tag.digest)? == *digest {
-                    found = Some(HistoryEntry { key, row, is_last: true });
-                } else if let Some(found) = &mut found {
-                    found.is_last = false;
-                }
+        let range = RowRange::PastTags(repository.clone(), Some((tag.clone(), 0)));
+        let mut rows = self.content.metadata.scan_all(range, PAST_TAGS_MAX);
+        let mut found = None::<HistoryEntry>;
+        while let Some((key, row)) = rows.next().await? {
+            if !matches!(&key, RowKey::PastTag(_, named, _) if named == tag) {
+                break;
+            }
+            let row: PastTagRow = row.read(&key)?;
+            if Digest::try_from(&row.tag.digest)? == *digest {
+                found = Some(HistoryEntry { key, row, is_last: true });
+            } else if let Some(found) = &mut found {
+                found.is_last = false;
             }
         }
         Ok(found)

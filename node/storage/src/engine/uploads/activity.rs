@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use zot_oci::RepositoryName;
+use zot_timing::milliseconds;
 
 use crate::{Result, WallClock, sessions::UploadSessionStore};
 
@@ -68,7 +69,7 @@ impl UploadActivity {
             if let Some(session) = sessions.load(id).await?.filter(|session| !session.ended)
                 && let Ok(repository) = session.repository.parse()
             {
-                let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+                let age = milliseconds(age);
                 self.update(&repository, now_unix_ms.saturating_sub(age), |_| {});
             }
         }

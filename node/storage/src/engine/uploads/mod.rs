@@ -157,10 +157,10 @@ struct FoundUpload {
 
 /// Replaces a wrong-offset error by `doubt`: if another process may have continued the upload, this
 /// one does not know its offset.
-fn doubted<T>(answer: Result<T>, doubt: Option<RegistryError>) -> Result<T> {
-    match (answer, doubt) {
+fn doubted<T>(response: Result<T>, doubt: Option<RegistryError>) -> Result<T> {
+    match (response, doubt) {
         (Err(RegistryError::UploadOffset { .. }), Some(doubt)) => Err(doubt),
-        (answer, _) => answer,
+        (response, _) => response,
     }
 }
 

@@ -265,11 +265,6 @@ impl RowKey {
         encoder.0
     }
 
-    /// Returns the user that the row belongs to, if it belongs to one.
-    pub(crate) fn user(&self) -> Option<&str> {
-        if let Self::User(name) = self { Some(name.as_str()) } else { None }
-    }
-
     /// Whether no image layout has the row, so that a rebuild must keep it.
     pub fn survives_rebuild(&self) -> bool {
         matches!(self, Self::User(_) | Self::Project(_))

@@ -11,7 +11,7 @@ use crate::{
     Error, Result,
     blobs::filesystem::{FileDurability, remove},
     error::chain,
-    metadata::{MetadataStore, RowCondition, RowKey},
+    metadata::{MetadataStore, RowCondition},
 };
 
 /// The number of users copied at a time.
@@ -49,31 +49,20 @@ pub async fn keep_users(path: &Path) -> Result<()> {
 /// original is not damaged.
 async fn copy(from: &Path, to: &Path) -> Result<()> {
     let from = RedbMetadata::open(from, true)?;
-    let read = users(&from).await;
+    let read = users_and_projects(&from).await;
     from.close().await?;
     write(to, read?).await.map_err(|error| Error::file("write", to)(io::Error::other(error)))
 }
 
-async fn users(from: &RedbMetadata) -> Result<Transaction> {
-    let (mut after, mut users) = (None, Transaction::new());
-    loop {
-        let rows = from.scan(&RowRange::Users(after), USERS_AT_A_TIME).await?;
-        after = rows.last().and_then(|(key, _)| key.user()).map(str::to_owned);
-        rows.into_iter().for_each(|(key, row)| users.put(key, RowCondition::Anything, row.value));
-        if after.is_none() {
-            return add_projects(from, users).await;
+async fn users_and_projects(from: &dyn MetadataStore) -> Result<Transaction> {
+    let mut kept = Transaction::new();
+    for range in [RowRange::Users(None), RowRange::Projects(String::new(), String::new())] {
+        let mut rows = from.scan_all(range, USERS_AT_A_TIME);
+        while let Some((key, row)) = rows.next().await? {
+            kept.put(key, RowCondition::Anything, row.value);
         }
     }
-}
-
-async fn add_projects(from: &RedbMetadata, mut kept: Transaction) -> Result<Transaction> {
-    let mut after = String::new();
-    loop {
-        let rows = from.scan(&RowRange::Projects(String::new(), after), USERS_AT_A_TIME).await?;
-        let Some((RowKey::Project(last), _)) = rows.last() else { return Ok(kept) };
-        after = last.clone();
-        rows.into_iter().for_each(|(key, row)| kept.put(key, RowCondition::Anything, row.value));
-    }
+    Ok(kept)
 }
 
 /// Writes all rows in one commit. The first commit of a new file is saved at once; later ones would
@@ -87,6 +76,7 @@ async fn write(to: &Path, rows: Transaction) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::RowKey;
 
     fn user(number: usize) -> RowKey {
         RowKey::User(format!("user-{number}").parse().unwrap())

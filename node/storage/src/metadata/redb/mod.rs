@@ -95,9 +95,9 @@ impl RedbMetadata {
         &self,
         job: impl FnOnce(oneshot::Sender<T>) -> RedbWriterRequest,
     ) -> Result<T> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.queue.send(job(reply)).await.map_err(|_| Error::MetadataClosed)?;
-        answer.await.map_err(|_| Error::MetadataClosed)
+        response.await.map_err(|_| Error::MetadataClosed)
     }
 }
 

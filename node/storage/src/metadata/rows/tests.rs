@@ -63,7 +63,7 @@ fn any_manifest() -> impl Strategy<Value = ManifestRow> {
 }
 
 /// Reads these bytes as every kind of row.
-fn ask(bytes: &[u8]) {
+fn decode_as_every_row(bytes: &[u8]) {
     let (repository, digest) = ("a".parse().unwrap(), Digest::sha256(b"x"));
     let _ = (
         read::<SchemaRow>(bytes),
@@ -116,7 +116,7 @@ proptest! {
         let place = place.index(row.len());
         row[place] = byte;
         row.truncate(if cut { place } else { row.len() });
-        ask(&row);
-        ask(&bytes);
+        decode_as_every_row(&row);
+        decode_as_every_row(&bytes);
     }
 }

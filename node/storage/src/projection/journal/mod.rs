@@ -13,20 +13,17 @@
 
 mod record;
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    time::{Duration, UNIX_EPOCH},
-};
+use std::collections::{BTreeMap, HashSet};
 
 use parking_lot::Mutex;
 use zot_oci::{Digest, RepositoryName};
+use zot_timing::{printable_time, unix_ms};
 
 use super::Projector;
 use crate::{
     Result,
     metadata::{RowKey, format::is_complete},
     rebuild::{IndexComparisonDepth, JournaledImage, VersionedRepositoryRow},
-    wall::unix_ms,
 };
 
 /// The most memory for the journal, in bytes. Further pushes are not recorded until it has room.
@@ -243,7 +240,7 @@ impl Projector {
         self.journal.0.lock().remove(name, |_, push| push.state == JournaledPushState::Lost);
         if taken.newer + damaged > 0 {
             let since = images.first().map_or(0, |image| image.pushed_unix_ms);
-            let since = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(since));
+            let since = humantime::format_rfc3339_millis(printable_time(since));
             tracing::warn!(
                 repository = %name, pushes = images.len(), damaged, %since,
                 "the database lost acknowledged pushes; restored them from memory. Deletions since that time may be undone"

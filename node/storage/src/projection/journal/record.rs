@@ -13,7 +13,7 @@ use crate::{
         Row, RowKey,
         rows::{BlobRow, LinkRow, ManifestRow, RepositoryRow},
     },
-    projection::index::descriptors,
+    projection::index::LayoutIndexEntry,
     rebuild::JournaledImage,
 };
 
@@ -53,8 +53,9 @@ impl ContentStore {
         let key = RowKey::Repository(name.clone());
         let home = found(&key).map(|row| row.read::<RepositoryRow>(&key)).transpose()?;
         let pushed_unix_ms = self.wall.unix_ms();
-        let tags = push.tags.iter().map(|pushed| pushed.tag.to_string()).collect();
-        let entries = descriptors(push.digest, row, tags);
+        let tags = push.tags.iter().map(|pushed| pushed.tag.clone()).collect();
+        let entries = LayoutIndexEntry::all_of(push.digest, row, tags);
+        let entries = entries.iter().map(LayoutIndexEntry::descriptor).collect();
         let kept_ms = self.kept_for.map_or(u64::MAX, |kept_for| kept_for.as_millis() as u64);
         let push = JournaledPush {
             digest,

@@ -149,8 +149,8 @@ impl ExportedRepository {
         Ok(())
     }
 
-    /// Adds the untagged images that belong to no other image. One that lost its tag is usually
-    /// garbage, or was withdrawn, unless clients have pulled it since.
+    /// Adds the untagged images that belong to no other image. One that lost its tag or its index
+    /// is usually garbage, or was withdrawn, unless clients have pulled it since.
     async fn pin_untagged(&mut self, source: &StoredRepository<'_>) -> Result<()> {
         let access = source.access;
         let (mut roots, mut others, mut damaged) = (Vec::new(), Vec::new(), Vec::new());
@@ -165,24 +165,28 @@ impl ExportedRepository {
         let take = |digest, described: Option<zot_contract::DescribedImage>| {
             let manifest = described.and_then(|found| {
                 let manifest = GraphManifest::new(digest, found.media_type, found.manifest).ok()?;
-                Some((manifest.needs, found.indexes))
+                Some((manifest.needs, found.indexes, found.index_deleted_unix_ms))
             });
-            let Some((needs, indexes)) = manifest else { return damaged.push(digest) };
+            let Some((needs, indexes, index_deleted)) = manifest else {
+                return damaged.push(digest);
+            };
             let is_child = |subject| needs.children.iter().any(|child| child.digest == subject);
             let is_attached =
                 needs.subject.is_some_and(|of| self.stored.contains_key(&of) && !is_child(of));
             if indexes.is_empty() && !is_attached {
-                untagged.push(digest);
+                untagged.push((digest, index_deleted));
             }
         };
         access.describe(&self.name, &others, take).await?;
         let past =
             if untagged.is_empty() { Vec::new() } else { access.past_tags(&self.name).await? };
-        for digest in untagged {
+        for (digest, index_deleted) in untagged {
             let pulled = self.stored.get(&digest).map_or(0, |image| image.pulled_unix_ms);
             let last = past.iter().find(|past| past.digest == digest);
             if let Some(last) = last.filter(|last| pulled <= last.replaced_unix_ms) {
                 self.leave_out(digest, &format!("it lost its tag {}, and no client has pulled it since; name it to export it", last.tag));
+            } else if index_deleted > 0 && pulled <= index_deleted {
+                self.leave_out(digest, "its index was deleted, and no client has pulled it since; name it to export it");
             } else if source.is_damaged(digest).await? {
                 damaged.push(digest);
             } else {

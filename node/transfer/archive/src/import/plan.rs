@@ -269,9 +269,9 @@ async fn present<'a>(
         let failed = |error| ArchiveError::registry(format!("look for {digest} in {name}"), error);
         is_there.map(|is_there| is_there.then_some((name, digest))).map_err(failed)
     });
-    let (mut answers, mut found) = (asking.buffer_unordered(CALLS_AT_A_TIME), HashSet::new());
+    let (mut responses, mut found) = (asking.buffer_unordered(CALLS_AT_A_TIME), HashSet::new());
     for done in 1..=all {
-        found.extend(answers.try_next().await?.flatten());
+        found.extend(responses.try_next().await?.flatten());
         progress(doing, done, all);
     }
     Ok(found)

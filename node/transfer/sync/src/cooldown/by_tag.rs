@@ -5,10 +5,11 @@ use std::{sync::Arc, time::Duration};
 use zot_contract::{CallContext, RegistryError, StoredManifest};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::telemetry::chain;
+use zot_timing::milliseconds;
 
 use super::{
     HeldBackImages, HeldTag, TagNotice, log_held_back,
-    record::{CooldownState, milliseconds, step_max},
+    record::{CooldownState, step_max},
     rule::CooldownRule,
 };
 use crate::{
@@ -175,7 +176,7 @@ impl UpstreamImages {
         match self.registry.get_manifest(&cx, repository, &reference).await {
             Ok(former) => Ok(Some(former)),
             Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }) => {
-                Ok(self.last_answer(&LookedUp::at(source, repository, tag)))
+                Ok(self.last_manifest(&LookedUp::at(source, repository, tag)))
             }
             Err(error) => Err(UpstreamFailure::unavailable(error)),
         }

@@ -23,7 +23,7 @@ use std::{
     collections::{HashMap, HashSet},
     num::NonZeroUsize,
     sync::{Arc, OnceLock},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::RegistryError;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+use zot_timing::{milliseconds, printable_time};
 use zot_trust::SignatureVerifier;
 
 pub(crate) use self::rule::{CooldownRule, CooldownRules};
@@ -45,8 +46,6 @@ const MANIFESTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 /// How long the tag of the former image stays after the last check, besides the cooldown. Retention
 /// and a full cache leave it alone.
 const NEEDED_FOR: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// The last time that can be written as a date, in milliseconds since the Unix epoch.
-const SHOWN_MAX_MS: u64 = 253_402_300_799_999;
 
 /// The record of a tag or an image in the store.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -231,7 +230,7 @@ impl HeldBackImages {
         rule: &CooldownRule,
         news: Option<&HeldTag>,
     ) -> Result<bool, RegistryError> {
-        let needed_for = record::milliseconds(rule.cooldown + NEEDED_FOR);
+        let needed_for = milliseconds(rule.cooldown + NEEDED_FOR);
         let record = StoredCooldown {
             record: serde_json::to_vec(state).map_err(RegistryError::internal)?.into(),
             needed_until_unix_ms: match state.current() {
@@ -274,8 +273,7 @@ fn end_of_wait(until_unix_ms: Option<u64>) -> String {
 
 /// Formats a time as people read it.
 pub fn date(unix_ms: u64) -> humantime::Rfc3339Timestamp {
-    let time: SystemTime = UNIX_EPOCH + Duration::from_millis(unix_ms.min(SHOWN_MAX_MS));
-    humantime::format_rfc3339_seconds(time)
+    humantime::format_rfc3339_seconds(printable_time(unix_ms))
 }
 
 fn decode(record: &[u8]) -> Result<CooldownState, RegistryError> {

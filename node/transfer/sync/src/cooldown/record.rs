@@ -4,6 +4,7 @@ use std::{fmt::Display, mem, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use zot_oci::Digest;
+use zot_timing::milliseconds;
 
 /// The most images of a tag that are remembered. One that was forgotten begins to wait anew.
 const IMAGES_MAX: usize = 32;
@@ -210,10 +211,6 @@ impl CooldownState {
 /// The most time that counts from one check of a tag to the next.
 pub(super) fn step_max(cooldown: Duration) -> Duration {
     (cooldown / STEPS_MIN).max(STEP_MIN)
-}
-
-pub(super) fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn as_text<S: Serializer>(value: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {

@@ -7,9 +7,10 @@ use zot_config::{
     extensions::{CooldownException, CooldownNewTags, SyncContent},
 };
 use zot_oci::Digest;
+use zot_timing::milliseconds;
 use zot_trust::WantedSigner;
 
-use super::record::{CooldownState, WaitingImage, milliseconds};
+use super::record::{CooldownState, WaitingImage};
 
 /// How often a tag is looked up during a cooldown if nobody wants it.
 const LOOKUPS: u32 = 24;

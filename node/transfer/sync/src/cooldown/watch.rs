@@ -8,8 +8,9 @@ use zot_contract::{CallContext, RegistryError};
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::telemetry::AUDITED;
+use zot_timing::milliseconds;
 
-use super::{ReadState, date, decode, log_held_back, record::milliseconds, rule::CooldownRule};
+use super::{ReadState, date, decode, log_held_back, rule::CooldownRule};
 use crate::{
     Owns, PullThrough,
     failure::UpstreamFailure,

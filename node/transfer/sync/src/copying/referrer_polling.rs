@@ -56,7 +56,7 @@ mod tests {
 
     /// Returns the ages, in seconds, at which the referrers of an image are looked for that is
     /// copied every `interval` seconds.
-    fn looks(image: &[u8], interval: u64, until: u64) -> Vec<u64> {
+    fn poll_times(image: &[u8], interval: u64, until: u64) -> Vec<u64> {
         let (digest, arrived) =
             (Digest::sha256(image), UNIX_EPOCH + Duration::from_secs(1_800_000_000));
         let at = |age| arrived + Duration::from_secs(age);
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn referrers_of_a_new_image_are_looked_for_with_each_copy() {
         for interval in [2, MINUTE, HOUR, 6 * HOUR] {
-            let first = looks(b"an image", interval, 8 * interval);
+            let first = poll_times(b"an image", interval, 8 * interval);
             assert_eq!(
                 first,
                 (1..=8).map(|number| number * interval).collect::<Vec<_>>(),
@@ -77,7 +77,7 @@ mod tests {
             );
         }
         assert_eq!(
-            looks(b"an image", 2 * DAY, 20 * DAY).len(),
+            poll_times(b"an image", 2 * DAY, 20 * DAY).len(),
             10,
             "every copy is a day after the last one"
         );
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn old_images_cost_a_request_a_day_and_new_ones_a_few_more() {
         for image in [b"one", b"two", b"six"] {
-            let all = looks(image, MINUTE, 30 * DAY);
+            let all = poll_times(image, MINUTE, 30 * DAY);
             assert!(all.len() < 200, "{} looks in 30 days", all.len());
             for pair in all.windows(2) {
                 assert!(

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 impl UpstreamImages {
     /// Asks the upstream registries for a manifest, once for all clients that want it. `is_needed`
     /// allows retries: there is nothing else to serve.
-    pub(super) async fn answer(
+    pub(super) async fn resolve_upstream(
         self: &Arc<Self>,
         repository: &RepositoryName,
         reference: &ManifestReference,
@@ -29,13 +29,14 @@ impl UpstreamImages {
         let question = (repository.clone(), reference.clone(), registries(&sources));
         let key = question.clone();
         let asked = async move {
-            let answer =
+            let response =
                 images.query_upstreams(&question.0, &question.1, &sources, is_needed).await;
-            images.note(question, &answer);
-            answer
+            images.note(question, &response);
+            response
         };
-        let answer = self.questions.result(key, asked).await;
-        answer.unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
+        let response = self.questions.result(key, asked).await;
+        response
+            .unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
     }
 
     /// Returns the manifest of the first registry that has it. Each gets the full time: one that is
@@ -174,14 +175,14 @@ impl UpstreamImages {
     fn note(
         &self,
         (repository, reference, registries): Question,
-        answer: &Result<StoredManifest, UpstreamFailure>,
+        response: &Result<StoredManifest, UpstreamFailure>,
     ) {
-        if let Ok(manifest) = answer {
+        if let Ok(manifest) = response {
             self.passing.add(&repository, manifest);
         }
         let ManifestReference::Tag(tag) = reference else { return };
         let looked_up = LookedUp { repository, tag, registries };
-        match answer {
+        match response {
             Ok(manifest) => self.tags.note(&looked_up, Some(manifest.info.digest)),
             Err(UpstreamFailure::Absent) => self.tags.note(&looked_up, None),
             Err(UpstreamFailure::Unavailable { .. } | UpstreamFailure::TooNew { .. }) => {}

@@ -138,23 +138,26 @@ impl UpstreamImages {
         }
         let reference = ManifestReference::Tag(tag.clone());
         let Some(here) = here else {
-            return self.answer(repository, &reference, sources, true).await;
+            return self.resolve_upstream(repository, &reference, sources, true).await;
         };
         if sources.iter().all(|source| source.upstream.rests()) {
             return Ok(here);
         }
         let is_doubtful = sources.iter().all(|source| source.upstream.is_doubtful());
         let patience = if is_doubtful { Duration::ZERO } else { PATIENCE_WITH_COPY };
-        let newest = match timeout(patience, self.answer(repository, &reference, sources, false))
-            .await
-        {
-            Ok(Err(UpstreamFailure::Absent)) if is_shared => return Err(UpstreamFailure::Absent),
-            Ok(answer) => answer.ok(),
-            // A registry that cannot be reached does not have the blobs of a newer image either.
-            Err(_) if is_doubtful => None,
-            // If each lookup takes too long, clients would get the stored image forever.
-            Err(_) => self.last_answer(&looked_up),
-        };
+        let newest =
+            match timeout(patience, self.resolve_upstream(repository, &reference, sources, false))
+                .await
+            {
+                Ok(Err(UpstreamFailure::Absent)) if is_shared => {
+                    return Err(UpstreamFailure::Absent);
+                }
+                Ok(response) => response.ok(),
+                // An unreachable upstream cannot send the blobs of a newer image either.
+                Err(_) if is_doubtful => None,
+                // If each lookup takes too long, clients would get the stored image forever.
+                Err(_) => self.last_manifest(&looked_up),
+            };
         Ok(newest.unwrap_or(here))
     }
 
@@ -180,7 +183,13 @@ impl UpstreamImages {
         let mut manifest = match self.passing.get(repository, digest) {
             Some(manifest) => manifest,
             None => {
-                self.answer(repository, &ManifestReference::Digest(*digest), sources, true).await?
+                self.resolve_upstream(
+                    repository,
+                    &ManifestReference::Digest(*digest),
+                    sources,
+                    true,
+                )
+                .await?
             }
         };
         manifest.info.listed_by = self.indexes.index_of(repository, digest);
@@ -212,7 +221,7 @@ impl UpstreamImages {
     }
 
     /// Returns the manifest that the last lookup of a tag found, if it is still in memory.
-    pub(crate) fn last_answer(&self, looked_up: &LookedUp) -> Option<StoredManifest> {
+    pub(crate) fn last_manifest(&self, looked_up: &LookedUp) -> Option<StoredManifest> {
         self.passing.get(&looked_up.repository, &self.last_digest(looked_up)?)
     }
 

@@ -76,12 +76,17 @@ async fn credentials_go_to_token_services_of_the_same_host_or_named_ones_and_tok
         let body =
             here.through.read_blob(&cx(), &app(), &Digest::sha256(b"layer"), None).await.unwrap();
         assert_eq!(body.in_memory().try_collect::<Vec<_>>().await.unwrap().concat(), b"layer");
-        let [asked] = &tokens.asked()[..] else { panic!("one token is enough") };
+        let [asked] = &tokens.received_requests()[..] else { panic!("one token is enough") };
         assert_eq!(
             (asked.header("authorization"), &*asked.path),
             (expected, "/token?service=registry&scope=repository%3Aapp%3Apull")
         );
-        assert!(storage.asked().iter().all(|asked| asked.header("authorization").is_empty()));
+        assert!(
+            storage
+                .received_requests()
+                .iter()
+                .all(|asked| asked.header("authorization").is_empty())
+        );
     }
 }
 

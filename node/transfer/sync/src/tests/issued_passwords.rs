@@ -91,7 +91,7 @@ async fn a_token_service_gives_a_password_for_a_statement_that_is_signed_here() 
         ..OAuth2CredentialHelper::default()
     };
     pull(&there.url(), settings.clone()).await.unwrap();
-    let asked = tokens.asked().remove(0);
+    let asked = tokens.received_requests().remove(0);
     let fields = ["grant_type", "client_id", "client_secret", "scope"]
         .map(|name| asked.field(name).unwrap());
     assert_eq!(fields, ["client_credentials", "zot", "hush", "pull list"]);
@@ -113,7 +113,7 @@ async fn a_token_service_gives_a_password_for_a_statement_that_is_signed_here() 
         ..settings
     };
     pull(&there.url(), given.clone()).await.unwrap();
-    let asked = tokens.asked().remove(1);
+    let asked = tokens.received_requests().remove(1);
     let fields = ["subject_token", "subject_token_type", "requested_token_type", "audience"]
         .map(|name| asked.field(name).unwrap());
     let [jwt, access_token] =
@@ -148,7 +148,7 @@ async fn a_password_without_a_user_is_exchanged_at_the_token_service_of_the_regi
         ..OAuth2CredentialHelper::default()
     };
     pull(&there.url(), settings).await.unwrap();
-    let asked = tokens.asked().remove(0);
+    let asked = tokens.received_requests().remove(0);
     let fields = ["grant_type", "service", "scope"].map(|name| asked.field(name).unwrap());
     assert_eq!(fields, ["refresh_token", "there", "repository:app:pull"]);
 }

@@ -49,7 +49,7 @@ async fn registries_and_token_services_are_reached_by_a_proxy_with_a_name_inside
         String::from_utf8_lossy(&pulled.stdout),
         String::from_utf8_lossy(&pulled.stderr)
     );
-    assert!(proxy.asked().iter().any(|asked| asked.header("host") == "tokens.test"));
+    assert!(proxy.received_requests().iter().any(|asked| asked.header("host") == "tokens.test"));
 }
 
 /// Does something only where the test above has set a proxy.

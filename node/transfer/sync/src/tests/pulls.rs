@@ -173,7 +173,11 @@ async fn a_blob_that_breaks_off_goes_on_where_it_stopped() {
     let here = Here::before(&there.section());
     assert!(blob(&here, &Digest::sha256(&whole), None).await.unwrap() == whole);
     assert_eq!(
-        there.asked().iter().map(|asked| asked.header("range").to_owned()).collect::<Vec<_>>(),
+        there
+            .received_requests()
+            .iter()
+            .map(|asked| asked.header("range").to_owned())
+            .collect::<Vec<_>>(),
         ["", "bytes=60000-"]
     );
 }

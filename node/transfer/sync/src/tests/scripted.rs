@@ -152,13 +152,16 @@ impl Scripted {
     }
 
     /// Returns the requests so far.
-    pub(super) fn asked(&self) -> Vec<Asked> {
+    pub(super) fn received_requests(&self) -> Vec<Asked> {
         self.asked.lock().clone()
     }
 
     /// Returns the methods and paths of the requests so far.
     pub(super) fn requests(&self) -> Vec<String> {
-        self.asked().iter().map(|asked| format!("{} {}", asked.method, asked.path)).collect()
+        self.received_requests()
+            .iter()
+            .map(|asked| format!("{} {}", asked.method, asked.path))
+            .collect()
     }
 
     /// Returns a `sync` section in which this registry is the upstream of all repositories.

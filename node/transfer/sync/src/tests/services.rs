@@ -67,9 +67,9 @@ async fn a_registry_that_moved_leads_to_another_one_that_wants_a_token_of_its_ow
     );
     assert_eq!(layer(&here, &image).await.unwrap(), b"a layer");
     assert!(
-        old.asked()
+        old.received_requests()
             .iter()
-            .chain(&tokens.asked())
+            .chain(&tokens.received_requests())
             .all(|asked| asked.header("authorization").is_empty())
     );
     assert_eq!(tokens.requests(), ["GET /token?service=new&scope=repository%3Aapp%3Apull"]);

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use zot_config::extensions::CooldownNewTags;
 use zot_contract::{Catalog as _, PageRequest};
 
 use super::{cooldown::waiting, there::There, *};
+use crate::upstream::LISTINGS_MAX;
 
 async fn tags(here: &Here) -> Vec<String> {
     let listed = here.through.list_tags(&cx(), &app(), &PageRequest::first(100)).await.unwrap();
@@ -21,6 +23,38 @@ async fn the_upstream_s_list_is_fetched_once_for_many_clients() {
     let lists = futures::future::join_all((0..20).map(|_| tags(&here))).await;
     assert!(lists.iter().all(|list| *list == ["v1"]) && tags(&here).await == ["v1"]);
     assert_eq!(registry.requests().len(), 1);
+}
+
+#[tokio::test]
+async fn lists_of_many_repositories_take_turns() {
+    let (hold, held) = watch::channel(());
+    let registry = Scripted::start(move |asked| match asked.path.contains("/tags/list") {
+        true => Answer::new(200).body(r#"{"tags": ["v1"]}"#).held_by(held.clone()),
+        false => Answer::new(404),
+    })
+    .await;
+    let here = Here::before(&registry.section());
+    let list = async |number: usize| {
+        let repository = format!("app-{number}").parse().unwrap();
+        here.through.list_tags(&cx(), &repository, &PageRequest::first(100)).await.unwrap()
+    };
+    let received = || registry.requests().iter().filter(|it| it.contains("/tags/list")).count();
+    let meanwhile = async {
+        while received() < LISTINGS_MAX {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        // Pulls do not wait for lists, and further lists would have arrived by the end of this one.
+        let pulled = here.pull(&"absent".parse().unwrap()).await;
+        assert!(matches!(
+            pulled,
+            Err(RegistryError::NameUnknown { .. } | RegistryError::ManifestUnknown { .. })
+        ));
+        assert_eq!(received(), LISTINGS_MAX);
+        drop(hold);
+    };
+    let lists = futures::future::join_all((0..2 * LISTINGS_MAX).map(list));
+    let (lists, ()) = tokio::join!(lists, meanwhile);
+    assert!(lists.iter().all(|list| list.entries.len() == 1));
 }
 
 #[tokio::test]

@@ -125,7 +125,7 @@ fn is_busy(status: StatusCode) -> bool {
 fn failure(host: &UpstreamHost, response: &Response) -> UpstreamFailure {
     let (name, status) = (host.name(), response.status());
     let reason = format!("{name} responds to an access check with {status}, without the content");
-    HostFailure::answered(HostFailureScope::Kind, response.headers(), reason).for_one_client()
+    HostFailure::from_response(HostFailureScope::Kind, response.headers(), reason).for_one_client()
 }
 
 /// Whether a response has the requested resource. The login page of a proxy has the status 200 too.

@@ -19,7 +19,7 @@ use super::{
 
 /// Reads a response in each way that one is read: as a manifest, a blob, a list, a token, a refusal
 /// and a redirect. Returns the target of the redirect.
-pub async fn read_answer(
+pub async fn read_response(
     from: &Url,
     status: u16,
     headers: &HeaderMap,
@@ -47,7 +47,7 @@ pub async fn read_answer(
         let _ = UpstreamAuthorization::token(token.token().unwrap_or_default(), None, valid_for);
     }
     HostRequestBudget::default().learn(headers, true);
-    let failure = HostFailure::answered(HostFailureScope::Host, headers, String::new());
+    let failure = HostFailure::from_response(HostFailureScope::Host, headers, String::new());
     HostBackoff::new(None, None).begin(BackoffScope::Host, failure.pause);
     let target = sent_on(from, headers).ok()?;
     let _ = repository_at(&target);

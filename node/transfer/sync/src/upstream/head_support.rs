@@ -30,14 +30,14 @@ impl HeadSupport {
     }
 
     /// Notes whether HEAD returned the digest of a manifest.
-    pub(super) fn answered_head(&self, question: &UpstreamRequest<'_>, has_digest: bool) {
+    pub(super) fn record_head(&self, question: &UpstreamRequest<'_>, has_digest: bool) {
         self.0.lock().last =
             (!has_digest).then(|| (question.repository.to_owned(), question.what.clone()));
     }
 
     /// Notes whether GET returned a manifest. HEAD counts as refused if it did not find the same
     /// manifest right before.
-    pub(super) fn answered_get(&self, question: &UpstreamRequest<'_>, is_found: bool) {
+    pub(super) fn record_get(&self, question: &UpstreamRequest<'_>, is_found: bool) {
         let mut refusal = self.0.lock();
         let is_same = |(repository, what): &mut (String, String)| {
             repository == question.repository && *what == question.what
@@ -71,16 +71,16 @@ mod tests {
         };
         let (heads, one, other) =
             (HeadSupport::default(), question("manifests/one"), question("manifests/other"));
-        heads.answered_head(&one, false);
-        heads.answered_get(&other, true);
-        heads.answered_get(&one, false);
-        heads.answered_get(&one, true);
-        heads.answered_head(&one, false);
-        heads.answered_head(&one, true);
-        heads.answered_get(&one, true);
+        heads.record_head(&one, false);
+        heads.record_get(&other, true);
+        heads.record_get(&one, false);
+        heads.record_get(&one, true);
+        heads.record_head(&one, false);
+        heads.record_head(&one, true);
+        heads.record_get(&one, true);
         assert!(!heads.are_refused(), "the manifest was absent at first, or HEAD told of it");
-        heads.answered_head(&one, false);
-        heads.answered_get(&one, true);
+        heads.record_head(&one, false);
+        heads.record_get(&one, true);
         assert!(heads.are_refused());
     }
 }

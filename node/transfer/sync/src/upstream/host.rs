@@ -133,22 +133,22 @@ impl UpstreamHost {
             None => question,
         };
         let late = || Err(UpstreamFailure::unavailable("timed out waiting for a response").into());
-        let answer = timeout_at(question.patience.until, self.follow(question))
+        let response = timeout_at(question.patience.until, self.follow(question))
             .await
             .unwrap_or_else(|_| late());
-        self.count(answer.as_ref().ok());
-        if let Ok(answer) = &answer {
-            self.learn(question, answer);
+        self.count(response.as_ref().ok());
+        if let Ok(response) = &response {
+            self.learn(question, response);
         }
-        match answer.and_then(|answer| self.judge(question, answer)) {
+        match response.and_then(|response| self.judge(question, response)) {
             Err(HostFailure { failure: UpstreamFailure::Absent, .. }) => {
-                self.answered(question);
+                self.end_backoff(question);
                 Err(UpstreamFailure::Absent)
             }
             Err(trouble) => Err(self.failed(question, trouble)),
-            Ok(answer) => {
-                self.answered(question);
-                Ok(answer)
+            Ok(response) => {
+                self.end_backoff(question);
+                Ok(response)
             }
         }
     }
@@ -156,7 +156,7 @@ impl UpstreamHost {
     /// Counts a request by its response, if it got one.
     pub(super) fn count(&self, response: Option<&Response>) {
         self.traffic.count_upstream_request();
-        metrics::answered(&self.label, response.map(Response::status));
+        metrics::count_response(&self.label, response.map(Response::status));
     }
 
     /// Starts the pause that `trouble` calls for. Logs only the first failure in a row.
@@ -204,7 +204,7 @@ impl UpstreamHost {
         self.rests.forgive(question);
     }
 
-    fn answered(&self, question: &UpstreamRequest<'_>) {
+    fn end_backoff(&self, question: &UpstreamRequest<'_>) {
         if self.rests.end(question) {
             let (host, what) = (self.name(), question.kind.of(question.repository));
             tracing::info!(host, "{host} serves requests for {what} again");
@@ -213,21 +213,21 @@ impl UpstreamHost {
 
     /// Learns from a response how many requests are left, and whether the host supports HEAD for
     /// manifests.
-    fn learn(&self, question: &UpstreamRequest<'_>, answer: &Response) {
-        let status = answer.status();
+    fn learn(&self, question: &UpstreamRequest<'_>, response: &Response) {
+        let status = response.status();
         let counted = status.is_success()
             && matches!(question.kind, UpstreamRequestKind::Digest | UpstreamRequestKind::Manifest);
-        if let Some(allowance) = self.budget.learn(answer.headers(), counted) {
+        if let Some(allowance) = self.budget.learn(response.headers(), counted) {
             metrics::allows(&self.label, allowance);
         }
         match question.kind {
             // A proxy whose server is away fails HEAD like any other request.
             UpstreamRequestKind::Digest if is_passing(status) => {}
-            UpstreamRequestKind::Digest => self.heads.answered_head(
+            UpstreamRequestKind::Digest => self.heads.record_head(
                 question,
-                status.is_success() && answer.headers().contains_key(DIGEST),
+                status.is_success() && response.headers().contains_key(DIGEST),
             ),
-            UpstreamRequestKind::Manifest => self.heads.answered_get(question, status.is_success()),
+            UpstreamRequestKind::Manifest => self.heads.record_get(question, status.is_success()),
             UpstreamRequestKind::Blob
             | UpstreamRequestKind::Referrers
             | UpstreamRequestKind::Tags
@@ -239,12 +239,13 @@ impl UpstreamHost {
     fn judge(
         &self,
         question: &UpstreamRequest<'_>,
-        answer: Response,
+        response: Response,
     ) -> Result<Response, HostFailure> {
-        let (status, headers) = (answer.status(), answer.headers());
-        let is_elsewhere = answer.url().origin() != self.url.origin();
-        let unavailable =
-            |extent| HostFailure::answered(extent, headers, format!("the response is {status}"));
+        let (status, headers) = (response.status(), response.headers());
+        let is_elsewhere = response.url().origin() != self.url.origin();
+        let unavailable = |extent| {
+            HostFailure::from_response(extent, headers, format!("the response is {status}"))
+        };
         match (question.kind, status) {
             // ghcr.io has no list of referrers, and sends such requests on to a page for people.
             (UpstreamRequestKind::Referrers, _)
@@ -264,7 +265,7 @@ impl UpstreamHost {
             {
                 Err(UpstreamFailure::Absent.into())
             }
-            _ if status.is_success() => Ok(answer),
+            _ if status.is_success() => Ok(response),
             // The registry has the blob, but the store that it names refuses it: the link has
             // expired, or something on the way blocks the store.
             (UpstreamRequestKind::Blob, StatusCode::FORBIDDEN) if is_elsewhere => {
@@ -289,11 +290,11 @@ impl UpstreamHost {
         }
         let mut url = question.url(&self.url, self.mirrored.as_deref())?;
         for _ in 0..=REDIRECTIONS_MAX {
-            let answer = self.log_in_and_send(question, &url).await?;
-            if !answer.status().is_redirection() {
-                return Ok(answer);
+            let response = self.log_in_and_send(question, &url).await?;
+            if !response.status().is_redirection() {
+                return Ok(response);
             }
-            url = sent_on(&url, answer.headers())?;
+            url = sent_on(&url, response.headers())?;
         }
         Err(UpstreamFailure::unavailable(format!(
             "there are more than {REDIRECTIONS_MAX} redirects"
@@ -313,16 +314,16 @@ impl UpstreamHost {
         let login = self.logins.for_client(url, client);
         let repository = repository_at(url).unwrap_or(question.repository);
         let mut shown = login.show(&self.client, repository).await?;
-        let mut answer = self.send(question, url, shown.as_ref()).await?;
-        if login.may_renew(answer.status(), shown.as_ref())
+        let mut response = self.send(question, url, shown.as_ref()).await?;
+        if login.may_renew(response.status(), shown.as_ref())
             && let Some(renewed) =
-                login.renew(&self.client, answer.headers(), repository, shown.as_ref()).await?
+                login.renew(&self.client, response.headers(), repository, shown.as_ref()).await?
         {
-            answer = self.send(question, url, Some(&renewed)).await?;
+            response = self.send(question, url, Some(&renewed)).await?;
             shown = Some(renewed);
         }
-        login.judge(answer.status(), repository, shown.as_ref())?;
-        Ok(answer)
+        login.judge(response.status(), repository, shown.as_ref())?;
+        Ok(response)
     }
 
     async fn send(
@@ -342,9 +343,10 @@ impl UpstreamHost {
         }
         let sent = match timeout_at(question.patience.until, request.send()).await {
             Ok(sent) => sent.map_err(|error| UpstreamFailure::unavailable(error.without_url())),
-            Err(_) => {
-                Err(UpstreamFailure::unavailable(format!("{} does not answer", host_and_port(url))))
-            }
+            Err(_) => Err(UpstreamFailure::unavailable(format!(
+                "{} does not respond",
+                host_and_port(url)
+            ))),
         };
         if let Err(failure) = &sent {
             span.fail(|| format!("{failure:?}"));

@@ -74,7 +74,11 @@ impl HostFailure {
     }
 
     /// Creates the trouble of a host that responded with an error, maybe with `Retry-After`.
-    pub(super) fn answered(extent: HostFailureScope, headers: &HeaderMap, reason: String) -> Self {
+    pub(super) fn from_response(
+        extent: HostFailureScope,
+        headers: &HeaderMap,
+        reason: String,
+    ) -> Self {
         Self { extent, pause: retry_after(headers), failure: UpstreamFailure::unavailable(reason) }
     }
 }

@@ -69,10 +69,10 @@ impl UpstreamRegistry {
                 patience,
                 trail,
             };
-            let (answer, _) = self.request(&question).await?;
-            let next = next_page(answer.headers());
+            let (response, _) = self.request(&question).await?;
+            let next = next_page(response.headers());
             let read =
-                timeout_at(trail.deadline(patience), read_body(answer, PAGE_BYTES_MAX.min(left)))
+                timeout_at(trail.deadline(patience), read_body(response, PAGE_BYTES_MAX.min(left)))
                     .await;
             let read = read.map_err(UpstreamFailure::unavailable)??;
             left -= read.len();

@@ -68,6 +68,9 @@ const DOWNLOADS_MAX: u32 = 16;
 const PASSING_MAX: usize = 64;
 /// The most images of a registry that are copied at a time.
 const COPIES_MAX: usize = 4;
+/// The most tag lists of a registry that are fetched for clients at a time. Each is in memory, and
+/// is fetched to its end even if its client leaves.
+pub(crate) const LISTINGS_MAX: usize = 32;
 /// How long a failed request is retried before the client gets an error. It is short because
 /// clients with another mirror try that one next.
 const HICCUP: Duration = Duration::from_secs(4);
@@ -114,6 +117,8 @@ pub(crate) struct UpstreamRegistry {
     pub(crate) passing: Semaphore,
     /// Turns for copying whole images: what clients wait for goes first.
     pub(crate) copies: Semaphore,
+    /// Turns for fetching tag lists for clients.
+    pub(crate) listings: Semaphore,
     completed_referrers: CompletedReferrers,
 }
 
@@ -239,6 +244,7 @@ impl UpstreamRegistry {
             downloads: Semaphore::new(downloads.min(Semaphore::MAX_PERMITS)),
             passing: Semaphore::new(PASSING_MAX),
             copies: Semaphore::new(COPIES_MAX),
+            listings: Semaphore::new(LISTINGS_MAX),
             completed_referrers: CompletedReferrers::default(),
         })
     }
@@ -319,10 +325,10 @@ impl UpstreamRegistry {
     ) -> Result<(Response, &UpstreamHost), UpstreamFailure> {
         loop {
             let hosts = self.others();
-            let answer = Self::request_in_turn(&hosts, question).await;
-            let is_of_another = matches!(&answer, Ok((_, host)) if !host.is_this_process());
+            let response = Self::request_in_turn(&hosts, question).await;
+            let is_of_another = matches!(&response, Ok((_, host)) if !host.is_this_process());
             if is_of_another || self.others().len() >= hosts.len() {
-                return answer;
+                return response;
             }
         }
     }
@@ -342,7 +348,7 @@ impl UpstreamRegistry {
             )
         {
             match registry.request(question).await {
-                Ok(answer) => return Ok((answer, registry)),
+                Ok(response) => return Ok((response, registry)),
                 Err(UpstreamFailure::Absent) => return Err(UpstreamFailure::Absent),
                 Err(UpstreamFailure::Unavailable { .. } | UpstreamFailure::TooNew { .. }) => {}
             }
@@ -352,7 +358,7 @@ impl UpstreamRegistry {
         for (number, host) in hosts.iter().enumerate() {
             let patience = question.patience.part_of(hosts.len() - number);
             match host.request(&UpstreamRequest { patience, ..question.clone() }).await {
-                Ok(answer) => return Ok((answer, *host)),
+                Ok(response) => return Ok((response, *host)),
                 Err(reason) => failure = reason,
             }
         }

@@ -158,8 +158,8 @@ impl UpstreamRepository {
         let mut what = format!("referrers/{subject}");
         for _ in 0..PAGES_MAX {
             let question = self.question(UpstreamRequestKind::Referrers, what, patience);
-            let answer = match self.upstream.request(&question).await {
-                Ok((answer, _)) => answer,
+            let response = match self.upstream.request(&question).await {
+                Ok((response, _)) => response,
                 // Registries older than version 1.1 of the specification have no such list. Clients
                 // may have put one under a tag.
                 Err(UpstreamFailure::Absent) => {
@@ -167,9 +167,9 @@ impl UpstreamRepository {
                 }
                 Err(failure) => return Err(failure),
             };
-            let next = next_page(answer.headers());
+            let next = next_page(response.headers());
             let read =
-                timeout_at(self.trail.deadline(patience), read_body(answer, MANIFEST_BYTES_MAX))
+                timeout_at(self.trail.deadline(patience), read_body(response, MANIFEST_BYTES_MAX))
                     .await;
             let list: UpstreamReferrersIndex =
                 parse(&read.map_err(UpstreamFailure::unavailable)??)?;

@@ -121,7 +121,7 @@ impl UpstreamRepository {
             ))
             .await
         {
-            Ok((answer, _)) => Ok(header(answer.headers(), &DIGEST)),
+            Ok((response, _)) => Ok(header(response.headers(), &DIGEST)),
             Err(UpstreamFailure::Absent) => Ok(None),
             Err(failure) => Err(failure),
         }
@@ -154,9 +154,9 @@ impl UpstreamRepository {
             format!("manifests/{reference}"),
             patience,
         );
-        let (answer, host) = self.upstream.request(&question).await?;
+        let (response, host) = self.upstream.request(&question).await?;
         let read =
-            timeout_at(self.trail.deadline(patience), read_manifest(answer, reference)).await;
+            timeout_at(self.trail.deadline(patience), read_manifest(response, reference)).await;
         let read = read.unwrap_or_else(|_| {
             Err(UpstreamFailure::unavailable("a manifest did not arrive in time"))
         });
@@ -178,14 +178,14 @@ impl UpstreamRepository {
             from,
             ..self.question(UpstreamRequestKind::Blob, format!("blobs/{digest}"), patience)
         };
-        let (answer, host) = self.upstream.request(&question).await?;
-        let (first, size) = extent(&answer);
+        let (response, host) = self.upstream.request(&question).await?;
+        let (first, size) = extent(&response);
         let skipped = from.checked_sub(first).ok_or_else(|| {
             UpstreamFailure::unavailable("it sends a different range of the blob than requested")
         })?;
         let (bytes_min, window) = PACE;
         let traffic = self.traffic();
-        let bytes = answer
+        let bytes = response
             .bytes_stream()
             .inspect_ok(move |piece| {
                 traffic.iter().for_each(|traffic| traffic.count_upstream_bytes(piece.len() as u64));
@@ -219,10 +219,10 @@ impl UpstreamRepository {
 
 /// Reads the manifest in a response and checks its digest.
 pub(super) async fn read_manifest(
-    answer: Response,
+    response: Response,
     reference: &ManifestReference,
 ) -> Result<StoredManifest, UpstreamFailure> {
-    let media_type = header::<MediaType>(answer.headers(), &CONTENT_TYPE).unwrap_or(OCTET_STREAM);
+    let media_type = header::<MediaType>(response.headers(), &CONTENT_TYPE).unwrap_or(OCTET_STREAM);
     if media_type.as_str().starts_with("text/html") {
         return Err(UpstreamFailure::unavailable(
             "it responds with a web page instead of a manifest",
@@ -234,12 +234,12 @@ pub(super) async fn read_manifest(
     }
     let promised = match reference {
         ManifestReference::Digest(digest) => Some(*digest),
-        ManifestReference::Tag(_) => header(answer.headers(), &DIGEST),
+        ManifestReference::Tag(_) => header(response.headers(), &DIGEST),
     };
-    let modified_unix_ms = header::<httpdate::HttpDate>(answer.headers(), &LAST_MODIFIED)
+    let modified_unix_ms = header::<httpdate::HttpDate>(response.headers(), &LAST_MODIFIED)
         .and_then(|date| SystemTime::from(date).duration_since(UNIX_EPOCH).ok())
         .map(|since| since.as_secs() * 1000);
-    let bytes = read_body(answer, MANIFEST_BYTES_MAX).await?;
+    let bytes = read_body(response, MANIFEST_BYTES_MAX).await?;
     let mut hasher =
         DigestHasher::new(promised.map_or(DigestAlgorithm::Sha256, |digest| digest.algorithm()));
     hasher.update(&bytes);
@@ -280,12 +280,12 @@ fn header<T: FromStr>(headers: &HeaderMap, name: &HeaderName) -> Option<T> {
 }
 
 /// Returns the offset of the first byte in a response, and the size of the whole blob.
-pub(super) fn extent(answer: &Response) -> (u64, Option<u64>) {
-    if answer.status() != StatusCode::PARTIAL_CONTENT {
-        return (0, header(answer.headers(), &CONTENT_LENGTH));
+pub(super) fn extent(response: &Response) -> (u64, Option<u64>) {
+    if response.status() != StatusCode::PARTIAL_CONTENT {
+        return (0, header(response.headers(), &CONTENT_LENGTH));
     }
     // `bytes 100-199/200` (RFC 9110 section 14.4)
-    let range: String = header(answer.headers(), &CONTENT_RANGE).unwrap_or_default();
+    let range: String = header(response.headers(), &CONTENT_RANGE).unwrap_or_default();
     let (part, size) = range.trim_start_matches("bytes ").split_once('/').unwrap_or_default();
     (
         part.split('-').next().and_then(|first| first.parse().ok()).unwrap_or(u64::MAX),

@@ -38,7 +38,11 @@ fn private_key(identity: &Identity) -> PrivateKeyDer<'static> {
 
 /// Connects a client that trusts `trusted` to a server that sends the certificate `shown` and signs
 /// with the key of `signing`.
-async fn ask(trusted: &[&Identity], shown: &Identity, signing: &Identity) -> Result<(), String> {
+async fn try_handshake(
+    trusted: &[&Identity],
+    shown: &Identity,
+    signing: &Identity,
+) -> Result<(), String> {
     let key = aws_lc_rs::sign::any_supported_type(&private_key(signing)).unwrap();
     let certified = CertifiedKey::new(vec![shown.cert.clone()], key);
     let server = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
@@ -65,12 +69,12 @@ async fn ask(trusted: &[&Identity], shown: &Identity, signing: &Identity) -> Res
 async fn a_server_that_signs_itself_is_accepted_if_it_is_named_and_nothing_else_is_wrong() {
     let (named, other) =
         (signs_itself("localhost", tomorrow()), signs_itself("localhost", tomorrow()));
-    ask(&[&other, &named], &named, &named).await.unwrap();
+    try_handshake(&[&other, &named], &named, &named).await.unwrap();
     let refusals = [
-        (ask(&[&named], &other, &other).await, "configure it as a trusted certificate"),
-        (ask(&[&named], &named, &other).await, "BadSignature"),
+        (try_handshake(&[&named], &other, &other).await, "configure it as a trusted certificate"),
+        (try_handshake(&[&named], &named, &other).await, "BadSignature"),
         (
-            ask(
+            try_handshake(
                 &[&signs_itself("localhost", yesterday())],
                 &signs_itself("localhost", yesterday()),
                 &named,
@@ -86,7 +90,7 @@ async fn a_server_that_signs_itself_is_accepted_if_it_is_named_and_nothing_else_
         );
     }
     for wrong in [signs_itself("elsewhere", tomorrow()), signs_itself("localhost", yesterday())] {
-        ask(&[&wrong], &wrong, &wrong).await.unwrap_err();
+        try_handshake(&[&wrong], &wrong, &wrong).await.unwrap_err();
     }
 }
 
@@ -119,6 +123,6 @@ async fn a_certificate_of_version_1_is_named_as_the_problem() {
     let cert_pem = include_str!("version_1.pem").to_owned();
     let cert = CertificateDer::from_pem_slice(cert_pem.as_bytes()).unwrap();
     let old = Identity { cert_pem, cert, key: KeyPair::generate().unwrap() };
-    let refused = ask(&[&old], &old, &old).await.unwrap_err();
+    let refused = try_handshake(&[&old], &old, &old).await.unwrap_err();
     assert!(refused.contains("X.509 version 1"), "{refused}");
 }

@@ -69,7 +69,7 @@ impl Provider {
         Self { url, served }
     }
 
-    fn asked(&self) -> usize {
+    fn request_count(&self) -> usize {
         self.served.asked.load(Ordering::SeqCst)
     }
 
@@ -148,7 +148,7 @@ async fn a_workload_is_who_its_provider_says() {
         ..ClaimMapping::default()
     };
     let tokens = provider.tokens_with(|oidc| BearerOidc { claim_mapping: mapping, ..oidc });
-    assert_eq!(provider.asked(), 0, "nobody is asked before a token comes");
+    assert_eq!(provider.request_count(), 0, "nobody is asked before a token comes");
     let proof = proof(&tokens, &token(&issuer, "1", &provider.claims())).await.unwrap();
     assert_eq!(
         (proof.user.as_deref(), proof.method),
@@ -157,7 +157,7 @@ async fn a_workload_is_who_its_provider_says() {
     assert_eq!(proof.groups, [Arc::<str>::from("ci")]);
     assert!(matches!(proof.rights, CredentialRights::OfUser));
     assert_eq!(proof.claims.unwrap()["sub"], "job-7");
-    assert_eq!(provider.asked(), 2, "one document, one set of keys");
+    assert_eq!(provider.request_count(), 2, "one document, one set of keys");
 }
 
 #[tokio::test]
@@ -203,7 +203,7 @@ async fn nobody_is_asked_about_a_token_of_somebody_else() {
     let other = with(&provider.claims(), "iss", json!("https://other.example.com"));
     assert!(proof(&tokens, &token(&issuer, "1", &other)).await.is_none());
     assert!(proof(&tokens, "no token").await.is_none());
-    assert_eq!(provider.asked(), 0);
+    assert_eq!(provider.request_count(), 0);
 }
 
 #[tokio::test]
@@ -235,7 +235,7 @@ async fn a_new_key_is_found_and_strangers_cause_no_flood() {
         let tokens = provider.tokens();
         assert!(proof(&tokens, &token(&issuer, "1", &provider.claims())).await.is_some());
         *provider.served.keys.lock() = json!({"keys": [next.jwk("2")]});
-        let asked = provider.asked();
+        let asked = provider.request_count();
         for _ in 0..20 {
             assert!(
                 proof(&tokens, &token(&Issuer::elliptic(), "9", &provider.claims()))
@@ -243,14 +243,14 @@ async fn a_new_key_is_found_and_strangers_cause_no_flood() {
                     .is_none()
             );
         }
-        assert_eq!(provider.asked(), asked, "it was asked a moment ago");
+        assert_eq!(provider.request_count(), asked, "it was asked a moment ago");
         later(11).await;
         assert!(proof(&tokens, &token(&next, "2", &provider.claims())).await.is_some());
         assert!(
             proof(&tokens, &token(&issuer, "1", &provider.claims())).await.is_none(),
             "withdrawn"
         );
-        assert_eq!(provider.asked(), asked + 2);
+        assert_eq!(provider.request_count(), asked + 2);
     })
     .await;
 }
@@ -264,9 +264,9 @@ async fn a_provider_that_does_not_answer_is_neither_a_login_nor_a_wrong_token() 
         let tokens = provider.tokens();
         let good = token(&issuer, "1", &provider.claims());
         assert!(is_unavailable(&tokens, &good).await);
-        let asked = provider.asked();
+        let asked = provider.request_count();
         assert!(is_unavailable(&tokens, &good).await);
-        assert_eq!(provider.asked(), asked, "it is left alone for a moment");
+        assert_eq!(provider.request_count(), asked, "it is left alone for a moment");
         later(3).await;
         *provider.served.broken.lock() = false;
         assert!(proof(&tokens, &good).await.is_some());

@@ -140,10 +140,13 @@ fn builder(config: &SyncRegistry, tls: ClientConfig, proxy: ProxyUse) -> ClientB
 }
 
 /// Reads a whole response. Fails if it has more than `most` bytes.
-pub(super) async fn read_body(mut answer: Response, most: usize) -> Result<Bytes, UpstreamFailure> {
+pub(super) async fn read_body(
+    mut response: Response,
+    most: usize,
+) -> Result<Bytes, UpstreamFailure> {
     let mut whole = BytesMut::new();
     while let Some(piece) =
-        answer.chunk().await.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?
+        response.chunk().await.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?
     {
         if whole.len() + piece.len() > most {
             return Err(UpstreamFailure::unavailable(format!("a response exceeds {most} bytes")));

@@ -27,7 +27,7 @@ const TOKEN_VALID_FOR: Duration = Duration::from_secs(60);
 /// A token is replaced this long before it expires.
 const TOKEN_SPARE: Duration = Duration::from_secs(10);
 /// The largest response of a token service, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The response of a token service.
 #[derive(Deserialize)]
@@ -101,13 +101,13 @@ impl HostLogin {
             }
         };
         let (name, user) = (host_and_port(realm), account.map(|account| account.name));
-        let answer = request.send().await.map_err(|error| {
+        let response = request.send().await.map_err(|error| {
             let reason = chain(&error.without_url()).to_string();
             UpstreamFailure::unavailable(format!(
                 "the token service {name} does not respond: {reason}"
             ))
         })?;
-        match answer.status() {
+        match response.status() {
             StatusCode::OK => {}
             status => {
                 return Err(self.without_token(
@@ -115,17 +115,19 @@ impl HostLogin {
                     status,
                     user.as_deref(),
                     repository,
-                    answer.headers(),
+                    response.headers(),
                 ));
             }
         }
-        let answer: RegistryTokenResponse =
-            serde_json::from_slice(&read_body(answer, ANSWER_BYTES_MAX).await?).map_err(|_| {
-                UpstreamFailure::unavailable(format!(
-                    "the token service {name} sends a response that is not a token"
-                ))
-            })?;
-        let token = answer.token().ok_or_else(|| {
+        let response: RegistryTokenResponse = serde_json::from_slice(
+            &read_body(response, RESPONSE_BYTES_MAX).await?,
+        )
+        .map_err(|_| {
+            UpstreamFailure::unavailable(format!(
+                "the token service {name} sends a response that is not a token"
+            ))
+        })?;
+        let token = response.token().ok_or_else(|| {
             UpstreamFailure::unavailable(format!(
                 "the token service {name} sends a response without a token"
             ))
@@ -133,7 +135,7 @@ impl HostLogin {
         Ok(UpstreamAuthorization::token(
             token,
             user,
-            answer.valid_for().saturating_sub(TOKEN_SPARE),
+            response.valid_for().saturating_sub(TOKEN_SPARE),
         )?)
     }
 
@@ -168,7 +170,7 @@ impl HostLogin {
                 } else {
                     HostFailureScope::Repository
                 };
-                HostFailure::answered(
+                HostFailure::from_response(
                     extent,
                     headers,
                     format!("the token service {service} responds with {status}"),

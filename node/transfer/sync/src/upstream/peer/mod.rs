@@ -141,16 +141,17 @@ impl PeerRequests {
     ) -> Result<Response, PeerError> {
         let (login, shown) = (self.logins.at(url), self.authorization(url, repository).await?);
         let request = describe(self.request(method.clone(), url, shown.as_ref()).await?);
-        let answer = self.answer(request).await?;
-        if !login.may_renew(answer.status(), shown.as_ref()) {
-            return Ok(answer);
+        let response = self.send_once(request).await?;
+        if !login.may_renew(response.status(), shown.as_ref()) {
+            return Ok(response);
         }
-        let renewed = login.renew(&self.client, answer.headers(), repository, shown.as_ref()).await;
+        let renewed =
+            login.renew(&self.client, response.headers(), repository, shown.as_ref()).await;
         match renewed.map_err(|trouble| self.without_login(trouble, repository))? {
             Some(renewed) => {
-                self.answer(describe(self.request(method, url, Some(&renewed)).await?)).await
+                self.send_once(describe(self.request(method, url, Some(&renewed)).await?)).await
             }
-            None => Ok(answer),
+            None => Ok(response),
         }
     }
 
@@ -177,7 +178,7 @@ impl PeerRequests {
         })
     }
 
-    async fn answer(&self, request: RequestBuilder) -> Result<Response, PeerError> {
+    async fn send_once(&self, request: RequestBuilder) -> Result<Response, PeerError> {
         request.send().await.map_err(|error| {
             let cause = chain(&error.without_url()).to_string();
             PeerError::unreachable(format!("{} does not respond: {cause}", self.host()))
@@ -185,12 +186,12 @@ impl PeerRequests {
     }
 
     /// Returns a successful response, and the error for any other.
-    async fn succeeded(&self, answer: Response, repository: &str) -> Result<Response, PeerError> {
-        let (status, host) = (answer.status(), self.host());
+    async fn succeeded(&self, response: Response, repository: &str) -> Result<Response, PeerError> {
+        let (status, host) = (response.status(), self.host());
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        let body = read_body(answer, REFUSAL_BYTES_MAX).await.unwrap_or_default();
+        let body = read_body(response, REFUSAL_BYTES_MAX).await.unwrap_or_default();
         let reason = format!("{host} responds with {status}{}", explanation(&body));
         Err(match status {
             StatusCode::FORBIDDEN => PeerError::Denied(format!(

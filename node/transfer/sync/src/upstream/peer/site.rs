@@ -30,7 +30,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from
 /// How long a manifest or a list of referrers may take.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The longest response to a message, in bytes.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The connection to another site.
 #[async_trait::async_trait]
@@ -170,17 +170,17 @@ impl SiteLink for SiteClient {
         let describe = |request: reqwest::RequestBuilder| {
             request.header(CONTENT_TYPE, "application/json").body(message.clone())
         };
-        let answer = requests.send((Method::POST, &url), name, describe).await?;
-        let is_unknown = answer.status() == http::StatusCode::NOT_FOUND;
-        let answer = match requests.succeeded(answer, name).await {
+        let response = requests.send((Method::POST, &url), name, describe).await?;
+        let is_unknown = response.status() == http::StatusCode::NOT_FOUND;
+        let response = match requests.succeeded(response, name).await {
             Err(PeerError::Failed(reason)) if is_unknown => {
                 let advice =
                     "a site needs `extensions.replication`; other registries are `targets`";
                 return Err(PeerError::unreachable(format!("{reason}; {advice}")));
             }
-            answer => answer?,
+            response => response?,
         };
-        read_body(answer, ANSWER_BYTES_MAX)
+        read_body(response, RESPONSE_BYTES_MAX)
             .await
             .map_err(|failure| PeerError::unreachable(PeerError::from(failure).to_string()))
     }
@@ -205,8 +205,8 @@ impl SiteLink for SiteClient {
         // As a blob, so that neither statistics nor the rules for pulls concern it.
         let question =
             source.question(UpstreamRequestKind::Blob, format!("blobs/{digest}"), patience);
-        let (answer, _) = self.upstream.request(&question).await?;
-        Ok(read_body(answer, MANIFEST_BYTES_MAX).await?)
+        let (response, _) = self.upstream.request(&question).await?;
+        Ok(read_body(response, MANIFEST_BYTES_MAX).await?)
     }
 
     async fn referrers(

@@ -115,16 +115,16 @@ impl SourceClient {
         let (source, path) = (self.source(name)?, format!("manifests/{reference}"));
         let question =
             source.question(UpstreamRequestKind::Manifest, path, UpstreamDeadlines::scheduled());
-        let answer = match self.upstream.request(&question).await {
+        let response = match self.upstream.request(&question).await {
             Err(UpstreamFailure::Absent) => return Ok(SourceManifest::Absent),
-            answer => answer?.0,
+            response => response?.0,
         };
-        let media_type = answer.headers().get(CONTENT_TYPE);
+        let media_type = response.headers().get(CONTENT_TYPE);
         if media_type.is_some_and(|it| it.as_bytes().starts_with(SCHEMA_1.as_bytes())) {
             return Ok(SourceManifest::Schema1);
         }
         let read =
-            timeout_at(UpstreamDeadlines::scheduled().until, read_manifest(answer, reference));
+            timeout_at(UpstreamDeadlines::scheduled().until, read_manifest(response, reference));
         Ok(SourceManifest::Found(Box::new(read.await.map_err(PeerError::failed)??)))
     }
 

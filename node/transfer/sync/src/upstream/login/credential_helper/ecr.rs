@@ -28,7 +28,7 @@ const WITH_IPV6: [&str; 7] = [
     "on.cloud-aws.adc-e.uk",
 ];
 /// The largest response, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Asks for passwords in the region of a registry.
 #[derive(Debug)]
@@ -73,12 +73,12 @@ impl EcrCredentialHelper {
             .requests
             .get_or_init(|| JsonRequests::new(SERVICE, &self.region, self.endpoint.clone()))
             .await;
-        let mut answer = self.request_password(requests).await?;
-        if answer.status().is_client_error() && requests.is_late(answer.headers()) {
-            answer = self.request_password(requests).await?;
+        let mut response = self.request_password(requests).await?;
+        if response.status().is_client_error() && requests.is_late(response.headers()) {
+            response = self.request_password(requests).await?;
         }
-        let status = answer.status();
-        let text = read_body(answer, ANSWER_BYTES_MAX).await?;
+        let status = response.status();
+        let text = read_body(response, RESPONSE_BYTES_MAX).await?;
         if !status.is_success() {
             let reason: String = String::from_utf8_lossy(&text).chars().take(300).collect();
             return Err(UpstreamFailure::unavailable(format!(
@@ -86,9 +86,9 @@ impl EcrCredentialHelper {
                 self.region
             )));
         }
-        let answer: EcrTokenResponse = serde_json::from_slice(&text).map_err(|_| strange())?;
+        let response: EcrTokenResponse = serde_json::from_slice(&text).map_err(|_| strange())?;
         let EcrAuthorization { token, expires_at } =
-            answer.data.into_iter().next().ok_or_else(strange)?;
+            response.data.into_iter().next().ok_or_else(strange)?;
         let pair = STANDARD
             .decode(token)
             .ok()

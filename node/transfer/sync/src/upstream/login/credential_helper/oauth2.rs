@@ -35,7 +35,7 @@ const VALID_FOR: Duration = Duration::from_secs(300);
 /// The lifetime of our statement. It is used once, at once.
 const STATEMENT_VALID_FOR: Duration = Duration::from_secs(300);
 /// The largest response of the service, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Asks a token service for access tokens.
 #[derive(Debug)]
@@ -66,9 +66,9 @@ impl OAuth2 {
             .form(&form)
             .send()
             .await;
-        let answer = sent.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?;
-        let status = answer.status();
-        let text = read_body(answer, ANSWER_BYTES_MAX).await?;
+        let response = sent.map_err(|error| UpstreamFailure::unavailable(error.without_url()))?;
+        let status = response.status();
+        let text = read_body(response, RESPONSE_BYTES_MAX).await?;
         if !status.is_success() {
             let reason: String = String::from_utf8_lossy(&text).chars().take(300).collect();
             return Err(UpstreamFailure::unavailable(format!(
@@ -76,10 +76,10 @@ impl OAuth2 {
                 host_and_port(&self.url)
             )));
         }
-        let answer = serde_json::from_slice(&text)
+        let response = serde_json::from_slice(&text)
             .ok()
-            .filter(|answer: &OAuth2TokenResponse| !answer.access_token.is_empty());
-        let OAuth2TokenResponse { access_token, expires_in } = answer.ok_or_else(|| {
+            .filter(|response: &OAuth2TokenResponse| !response.access_token.is_empty());
+        let OAuth2TokenResponse { access_token, expires_in } = response.ok_or_else(|| {
             UpstreamFailure::unavailable(format!(
                 "the response from the token service {} has no access token",
                 host_and_port(&self.url)

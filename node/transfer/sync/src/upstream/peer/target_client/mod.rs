@@ -102,9 +102,9 @@ impl TargetClient {
         reference: &ManifestReference,
     ) -> Result<(TargetState, Option<ManifestKind>), PeerError> {
         let path = format!("manifests/{reference}");
-        let answer = self.send(Method::HEAD, repository, &path, accept_manifests).await?;
-        let status = answer.status();
-        let Some(answer) = self.unless_refused(answer, repository).await? else {
+        let response = self.send(Method::HEAD, repository, &path, accept_manifests).await?;
+        let status = response.status();
+        let Some(response) = self.unless_refused(response, repository).await? else {
             let state = match status {
                 StatusCode::NOT_FOUND => TargetState::Absent,
                 StatusCode::PRECONDITION_FAILED => TargetState::Barred,
@@ -112,10 +112,10 @@ impl TargetClient {
             };
             return Ok((state, None));
         };
-        let media_type = answer.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let media_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let kind = media_type.and_then(|it| ManifestKind::of(&it.parse::<MediaType>().ok()?));
         let announced =
-            answer.headers().get(DIGEST).and_then(|value| value.to_str().ok()?.parse().ok());
+            response.headers().get(DIGEST).and_then(|value| value.to_str().ok()?.parse().ok());
         let digest = match (announced, reference) {
             (_, ManifestReference::Digest(digest)) => Some(*digest),
             (Some(announced), _) => Some(announced),
@@ -132,7 +132,7 @@ impl TargetClient {
     ) -> Result<Option<StoredManifest>, PeerError> {
         let path = format!("manifests/{reference}");
         match self.get(repository, &path, accept_manifests).await? {
-            Some(answer) => Ok(Some(read_manifest(answer, reference).await?)),
+            Some(response) => Ok(Some(read_manifest(response, reference).await?)),
             None => Ok(None),
         }
     }
@@ -141,13 +141,13 @@ impl TargetClient {
     pub async fn tags(&self, repository: &RepositoryName) -> Result<Vec<Tag>, PeerError> {
         let (mut tags, mut path) = (Vec::new(), "tags/list".to_owned());
         for _ in 0..PAGES_MAX {
-            let answer = match self.get(repository, &path, |it| it).await? {
-                Some(answer) => answer,
+            let response = match self.get(repository, &path, |it| it).await? {
+                Some(response) => response,
                 None if tags.is_empty() => return Ok(tags),
                 None => break,
             };
-            let next = next_page(answer.headers());
-            let page = read_body(answer, PAGE_BYTES_MAX).await?;
+            let next = next_page(response.headers());
+            let page = read_body(response, PAGE_BYTES_MAX).await?;
             let page: UpstreamListPage =
                 serde_json::from_slice(&page).map_err(PeerError::failed)?;
             tags.extend(page.entries.iter().flatten().filter_map(|tag| tag.parse::<Tag>().ok()));
@@ -166,12 +166,13 @@ impl TargetClient {
         subject: &Digest,
     ) -> Result<bool, PeerError> {
         let path = format!("referrers/{subject}");
-        let answer = self.send(Method::GET, repository, &path, |it| it).await?;
-        if answer.status() == StatusCode::INTERNAL_SERVER_ERROR {
-            return self.accepted(answer, repository).await.map(|_| false);
+        let response = self.send(Method::GET, repository, &path, |it| it).await?;
+        if response.status() == StatusCode::INTERNAL_SERVER_ERROR {
+            return self.accepted(response, repository).await.map(|_| false);
         }
-        let answer = self.unless_refused(answer, repository).await?;
-        let media_type = answer.as_ref().and_then(|answer| answer.headers().get(CONTENT_TYPE));
+        let response = self.unless_refused(response, repository).await?;
+        let media_type =
+            response.as_ref().and_then(|response| response.headers().get(CONTENT_TYPE));
         Ok(media_type.is_some_and(|it| it.to_str().is_ok_and(|it| it.contains("json"))))
     }
 
@@ -181,11 +182,11 @@ impl TargetClient {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<bool>, PeerError> {
-        let answer =
+        let response =
             self.send(Method::HEAD, repository, &format!("blobs/{digest}"), |it| it).await?;
-        let status = answer.status();
+        let status = response.status();
         // A redirect names the store that has the bytes.
-        if !status.is_redirection() && self.unless_refused(answer, repository).await?.is_none() {
+        if !status.is_redirection() && self.unless_refused(response, repository).await?.is_none() {
             return Ok((status == StatusCode::NOT_FOUND).then_some(false));
         }
         self.uploads.mountable.lock().put(*digest, repository.clone());
@@ -203,8 +204,8 @@ impl TargetClient {
         let put = async |reference: String| {
             let path = format!("manifests/{reference}");
             let body = |it: RequestBuilder| it.header(CONTENT_TYPE, media_type).body(bytes.clone());
-            let answer = self.send(Method::PUT, repository, &path, body).await?;
-            self.accepted(answer, repository).await.map(drop)
+            let response = self.send(Method::PUT, repository, &path, body).await?;
+            self.accepted(response, repository).await.map(drop)
         };
         let Some(tag) = tag else { return put(digest.to_string()).await };
         // A push by tag gets a SHA-256 digest. Older registries ignore the parameter.
@@ -224,19 +225,20 @@ impl TargetClient {
         reference: &ManifestReference,
     ) -> Result<bool, PeerError> {
         let url = self.requests.url(repository.as_str(), &format!("manifests/{reference}"))?;
-        let mut answer = self.send_to((Method::DELETE, &url), repository, |it| it).await?;
-        if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        let mut response = self.send_to((Method::DELETE, &url), repository, |it| it).await?;
+        if matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             // Registries want `delete` or `*`. IBM's wants `delete` without saying so.
-            let actions = UpstreamChallenge::actions(answer.headers(), repository.as_str());
+            let actions = UpstreamChallenge::actions(response.headers(), repository.as_str());
             let actions = actions.unwrap_or_else(|| format!("{PUSH_ACTIONS},delete"));
             let scope = format!("repository:{repository}:{actions}");
-            answer = self.send_scoped((Method::DELETE, &url), repository, &scope, |it| it).await?;
+            response =
+                self.send_scoped((Method::DELETE, &url), repository, &scope, |it| it).await?;
         }
-        match (answer.status().as_u16(), reference) {
+        match (response.status().as_u16(), reference) {
             (404, _) => Ok(true),
             (400 | 405, ManifestReference::Tag(_)) => Ok(false),
             (401 | 403 | 405, _) => {
-                self.requests.succeeded(answer, repository.as_str()).await.map(|_| true).map_err(
+                self.requests.succeeded(response, repository.as_str()).await.map(|_| true).map_err(
                     |error| {
                         PeerError::Failed(format!(
                             "{error}; if the target allows no deletions, remove `delete` from its `actions`"
@@ -244,7 +246,7 @@ impl TargetClient {
                     },
                 )
             }
-            _ => self.accepted(answer, repository).await.map(|_| true),
+            _ => self.accepted(response, repository).await.map(|_| true),
         }
     }
 
@@ -252,11 +254,11 @@ impl TargetClient {
     /// others: registries respond with 403 for an immutable tag or an exceeded quota.
     pub(super) async fn accepted(
         &self,
-        answer: Response,
+        response: Response,
         repository: &RepositoryName,
     ) -> Result<Response, PeerError> {
-        let is_forbidden = answer.status() == StatusCode::FORBIDDEN;
-        self.requests.succeeded(answer, repository.as_str()).await.map_err(|error| match error {
+        let is_forbidden = response.status() == StatusCode::FORBIDDEN;
+        self.requests.succeeded(response, repository.as_str()).await.map_err(|error| match error {
             PeerError::Denied(reason) if is_forbidden => PeerError::Failed(format!(
                 "{reason}, or check the target's immutable tags and quotas"
             )),
@@ -267,12 +269,12 @@ impl TargetClient {
     /// Returns a successful response, or `None` for any other unless the target is unavailable.
     pub(super) async fn unless_refused(
         &self,
-        answer: Response,
+        response: Response,
         repository: &RepositoryName,
     ) -> Result<Option<Response>, PeerError> {
-        match self.requests.succeeded(answer, repository.as_str()).await {
+        match self.requests.succeeded(response, repository.as_str()).await {
             Err(error @ PeerError::Unreachable { .. }) => Err(error),
-            answer => Ok(answer.ok()),
+            response => Ok(response.ok()),
         }
     }
 
@@ -283,11 +285,11 @@ impl TargetClient {
         path: &str,
         describe: impl Fn(RequestBuilder) -> RequestBuilder + Send + Sync,
     ) -> Result<Option<Response>, PeerError> {
-        let answer = self.send(Method::GET, repository, path, describe).await?;
-        if answer.status() == StatusCode::NOT_FOUND {
+        let response = self.send(Method::GET, repository, path, describe).await?;
+        if response.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        self.accepted(answer, repository).await.map(Some)
+        self.accepted(response, repository).await.map(Some)
     }
 
     async fn send(
@@ -328,11 +330,11 @@ impl TargetClient {
             return self.send_to((method, url), repository, describe).await;
         };
         let request = describe(requests.request(method, url, Some(&token)).await?);
-        let answer = requests.answer(request.timeout(PATIENCE)).await?;
-        if login.may_renew(answer.status(), Some(&token)) {
+        let response = requests.send_once(request.timeout(PATIENCE)).await?;
+        if login.may_renew(response.status(), Some(&token)) {
             login.forget(scopes);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     pub(super) fn silent(&self) -> PeerError {

@@ -137,9 +137,11 @@ impl TargetClient {
                 let length = if is_last { rest } else { rest.min(chunk) };
                 *chunked = Some(session.clone()).filter(|_| !is_last || session.offset > 0);
                 match self.send_part(repository, blob, &session, length, is_last).await? {
-                    Ok(answer) if answer.status().is_success() && is_last => return Ok(()),
+                    Ok(response) if response.status().is_success() && is_last => return Ok(()),
                     // ECR's `Range` does not advance, and the digest shows whether all has arrived.
-                    Ok(answer) if answer.status().is_success() => session.follow(&answer, length),
+                    Ok(response) if response.status().is_success() => {
+                        session.follow(&response, length)
+                    }
                     failed => break (length, failed),
                 }
             };
@@ -157,8 +159,8 @@ impl TargetClient {
                 || failures == FAILURES_MAX
                 || !status.is_none_or(may_pass_in_chunks)
             {
-                let answer = failed.map_err(|error| PeerError::Failed(error.to_string()))?;
-                return self.accepted(answer, repository).await.map(drop);
+                let response = failed.map_err(|error| PeerError::Failed(error.to_string()))?;
+                return self.accepted(response, repository).await.map(drop);
             }
         }
     }
@@ -181,12 +183,13 @@ impl TargetClient {
             let mount = [("mount", digest.to_string()), ("from", from.to_string())];
             url.query_pairs_mut().extend_pairs(mount);
             let scopes = format!("repository:{repository}:{PUSH_ACTIONS} repository:{from}:pull");
-            let answer = self.send_scoped((Method::POST, &url), repository, &scopes, empty).await?;
-            if answer.status() == StatusCode::CREATED {
+            let response =
+                self.send_scoped((Method::POST, &url), repository, &scopes, empty).await?;
+            if response.status() == StatusCode::CREATED {
                 return Ok(None);
             }
             // Some registries refuse a mount instead of opening an upload.
-            opened = Some(answer).filter(|answer| answer.status() == StatusCode::ACCEPTED);
+            opened = Some(response).filter(|response| response.status() == StatusCode::ACCEPTED);
         }
         let opened = match opened {
             Some(opened) => opened,
@@ -209,14 +212,16 @@ impl TargetClient {
         session: Option<&TargetUploadSession>,
     ) -> Result<Option<TargetUploadSession>, PeerError> {
         let Some(session) = session else { return Ok(None) };
-        let answer = self.send_to((Method::GET, &session.url), repository, |it| it).await?;
-        let Some(answer) = self.unless_refused(answer, repository).await? else { return Ok(None) };
-        let range = answer.headers().get(RANGE).and_then(|range| range.to_str().ok());
+        let response = self.send_to((Method::GET, &session.url), repository, |it| it).await?;
+        let Some(response) = self.unless_refused(response, repository).await? else {
+            return Ok(None);
+        };
+        let range = response.headers().get(RANGE).and_then(|range| range.to_str().ok());
         let last = range.and_then(|range| range.rsplit_once('-')?.1.parse::<u64>().ok());
         // `0-0` also stands for no bytes.
         Ok(last.filter(|last| (1..blob.size).contains(last)).map(|last| {
             let mut resumed = TargetUploadSession { offset: 0, ..session.clone() };
-            resumed.follow(&answer, last + 1);
+            resumed.follow(&response, last + 1);
             resumed
         }))
     }
@@ -251,10 +256,10 @@ impl TargetClient {
         }
         let request = request.header(CONTENT_TYPE, "application/octet-stream");
         let request = request.header(CONTENT_LENGTH, length);
-        let mut sending = std::pin::pin!(self.requests.answer(request));
+        let mut sending = std::pin::pin!(self.requests.send_once(request));
         loop {
             match timeout(STALLED_MAX, &mut sending).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(_) if has_moved.swap(false, Ordering::Relaxed) => {}
                 Err(_) => return Err(self.silent()),
             }
@@ -264,9 +269,9 @@ impl TargetClient {
 
 impl TargetUploadSession {
     /// Notes that `length` more bytes have arrived. A response may name a new URL for the rest.
-    fn follow(&mut self, answer: &Response, length: u64) {
+    fn follow(&mut self, response: &Response, length: u64) {
         self.offset += length;
-        if let Ok(url) = sent_on(answer.url(), answer.headers()) {
+        if let Ok(url) = sent_on(response.url(), response.headers()) {
             self.url = url;
         }
     }

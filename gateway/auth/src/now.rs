@@ -1,9 +1,0 @@
-//! The current time.
-
-use std::time::{SystemTime, UNIX_EPOCH};
-
-/// The present, in milliseconds since the Unix epoch.
-pub fn now_unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}

@@ -1,0 +1,101 @@
+//! The rows of [`RowKey::Progress`], in which background jobs keep their state.
+
+use bytes::Bytes;
+use prost::Message;
+
+#[cfg(doc)]
+use crate::metadata::RowKey;
+
+/// Row of [`RowKey::Progress`].
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct ProgressRow {
+    /// The position of the current round; empty at its beginning. Only the metadata store can read
+    /// it.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) cursor: Bytes,
+    /// The number of the step that the position belongs to.
+    #[prost(uint32, tag = "2")]
+    pub(crate) step: u32,
+    /// The beginning of the current round.
+    #[prost(uint64, tag = "3")]
+    pub(crate) begun_unix_ms: u64,
+    /// The end of the last complete round.
+    #[prost(uint64, tag = "4")]
+    pub(crate) ended_unix_ms: u64,
+    /// The key of the last row that was handled after the position, in the order of keys; empty if
+    /// there is none.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(crate) last: Bytes,
+    /// How many bytes the current round reads in all, if the job reads content.
+    #[prost(uint64, tag = "6")]
+    pub(crate) bytes: u64,
+}
+
+/// Row of [`RowKey::Progress`] for the scan of a manifest. It is apart from the findings, because
+/// stores bill a write by the size of its row.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct ScanRow {
+    /// The time until which a process may scan the manifest.
+    #[prost(uint64, tag = "1")]
+    pub(crate) claimed_until_unix_ms: u64,
+}
+
+/// Row of [`RowKey::Progress`] for the retention of a repository. Rules are named by their number,
+/// and zero stands for none.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct RetentionRow {
+    /// The rules of the last run that was not held.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) passed: u64,
+    /// Whether these may remove everything: a person has confirmed them, or their run was held for
+    /// long enough.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_confirmed: bool,
+    /// Whether they keep untagged images.
+    #[prost(bool, tag = "3")]
+    pub(crate) keeps_untagged: bool,
+    /// The rules whose run is held, and since when.
+    #[prost(fixed64, tag = "4")]
+    pub(crate) held: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) held_since_unix_ms: u64,
+    /// When a user restored tags that retention had removed.
+    #[prost(uint64, tag = "6")]
+    pub(crate) restored_unix_ms: u64,
+}
+
+/// Row of [`RowKey::Progress`] for rules of retention.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct RulesRow {
+    /// When a process first applied them.
+    #[prost(uint64, tag = "1")]
+    pub(crate) since_unix_ms: u64,
+    /// Whether they have emptied a repository.
+    #[prost(bool, tag = "2")]
+    pub(crate) has_emptied: bool,
+}
+
+/// Row of [`RowKey::Progress`] for what clients deleted from a repository, after the images are
+/// gone: the oldest deletion first.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct DeletionsRow {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub(crate) ids: Vec<u64>,
+}
+
+/// Row of [`RowKey::Progress`] that names the backups for which garbage collection waits.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HoldsRow {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) holds: Vec<HoldField>,
+}
+
+/// A backup in progress within a row.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HoldField {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) holder: Vec<u8>,
+    /// The time at which the hold ends if it is not renewed.
+    #[prost(uint64, tag = "2")]
+    pub(crate) until_unix_ms: u64,
+}

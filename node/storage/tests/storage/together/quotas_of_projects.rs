@@ -1,0 +1,94 @@
+//! The quotas of projects, beside those of `storage.quotas`.
+
+use std::time::Duration;
+
+use zot_contract::{
+    QuotaKind, RegistryError, UploadChunk,
+    suite::{SuiteClient, content::blob_of},
+};
+use zot_oci::{Digest, RepositoryName};
+use zot_storage::{ProjectQuota, QuotaCounters, SpaceQuota};
+
+use super::quotas::{client, counted};
+
+/// Projects `a` with a limit and `ab` without one, inside one quota for everything.
+fn quotas() -> Option<QuotaCounters> {
+    let all = vec![SpaceQuota { name: "**".to_owned(), limit: 50_000 }];
+    let project = |name: &str, limit| ProjectQuota { name: name.to_owned(), id: 1, limit };
+    let of = |name: &RepositoryName| {
+        ["a", "ab"].iter().position(|project| name.as_str().split('/').next() == Some(*project))
+    };
+    let projects = vec![project("a", Some(10_000)), project("ab", None)];
+    QuotaCounters::with_projects(QuotaCounters::new(all, |_| Some(0)), projects, of)
+}
+
+async fn usage(client: &SuiteClient) -> Vec<(QuotaKind, Option<u64>, Option<u64>)> {
+    let quotas = client.registry.get_quotas(&client.cx, &client.repository).await.unwrap();
+    quotas.into_iter().map(|it| (it.kind, it.limit_bytes, it.used_bytes)).collect()
+}
+
+/// Returns the quota that refuses a new blob of this size.
+async fn refusing(client: &SuiteClient, size: usize) -> String {
+    let bytes = blob_of(9, size);
+    let digest = Digest::sha256(&bytes);
+    match client.finish(client.open().await, UploadChunk::of(bytes), &digest).await {
+        Err(RegistryError::QuotaExceeded { quota, .. }) => quota,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_project_counts_what_it_adopts_and_both_limits_apply() {
+    use QuotaKind::{Group, Project};
+    let stores = counted(true).await;
+    // Each image has 1,100 bytes.
+    for (repository, seed) in [("a", 1), ("a/x", 2), ("a/y", 2), ("a-b", 3), ("ab/x", 2)] {
+        stores.client(repository).push_image(seed, &["v1"]).await;
+    }
+    let engine = stores.engine().with_quotas(quotas());
+    let (limited, unlimited) = (client(&engine, "a/new"), client(&engine, "ab/new"));
+    assert_eq!(usage(&limited).await[0], (Project, Some(10_000), None));
+    assert_eq!(refusing(&limited, 10_001).await, "project a", "also before the first count");
+
+    // It has no manifest yet, so the count does not find it.
+    unlimited.push_blob(blob_of(4, 20_000)).await;
+    engine.content.count_new_projects().await.unwrap();
+    assert_eq!(usage(&limited).await[0], (Project, Some(10_000), Some(2200)));
+    assert_eq!(usage(&unlimited).await[0], (Project, None, Some(20_000)));
+    assert!(engine.content.recount_quotas(Duration::ZERO).await.unwrap());
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let expected = [(Project, None, Some(21_100)), (Group, Some(50_000), Some(23_300))];
+    assert_eq!(usage(&unlimited).await, expected);
+
+    assert_eq!(refusing(&limited, 8000).await, "project a");
+    assert_eq!(refusing(&unlimited, 30_000).await, "**");
+    limited.push_blob(blob_of(5, 7000)).await;
+    let expected = [(Project, Some(10_000), Some(9200)), (Group, Some(50_000), Some(30_300))];
+    assert_eq!(usage(&limited).await, expected);
+
+    // An open upload holds room, also against other repositories of the project.
+    let (other, bytes) = (client(&engine, "a/other"), UploadChunk::of(blob_of(6, 500)));
+    other.append(other.open().await, bytes).await.unwrap();
+    assert_eq!(refusing(&limited, 500).await, "project a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_report_has_the_fullest_projects_that_have_a_limit() {
+    let stores = counted(true).await;
+    for repository in ["0/app", "7/app", "29/app"] {
+        stores.client(repository).push_image(1, &["v1"]).await;
+    }
+    let project = |id: u64| {
+        let limit = (id > 0).then_some(100_000 - id);
+        ProjectQuota { name: id.to_string(), id, limit }
+    };
+    let of = |name: &RepositoryName| name.as_str().split('/').next()?.parse::<usize>().ok();
+    let quotas = || QuotaCounters::with_projects(None, (0..30).map(project).collect(), of);
+    stores.engine().with_quotas(quotas()).content.count_new_projects().await.unwrap();
+
+    // Another process, which has read no usage yet.
+    let report = stores.engine().with_quotas(quotas()).content.quota_usage().await;
+    let first: Vec<_> = report.iter().take(3).map(|it| (it.quota.as_str(), it.used)).collect();
+    let expected = [("project 29", Some(1100)), ("project 7", Some(1100)), ("project 1", Some(0))];
+    assert_eq!((first.as_slice(), report.len()), (expected.as_slice(), 20));
+}
