@@ -263,7 +263,7 @@ async fn a_cache_at_the_edge_asks_the_one_of_its_region_first() {
     wait::until("the region was asked for everything", async || asked(&region) >= 3).await;
     assert_eq!(sent_at_last(&there, &digest_of(&image.config)).await, 1);
     wait::until("the region keeps it too", async || {
-        region.client().tags("there/team/app").await == ["v1"]
+        region.client().tags_so_far("there/team/app").await == ["v1"]
     })
     .await;
 }

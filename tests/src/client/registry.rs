@@ -70,6 +70,12 @@ impl Client {
         self.get(&format!("/v2/{repository}/tags/list")).await.expect(200).list("tags")
     }
 
+    /// Like [`Self::tags`], for a test that waits: a repository that is not there yet has none.
+    pub async fn tags_so_far(&self, repository: &str) -> Vec<String> {
+        let response = self.get(&format!("/v2/{repository}/tags/list")).await;
+        if response.status == 404 { Vec::new() } else { response.expect(200).list("tags") }
+    }
+
     /// Returns all repositories.
     pub async fn catalog(&self) -> Vec<String> {
         self.get("/v2/_catalog").await.expect(200).list("repositories")
