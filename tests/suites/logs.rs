@@ -86,7 +86,9 @@ async fn the_audit_file_has_every_change_and_no_reads() {
         client.delete(&format!("/v2/a/manifests/{digest}")).await.expect(202);
         let lines = || -> Vec<Value> {
             let text = fs::read_to_string(&audit).unwrap();
-            text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+            // A read during a write may end within the last line.
+            let whole = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+            whole.map(|line| serde_json::from_str(line).unwrap()).collect()
         };
         for (action, object, status) in [
             ("PUT", "/v2/a/manifests/latest", 201),
@@ -175,7 +177,12 @@ async fn logs_go_to_a_file_that_can_be_rotated() {
     wait::until("the request is logged", async || contains(&output, "?before")).await;
     fs::rename(&output, &moved).unwrap();
     sandbox.signal(Signal::HUP);
-    wait::until("the file is open anew", async || output.exists()).await;
+    // The new file exists a moment before the writer switches to it.
+    wait::until("the new file gets lines", async || {
+        sandbox.client().get("/v2/?between").await.expect(200);
+        contains(&output, "?between")
+    })
+    .await;
     sandbox.client().get("/v2/?after").await.expect(200);
     wait::until("the request is logged", async || contains(&output, "?after")).await;
     assert!(!contains(&moved, "?after"));

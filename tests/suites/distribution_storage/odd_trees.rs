@@ -99,6 +99,8 @@ async fn damage_is_reported_and_costs_nothing_else() {
     for (seed, name) in [(11, "empty-layer"), (12, "linked-layer"), (15, "unlinked")] {
         client.get_blob(name, &digest_of(layer(&large(seed)))).await.expect(404);
     }
+    // This line follows those of the findings.
+    wait::until_logged("adopted Distribution's storage; its files", || zot.logs()).await;
     assert_eq!(
         zot.logs().with_message("could not adopt content of Distribution's storage").len(),
         12

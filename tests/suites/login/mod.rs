@@ -343,13 +343,12 @@ async fn a_login_goes_on_over_a_changed_configuration_and_sessions_at_rest_are_s
         let mut config: Value =
             serde_json::from_str(&std::fs::read_to_string(sandbox.config_file()).unwrap()).unwrap();
         config["http"]["auth"]["failDelay"] = json!(delay);
+        // The gateway reads the keys and applies the settings after the file was loaded.
+        let applied = || sandbox.logs().text().matches("applied the new authentication").count();
+        let seen = applied();
         std::fs::write(sandbox.config_file(), config.to_string()).unwrap();
-        let seen = sandbox.logs().text().matches("loaded new configuration settings").count();
         sandbox.signal(zot_tests::sandbox::Signal::HUP);
-        let taken_up = async || {
-            sandbox.logs().text().matches("loaded new configuration settings").count() > seen
-        };
-        zot_tests::wait::until("the file was taken up", taken_up).await;
+        zot_tests::wait::until("the file was taken up", async || applied() > seen).await;
     };
     reload(1).await;
     browser.send_request(&client, "GET", &callback, false).await.expect(302);
@@ -414,7 +413,7 @@ async fn no_log_holds_what_a_login_is_made_of() {
         .set("/http/externalUrl", REGISTRY)
         .set("/http/auth", auth(&provider.issuer()))
         .set("/log/level", "debug");
-    let sandbox = sandbox.start().await;
+    let mut sandbox = sandbox.start().await;
     let (client, mut browser) = (sandbox.client(), Browser::default());
     let location = browser.begin(&client).await;
     let callback = browser.log_in_at_provider(&location, "alice").await;
@@ -427,6 +426,8 @@ async fn no_log_holds_what_a_login_is_made_of() {
         .skip(1)
         .filter(|pair| !pair.starts_with("iss="))
         .map(|pair| pair.split_once('=').unwrap().1);
+    // Lines are written in the background, so the log is complete only at the end.
+    assert!(sandbox.terminate().await.success());
     let logs = sandbox.logs();
     for secret in parameters.chain([session.as_str(), CLIENT_SECRET]) {
         assert!(!logs.text().contains(secret), "{secret} is in the log");
