@@ -1,9 +1,10 @@
 //! The command line: its output and exit codes. They are zot's, with messages where zot has none.
 
-use std::{collections::BTreeSet, fs, net::TcpListener, path::PathBuf, process::Command};
+use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use zot_services::port;
 use zot_tests::{
     sandbox::{self, Output, run},
     skip::skip,
@@ -84,7 +85,7 @@ fn on_a_terminal_everything_is_told_once_and_as_text() {
 #[test]
 fn a_service_that_does_not_answer_is_a_warning() {
     let (_directory, mut config) = right();
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed = format!("127.0.0.1:{}", port::free());
     config["storage"]["remoteCache"] = false.into();
     config["storage"]["storageDriver"] =
         json!({"name": "s3", "bucket": "b", "region": "r", "regionendpoint": closed});

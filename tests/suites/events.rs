@@ -1,7 +1,7 @@
 //! `extensions.events`: other systems are told about changes, in order, even if they or the
 //! registry were down.
 
-use std::{fs, path::Path};
+use std::{collections::HashSet, fs, path::Path};
 
 use serde_json::{Value, json};
 use zot_services::{Nats, Webhook, nats::Subscription, port, webhook::Received};
@@ -250,10 +250,12 @@ async fn garbage_collection_tells_of_what_it_removes(shape: Shape) {
 
 in_each_shape!(garbage_collection, garbage_collection_tells_of_what_it_removes);
 
-/// The types and data of messages on a subject.
+/// The types and data of messages on a subject, each once: after a timeout, one is sent again.
 fn messages(subscription: &Subscription, subject: &str) -> Vec<(String, Value)> {
+    let mut seen = HashSet::new();
     let messages = subscription.messages().into_iter().filter(|(of, _)| of == subject);
     messages
+        .filter(|(_, message)| seen.insert(message["id"].as_str().unwrap().to_owned()))
         .map(|(_, message)| (message["type"].as_str().unwrap().to_owned(), message["data"].clone()))
         .collect()
 }
@@ -274,7 +276,8 @@ async fn a_server_of_nats_gets_everything_though_it_was_down(shape: Shape) {
     let login = json!({"user": "test", "pass": "secret"});
     let before = server.subscribe(&login);
     push(&client, "app", "v1", 1).await;
-    wait::until("the first events came", async || before.messages().len() == 2).await;
+    wait::until("the first events came", async || messages(&before, "images.changed").len() == 2)
+        .await;
     let (_, first) = &before.messages()[0];
     let attributes = ["specversion", "source", "type", "datacontenttype"]
         .map(|name| first[name].as_str().unwrap());

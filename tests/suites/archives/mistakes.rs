@@ -223,7 +223,8 @@ async fn an_export_that_fails_leaves_no_file_and_replaces_none() {
     assert_refused(&finished(full.unwrap()), &["is full", "--part-size"]);
 
     let hex = content::digest_of(&image.layers[0]).replace("sha256:", "");
-    let stored = from.root().join("app/blobs/sha256").join(hex);
+    // Not its name in the image layout, which is written in the background.
+    let stored = from.root().join("_blobs/sha256").join(&hex[..2]).join(&hex);
     from.restart().await;
     File::options().write(true).open(stored).unwrap().write_all(b"rot").unwrap();
     let arguments = ["--output", &archive, "--part-size", "30KB", "--list", &list];

@@ -2,7 +2,7 @@
 
 use http::Method;
 use zot_services::{S3, port, s3};
-use zot_tests::{Client, Image, PASSWORDS, Sandbox, digest_of, in_both_shapes, skip::skip};
+use zot_tests::{Client, Image, PASSWORDS, Sandbox, digest_of, in_both_shapes, skip::skip, wait};
 
 use super::{Deployment, Product};
 
@@ -70,6 +70,9 @@ async fn probes_and_browsers_get_the_responses_of_distribution() {
         assert_eq!(catalog.header(origin), "", "{product:?}");
         assert_eq!(catalog.header("docker-distribution-api-version"), "registry/2.0");
         let debug = Client::new(&format!("http://{debug}"));
+        // Distribution opens this port in the background.
+        let is_open = async || debug.get("/debug/health").try_send().await.is_ok();
+        wait::until("the debug port is open", is_open).await;
         assert_eq!(debug.get("/debug/health").await.expect(200).text(), "{}");
         assert!(debug.get("/numbers").await.expect(200).text().contains("# TYPE"));
         client.get("/numbers").await.expect(404);

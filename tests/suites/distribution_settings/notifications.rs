@@ -76,8 +76,8 @@ async fn pulls_and_blobs_have_the_bodies_of_distribution() {
         client.post(&format!("/v2/copy/blobs/uploads/?mount={layer}&from=app")).await.expect(201);
         client.delete(&format!("/v2/copy/blobs/{layer}")).await.expect(202);
         until_deletion(&hook).await;
-        let has_manifest = |it: &Value| it["action"] == "push" && it["target"]["tag"] == "v1";
-        wait::until("the push is reported", async || events(&hook).iter().any(has_manifest)).await;
+        // Distribution reports a pull after its response, so the deletion need not be the last.
+        wait::until("all requests are reported", async || events(&hook).len() >= 9).await;
         bodies.push(comparable(events(&hook), registry.port));
     }
     assert_eq!(bodies.last().unwrap().len(), 9);
