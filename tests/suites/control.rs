@@ -17,7 +17,7 @@ fn json_output(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Valu
 }
 
 /// A time of day that is hours away, so that only commands collect garbage.
-fn another_time() -> String {
+pub(crate) fn another_time() -> String {
     let hour = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 3600;
     format!("{:02}:00-{:02}:00", (hour + 10) % 24, (hour + 11) % 24)
 }

@@ -14,6 +14,8 @@ use zot_tests::{
     wait,
 };
 
+use crate::long_pushes::push_despite_gc;
+
 fn extensions(sinks: Value) -> Value {
     json!({"events": {"enable": true, "sinks": sinks}})
 }
@@ -223,16 +225,14 @@ async fn a_sink_that_does_not_answer_is_a_warning_and_unusable_settings_are_an_e
 async fn garbage_collection_tells_of_what_it_removes(shape: Shape) {
     let hook = Webhook::start(port::free());
     let policies = json!([{"repositories": ["**"], "keepTags": [{"mostRecentlyPushedCount": 1}]}]);
-    // `gcDelay` is also the time that a push may take from a blob to the manifest, on a busy
-    // machine too.
     let settings = settings(webhook(hook.port()))
         .set("/storage/gc", true)
         .set("/storage/gcDelay", "3s")
         .set("/storage/gcInterval", "1s");
     let registry =
         shape.start(settings.set("/storage/retention", json!({"policies": policies}))).await;
-    push(&registry.client(), "app", "v1", 1).await;
-    push(&registry.client(), "app", "v2", 2).await;
+    push_despite_gc(&registry.client(), "app", "v1", &Image::small(1)).await;
+    push_despite_gc(&registry.client(), "app", "v2", &Image::small(2)).await;
     wait::until("all events came", async || events(&hook).len() == 5).await;
     let deleted = format!("deleted {}", Image::small(1).digest());
     assert_eq!(

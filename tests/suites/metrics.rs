@@ -21,6 +21,8 @@ use zot_tests::{
     wait,
 };
 
+use crate::long_pushes::push_despite_gc;
+
 /// zot's metrics of requests.
 const OF_REQUESTS: [&str; 6] = [
     "zot_http_requests_total",
@@ -64,7 +66,7 @@ in_both_shapes!(
     the_metrics_of_zot_have_its_names_and_true_values,
     settings,
     |registry| async move {
-        registry.client().push_image("app", "v1", &Image::small(1)).await;
+        push_despite_gc(&registry.client(), "app", "v1", &Image::small(1)).await;
         for gateway in registry.gateways() {
             gateway.get_manifest("app", "v1").await.expect(200);
             gateway.get_manifest("app", "v2").await.expect(404);
@@ -202,8 +204,9 @@ async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
             // Once for each scrape is enough.
             if Instant::now() >= next_requests {
                 for client in &clients {
-                    let digest = client.push_image("app", "v1", &Image::small(1)).await;
-                    client.get_manifest("app", &digest).await.expect(200);
+                    let image = Image::small(1);
+                    push_despite_gc(client, "app", "v1", &image).await;
+                    client.get_manifest("app", &image.digest()).await.expect(200);
                 }
                 clients[1].get_manifest("there/app", "v1").await;
                 next_requests = Instant::now() + Duration::from_secs(1);

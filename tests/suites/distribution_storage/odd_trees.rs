@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use zot_tests::{Image, Sandbox, digest_of, distribution_tree::TreeBuilder, wait};
 
 use super::{RELEASE, assert_image, files, large, report};
+use crate::control::another_time;
 
 /// Returns the kinds of the findings whose names contain a text.
 fn kinds<'a>(report: &'a Value, name: &str) -> Vec<&'a str> {
@@ -246,8 +247,10 @@ async fn a_repeated_push_to_distribution_wins_and_a_copy_of_its_files_does_not()
 #[tokio::test]
 async fn push_times_quotas_and_the_hold_apply_to_adopted_images() {
     let policy = json!({"repositories": ["**"], "deleteUntagged": true, "keepTags": [{"pushedWithin": "24h"}]});
-    let builder =
-        Sandbox::builder().set("/storage/retention", json!({"delay": "1ms", "policies": [policy]}));
+    // The first collection comes at a random time, and would remove the tag before the plan.
+    let builder = Sandbox::builder()
+        .set("/storage/gcTimeWindow", another_time())
+        .set("/storage/retention", json!({"delay": "1ms", "policies": [policy]}));
     let mut zot =
         builder.set("/storage/quotas", json!([{"repositories": "**", "size": 160_000}])).prepare();
     let tree = TreeBuilder::new(zot.root());
