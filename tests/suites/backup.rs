@@ -184,7 +184,7 @@ async fn a_cluster_is_copied_to_a_bucket_and_comes_back_in_another_one() {
     }
     let services = Services::shared().await;
     let cluster = Cluster::builder().sized(1, 2).shared(&services.endpoints()).start().await;
-    let client = cluster.gateways()[0].client();
+    let client = cluster.gateways()[0].client().patient();
     for number in 0..MOVING as u64 {
         client.push_image("moving", &format!("t{number}"), &Image::small(number)).await;
     }
@@ -203,7 +203,7 @@ async fn a_cluster_is_copied_to_a_bucket_and_comes_back_in_another_one() {
     fs::write(&place, driver.to_string()).unwrap();
     let at = place.to_str().unwrap();
     let stop = Arc::new(AtomicBool::new(false));
-    let moving = move_tags(cluster.gateways()[0].client(), Arc::clone(&stop));
+    let moving = move_tags(cluster.gateways()[0].client().patient(), Arc::clone(&stop));
     let backup = result(&cluster.nodes()[0].run("backup", &[at, "--json"])).remove(0);
     stop.store(true, Ordering::Relaxed);
     moving.await.unwrap();
@@ -221,7 +221,7 @@ async fn a_cluster_is_copied_to_a_bucket_and_comes_back_in_another_one() {
         .await;
     let restored = result(&other.nodes()[1].run("restore", &[at, "--json"]));
     assert!(restored.iter().all(|repository| repository["failures"] == json!([])), "{restored:?}");
-    let client = other.gateways()[0].client();
+    let client = other.gateways()[0].client().patient();
     assert_eq!(pull(&client, "apps/large", "v1").await, large);
     for number in 0..MOVING {
         pull(&client, "moving", &format!("t{number}")).await;

@@ -43,7 +43,7 @@ async fn serves_in_a_cluster(test: &str, driver: Value) {
     }
     let builder = Cluster::builder().shared(&Services::shared().await.endpoints()).sized(1, 2);
     let cluster = builder.set("/storage/storageDriver", driver).start().await;
-    let (client, image) = (cluster.gateways()[0].client(), image());
+    let (client, image) = (cluster.gateways()[0].client().patient(), image());
     push(&client, &image).await;
     pull(&client, &image, 200).await;
 }

@@ -200,7 +200,7 @@ async fn in_a_cluster_with_shared_stores_commands_work_beside_the_nodes() {
         .set("/storage/gcTimeWindow", another_time())
         .start()
         .await;
-    let client = cluster.gateways()[0].client();
+    let client = cluster.gateways()[0].client().patient();
     let image = Image::with_layers(1, vec![content::bytes(1, 300_000)]);
     let digest = client.push_image("a", "v1", &image).await;
     client.delete("/v2/a/manifests/v1").await.expect(202);

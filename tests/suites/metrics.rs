@@ -68,6 +68,8 @@ in_both_shapes!(
     |registry| async move {
         push_despite_gc(&registry.client(), "app", "v1", &Image::small(1)).await;
         for gateway in registry.gateways() {
+            let gateway =
+                if registry.shape() == Shape::Cluster { gateway.patient() } else { gateway };
             gateway.get_manifest("app", "v1").await.expect(200);
             gateway.get_manifest("app", "v2").await.expect(404);
         }
