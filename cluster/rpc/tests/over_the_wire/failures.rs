@@ -2,6 +2,7 @@
 
 use std::{
     sync::{Arc, mpsc},
+    thread,
     time::Duration,
 };
 
@@ -42,12 +43,16 @@ fn assert_unavailable<T: std::fmt::Debug>(answer: Result<T, RegistryError>) {
 #[tokio::test]
 async fn what_is_not_answered_is_given_up_at_both_ends() {
     let (silent, given_up) = Scripted::silent();
-    let wire = Wire::to(silent).await;
+    let wire = Wire::to(silent.clone()).await;
     let remote = wire.remote.clone().with_deadline(Duration::from_millis(50));
     let (cx, repository) = (CallContext::internal(), "a".parse().unwrap());
-    assert_unavailable(
-        timeout(HANG, remote.stat_blob(&cx, &repository, &Digest::sha256(b""))).await.unwrap(),
-    );
+    // The deadline may pass before a call has reached the other end.
+    let asking = async {
+        while silent.is_unasked() {
+            assert_unavailable(remote.stat_blob(&cx, &repository, &Digest::sha256(b"")).await);
+        }
+    };
+    timeout(HANG, asking).await.unwrap();
     timeout(HANG, given_up).await.unwrap().unwrap_err();
 }
 
@@ -197,9 +202,11 @@ impl Process {
         release
     }
 
+    /// Returns when its port is free again.
     fn kill(self) {
+        let runtime = self.runtime;
         // It must not be waited for within the test's own runtime.
-        self.runtime.shutdown_background();
+        thread::spawn(move || runtime.shutdown_timeout(HANG)).join().unwrap();
     }
 }
 

@@ -34,6 +34,11 @@ impl Scripted {
         let (sender, receiver) = oneshot::channel();
         (Arc::new(Self { given_up: Mutex::new(Some(sender)), ..Self::default() }), receiver)
     }
+
+    /// Returns whether no request for a blob has reached a silent registry yet.
+    pub(crate) fn is_unasked(&self) -> bool {
+        self.given_up.lock().is_some()
+    }
 }
 
 impl fmt::Debug for Scripted {
