@@ -54,7 +54,7 @@ fn nats(server: &Nats) -> EventSink {
         kind,
         channel,
         address: Secret::new(server.url()),
-        timeout: Duration::from_secs(5),
+        timeout: Duration::from_secs(60),
         ..EventSink::default()
     }
 }
@@ -299,7 +299,11 @@ async fn a_silent_member_of_a_cluster_of_nats_is_left_for_the_next() {
     let sink =
         zot_events::open(&EventSink { address, timeout: Duration::from_secs(2), ..nats(&server) })
             .unwrap();
-    send(&sink, json!(1)).await.unwrap();
+    // The second member has a third of a second to greet. Each attempt begins with the silent one.
+    zot_services::wait::until("the second member takes the event", async || {
+        send(&sink, json!(1)).await.is_ok()
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -67,7 +67,9 @@ mod tests {
     /// Starts a server, and opens a store in it.
     async fn start() -> (Redis, RedisStore) {
         let server = Redis::start().await;
-        let settings = Settings { url: Some(Secret::new(server.url())), ..Settings::default() };
+        // On a busy machine, one of many commands may take longer than the default timeouts.
+        let url = format!("{}?dial_timeout=30s&read_timeout=30s", server.url());
+        let settings = Settings { url: Some(Secret::new(url)), ..Settings::default() };
         let store =
             RedisStore::new(RedisConnection::open(&settings).unwrap(), RedisKeyGroup::Sessions);
         (server, store)

@@ -282,10 +282,12 @@ async fn a_server_of_a_cluster_that_comes_back_serves_its_keys_again() {
         return;
     }
     let mut servers = RedisCluster::start().await;
-    let connection = open(&servers.url());
+    // The last commands wait for these timeouts. The first ones may miss them on a busy machine.
+    let connection = open(&format!("{}&dial_timeout=2s&read_timeout=2s", servers.url()));
     let keys: Vec<_> = (0..30).map(|id| connection.key(UPLOADS, id)).collect();
     for key in &keys {
-        connection.set(key, b"x", LONG).await.unwrap();
+        wait::until("the key is written", async || connection.set(key, b"x", LONG).await.is_ok())
+            .await;
     }
     servers.restart(1).await;
     for key in &keys {

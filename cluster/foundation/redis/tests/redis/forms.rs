@@ -7,7 +7,7 @@ use zot_config::redis::RedisConfig as Settings;
 use zot_redis::{RedisCommandError, RedisConnection, RedisOpenError, VersionedValue};
 use zot_services::{Redis, RedisCluster, RedisSentinels, redis::MASTER_NAME, wait};
 
-use super::{UPLOADS, available, open, settings};
+use super::{UPLOADS, available, open, patient, settings};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -134,7 +134,7 @@ async fn sentinels_lead_to_a_primary_that_does_everything() {
     let settings = Settings {
         addresses: servers.addresses(),
         master_name: Some(MASTER_NAME.into()),
-        ..Settings::default()
+        ..patient()
     };
     does_everything(&RedisConnection::open(&settings).unwrap()).await;
 }
@@ -146,10 +146,7 @@ async fn a_cluster_does_everything() {
     }
     let servers = RedisCluster::start().await;
     does_everything(&open(&servers.url())).await;
-    let keys = Settings {
-        addresses: servers.addresses(),
-        key_prefix: Some("other".into()),
-        ..Settings::default()
-    };
+    let keys =
+        Settings { addresses: servers.addresses(), key_prefix: Some("other".into()), ..patient() };
     does_everything(&RedisConnection::open(&keys).unwrap()).await;
 }

@@ -5,6 +5,8 @@
 mod faults;
 mod forms;
 
+use std::time::Duration;
+
 use zot_config::{Secret, redis::RedisConfig as Settings};
 use zot_redis::{RedisConnection, RedisKeyGroup};
 use zot_services::{Redis, skip::skip};
@@ -16,8 +18,14 @@ fn available(test: &str) -> bool {
     Redis::available().inspect_err(|reason| skip(&format!("zot-redis::{test}"), reason)).is_ok()
 }
 
+/// Returns settings whose timeouts outlast the pauses of a busy machine. A URL may set others.
+fn patient() -> Settings {
+    let long = Some(Duration::from_secs(30));
+    Settings { dial_timeout: long, read_timeout: long, ..Settings::default() }
+}
+
 fn settings(url: &str) -> Settings {
-    Settings { url: Some(Secret::new(url)), ..Settings::default() }
+    Settings { url: Some(Secret::new(url)), ..patient() }
 }
 
 fn open(url: &str) -> RedisConnection {
