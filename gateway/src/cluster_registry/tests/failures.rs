@@ -94,8 +94,7 @@ async fn a_node_that_refuses_the_gateway_disturbs_no_client() {
         Arc::new(MemoryRegistry::default()) as Arc<dyn Registry>,
     );
     let mut registries = vec![Arc::clone(&shared), Arc::clone(&shared), Arc::clone(&shared)];
-    // The owner of the repository wants claims, and the gateway of this test makes none that it
-    // believes.
+    // The owner of the repository wants claims, and believes none that this gateway makes.
     let owner = Cluster::owner_of_three(key, NAME);
     registries[owner] = Arc::new(AuthorizedRegistry::new(shared, ClaimKey::new(b"another secret")));
     let cluster = Cluster::of(MemberStorage::Shared, key, registries).await;
@@ -106,7 +105,9 @@ async fn a_node_that_refuses_the_gateway_disturbs_no_client() {
     assert_eq!(client.get("v1").await.unwrap().bytes, push.bytes);
     assert_eq!(client.read(&digest).await.unwrap(), "abc");
     assert_eq!(client.tags().await, ["v1"]);
-    assert!(gateway.directory.is_refused_by(&cluster.nodes[owner].member.address));
+    // This node answers pings, and each of them clears the refusal until the next call.
+    let node = &cluster.nodes[owner].member.address;
+    until(async || client.tags().await == ["v1"] && gateway.directory.is_refused_by(node)).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use zot_cluster::{ClusterId, ClusterView, MemberStorage};
 use zot_rpc::NodeDialer;
+use zot_services::wait;
 
 use super::{
     super::{ClusterRegistry, ViewMemory},
@@ -50,8 +51,14 @@ async fn a_gateway_remembers_the_members_and_the_next_one_finds_them() {
     let next = cluster.registry_remembering(gone(), notes.clone());
     until(async || next.is_ready()).await;
     assert_eq!(next.view(), first.view());
-    let lost =
-        ClusterRegistry::lost_nodes(&NodeDialer::plain(), &gone(), Some(&*notes)).await.unwrap();
+    // The members have only a second to respond.
+    let mut lost = None;
+    wait::until("a remembered member responds", async || {
+        lost = ClusterRegistry::lost_nodes(&NodeDialer::plain(), &gone(), Some(&*notes)).await;
+        lost.is_some()
+    })
+    .await;
+    let lost = lost.unwrap();
     assert_eq!((lost.lost, lost.members.len()), (gone(), view.members.len()));
 }
 
