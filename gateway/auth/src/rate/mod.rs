@@ -127,9 +127,14 @@ fn network_of(client: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use zot_config::http::MethodRate;
 
     use super::*;
+
+    /// The time in which a client regains one request, at the highest rate of these tests.
+    const REGAINED_IN: Duration = Duration::from_millis(200);
 
     fn limits(rate: Option<u32>, methods: &[(&str, u32)]) -> RateLimits {
         let methods = methods
@@ -148,33 +153,43 @@ mod tests {
         admitted
     }
 
+    /// Checks a number of admitted requests. Clients regain some if the thread stands still.
+    #[track_caller]
+    fn assert_admitted(admitted: usize, expected: usize, begun: Instant) {
+        let regained = begun.elapsed().as_millis() / REGAINED_IN.as_millis();
+        let most = expected + usize::try_from(regained).unwrap();
+        assert!((expected..=most).contains(&admitted), "{admitted} instead of {expected}");
+    }
+
     #[tokio::test]
     async fn each_client_has_its_own_count() {
-        let limits = limits(Some(5), &[]);
-        assert_eq!(admitted(&limits, "192.0.2.1", Method::GET).await, 5);
-        assert_eq!(admitted(&limits, "192.0.2.1", Method::PUT).await, 0);
-        assert_eq!(admitted(&limits, "192.0.2.2", Method::PUT).await, 5);
-        let TooManyRequests { per_second, retry_after } =
-            limits.admit("192.0.2.1".parse().unwrap(), &Method::GET).await.unwrap_err();
-        assert!(
-            per_second == 5 && retry_after <= Duration::from_millis(200) && !retry_after.is_zero()
-        );
+        let (limits, begun) = (limits(Some(5), &[]), Instant::now());
+        assert_admitted(admitted(&limits, "192.0.2.1", Method::GET).await, 5, begun);
+        assert_admitted(admitted(&limits, "192.0.2.1", Method::PUT).await, 0, begun);
+        assert_admitted(admitted(&limits, "192.0.2.2", Method::PUT).await, 5, begun);
+        let mut refusals = Vec::new();
+        for _ in 0..20 {
+            refusals.extend(limits.admit("192.0.2.1".parse().unwrap(), &Method::GET).await.err());
+        }
+        let TooManyRequests { per_second, retry_after } = refusals[0];
+        assert!(per_second == 5 && retry_after <= REGAINED_IN);
+        assert!(!retry_after.is_zero() || begun.elapsed() >= REGAINED_IN);
     }
 
     #[tokio::test]
     async fn methods_have_limits_of_their_own() {
-        let limits = limits(None, &[("put", 3)]);
-        assert_eq!(admitted(&limits, "192.0.2.1", Method::PUT).await, 3);
-        assert_eq!(admitted(&limits, "192.0.2.1", Method::GET).await, 20);
+        let (limits, begun) = (limits(None, &[("put", 3)]), Instant::now());
+        assert_admitted(admitted(&limits, "192.0.2.1", Method::PUT).await, 3, begun);
+        assert_admitted(admitted(&limits, "192.0.2.1", Method::GET).await, 20, begun);
     }
 
     #[tokio::test]
     async fn addresses_of_one_subnet_are_one_client() {
-        let limits = limits(Some(5), &[]);
-        assert_eq!(admitted(&limits, "2001:db8:1:2::1", Method::GET).await, 5);
-        assert_eq!(admitted(&limits, "2001:db8:1:2:ffff::1", Method::GET).await, 0);
-        assert_eq!(admitted(&limits, "2001:db8:1:3::1", Method::GET).await, 5);
-        assert_eq!(admitted(&limits, "::ffff:192.0.2.1", Method::GET).await, 5);
-        assert_eq!(admitted(&limits, "192.0.2.1", Method::GET).await, 0);
+        let (limits, begun) = (limits(Some(5), &[]), Instant::now());
+        assert_admitted(admitted(&limits, "2001:db8:1:2::1", Method::GET).await, 5, begun);
+        assert_admitted(admitted(&limits, "2001:db8:1:2:ffff::1", Method::GET).await, 0, begun);
+        assert_admitted(admitted(&limits, "2001:db8:1:3::1", Method::GET).await, 5, begun);
+        assert_admitted(admitted(&limits, "::ffff:192.0.2.1", Method::GET).await, 5, begun);
+        assert_admitted(admitted(&limits, "192.0.2.1", Method::GET).await, 0, begun);
     }
 }

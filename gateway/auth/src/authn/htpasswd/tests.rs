@@ -4,6 +4,7 @@ use std::{fs, os::unix::fs::symlink};
 
 use proptest::prelude::*;
 use tempfile::TempDir;
+use zot_services::wait;
 
 use super::*;
 
@@ -223,7 +224,8 @@ async fn a_file_rewritten_in_place_or_renamed_over_is_read_again() {
     let before = watched.htpasswd.version();
     fs::write(watched.path("htpasswd"), format!("{}{}", line("alice"), line("bob"))).unwrap();
     watched.until("bob", true).await;
-    assert!(watched.htpasswd.version() > before);
+    // The version is raised after the users were replaced.
+    wait::until("the version is raised", async || watched.htpasswd.version() > before).await;
     fs::write(watched.path("new"), line("carl")).unwrap();
     fs::rename(watched.path("new"), watched.path("htpasswd")).unwrap();
     watched.until("carl", true).await;
