@@ -3,7 +3,7 @@
 use zot_services::port;
 use zot_tests::{Client, Cluster, Image, wait};
 
-use crate::start::{repositories, shared_with_dynamodb};
+use crate::start::{repositories, shared_with_dynamodb, until_ready};
 
 async fn everything_is_there_after_a_restart(mut cluster: Cluster) {
     for killed in [true, false] {
@@ -62,7 +62,7 @@ async fn a_node_is_not_ready_again_before_it_reaches_the_others() {
     assert!(refusal.contains("node-0 has no contact with a leader"), "{refusal}");
 
     cluster.node(1).spawn();
-    wait::until("it is ready", async || cluster.is_ready(0).await).await;
+    until_ready(&cluster, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,6 +73,8 @@ async fn an_orderly_shutdown_is_not_logged_as_a_failure() {
     let number = cluster.nodes().iter().position(|node| Some(node.name()) == leader.as_deref());
     let follower = (number.unwrap() + 1) % cluster.nodes().len();
     cluster.all_nodes_up().await;
+    // It can announce its shutdown only once it knows the leader.
+    until_ready(&cluster, follower).await;
     assert!(cluster.node(follower).terminate().await.success());
     let message = format!("node-{follower} is shutting down");
     wait::until("the leader logs the shutdown", async || cluster.logs().contains(&message)).await;

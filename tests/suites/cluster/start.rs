@@ -6,6 +6,7 @@ use zot_tests::{
     Cluster,
     cluster::{Builder, Endpoints, Services},
     skip::skip,
+    wait,
 };
 
 /// The number of repositories. It is large enough for every node to own some.
@@ -40,6 +41,12 @@ pub(crate) async fn shared_endpoints() -> Option<Endpoints> {
         return None;
     }
     Some(Services::shared().await.endpoints())
+}
+
+/// Waits until a node is up and hears the leader. The cluster's status does not show that: it may
+/// be from before the node restarted.
+pub(crate) async fn until_ready(cluster: &Cluster, node: usize) {
+    wait::until("the node is ready", async || cluster.is_ready(node).await).await;
 }
 
 /// Prints a measurement, also from a test that passes.

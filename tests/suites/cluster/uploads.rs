@@ -88,6 +88,8 @@ async fn every_request_of_an_upload_may_meet_another_gateway() {
     unless_stalled(STALL, async || {
         let Some(builder) = shared().await else { return };
         let cluster = builder.start().await;
+        // A long body is refused if its repository moves to a node that joins.
+        cluster.all_nodes_up().await;
         let front = cluster.front().await;
         for (repository, length) in repositories().into_iter().zip(LENGTHS.into_iter().cycle()) {
             Upload::begin(&front.client(), &repository, length).await.finish(&front.client()).await;

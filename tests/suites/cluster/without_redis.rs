@@ -10,6 +10,8 @@ use zot_tests::{
     skip::skip,
 };
 
+use crate::start::until_ready;
+
 /// A line of a password file. Alice's password is `pw-alice`, with the lowest bcrypt cost.
 const ALICE: &str = "alice:$2y$04$4QX9o67odHjqIMEQDgiXM.9tgvuk5ZVS/m.qkaBHMQlF3jdl.4e5.\n";
 const USER: &str = "alice";
@@ -45,6 +47,8 @@ async fn uploads_and_sessions_outlive_all_processes() {
     fs::write(&users, ALICE).expect("a file");
     let mut cluster =
         builder.set("/http/auth/htpasswd/path", users.to_str().expect("a path")).start().await;
+    // A long body is refused if its repository moves to a node that joins.
+    cluster.all_nodes_up().await;
 
     let [one, other] = [0, 1].map(|gateway| cluster.gateways()[gateway].client());
     let cookie = log_in(&one).await;
@@ -57,6 +61,9 @@ async fn uploads_and_sessions_outlive_all_processes() {
 
     cluster.kill9();
     cluster.start().await;
+    for node in 0..cluster.nodes().len() {
+        until_ready(&cluster, node).await;
+    }
     cluster.all_nodes_up().await;
     let [one, other] = [0, 1].map(|gateway| cluster.gateways()[gateway].client());
     let status = other.get(&upload).basic(USER, PASSWORD).await.expect(204);

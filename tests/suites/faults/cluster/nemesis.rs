@@ -8,6 +8,7 @@ use zot_tests::{
     Cluster,
     cluster::{Builder, Services},
     sandbox::{OUTAGE, Signal},
+    wait,
 };
 
 use super::partition;
@@ -265,6 +266,8 @@ async fn rolling_restart(cluster: &mut Cluster) {
     for node in 0..cluster.nodes().len() {
         cluster.node(node).terminate().await;
         cluster.node(node).spawn();
+        // A leader that has ended still shows as up until there is another one.
+        wait::until("the node is ready", async || cluster.is_ready(node).await).await;
         cluster.all_nodes_up().await;
     }
     for gateway in 0..cluster.gateways().len() {
