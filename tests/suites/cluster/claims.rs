@@ -9,7 +9,8 @@ const OTHER: &str = "the secret of another one";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gateway_with_another_secret_can_do_nothing() {
     let mut cluster = Cluster::builder().set("/cluster/claimKey", SECRET).start().await;
-    cluster.gateway(1).client().push_image("app", "v1", &Image::small(1)).await;
+    // Gateways are ready before every node has the first view.
+    cluster.gateway(1).client().patient().push_image("app", "v1", &Image::small(1)).await;
 
     // The same with a secret from a file.
     let file = cluster.directory().join("claim.key");
@@ -35,6 +36,9 @@ async fn a_gateway_with_another_secret_can_do_nothing() {
     }
     assert!(!cluster.gateways()[1].logs().text().contains("is published with the examples"));
     let other = cluster.gateway(0).client();
+    // It calls the nodes before it opens its port.
+    wait::until("the gateway listens", async || other.get("/readyz").try_send().await.is_ok())
+        .await;
     other.get_manifest("app", "v1").await.expect_error(503, "UNAVAILABLE");
     other.post("/v2/app/blobs/uploads/").await.expect_error(503, "UNAVAILABLE");
     // Nor can its configuration file change the cluster.

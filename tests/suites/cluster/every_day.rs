@@ -75,12 +75,13 @@ async fn the_secret_changes(cluster: &mut Cluster, front: &zot_tests::Front) {
     cluster.all_nodes_up().await;
     write(&[&cluster.gateways()[1], &cluster.nodes()[0], &cluster.nodes()[2]], &both, has_new)
         .await;
-    let status = cluster.shows("status").await;
-    assert_eq!(
-        status.lines().filter(|line| line.trim_end().ends_with(" new")).count(),
-        3,
-        "{status}"
-    );
+    // The status leaves out a node that is still starting, or that responds late.
+    let mut status = String::new();
+    let all_have_it = wait::within(wait::PATIENCE, async || {
+        status = cluster.shows("status").await;
+        status.lines().filter(|line| line.trim_end().ends_with(" new")).count() == 3
+    });
+    assert!(all_have_it.await, "{status}");
 
     let ends = "expires in this process in 24 hours";
     write(&members(cluster), NEW, ends).await;

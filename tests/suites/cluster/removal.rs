@@ -48,7 +48,9 @@ async fn a_node_that_was_removed_is_a_new_member_when_it_starts_again() {
                 cluster.node(1).logs().text().contains("was removed from its cluster")
             })
             .await;
-            assert!(cluster.node(1).is_running() && !cluster.is_ready(1).await);
+            // It forgets the cluster's view after it has logged that.
+            wait::until("it is not ready", async || !cluster.is_ready(1).await).await;
+            assert!(cluster.node(1).is_running());
             let metrics = Client::new(&format!("http://127.0.0.1:{port}"))
                 .get("/metrics")
                 .await

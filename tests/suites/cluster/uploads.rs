@@ -214,8 +214,12 @@ async fn an_upload_that_redis_forgot_is_unknown_whenever_it_forgot_it() {
                 .await
         }
     });
-    wait::until("the upload has a session", async || services.redis.lock().await.keys().len() == 1)
-        .await;
+    // The gateway notes the cluster's members there too, in the background.
+    let has_session = async || {
+        let keys = services.redis.lock().await.keys();
+        keys.iter().filter(|key| !key.contains("members")).count() == 1
+    };
+    wait::until("the upload has a session", has_session).await;
     services.redis.lock().await.restart().await;
     release.send(()).expect("the body waits");
     let refused = push.await.expect("the request ends");

@@ -114,7 +114,11 @@ async fn a_node_with_another_store_acknowledges_nothing_and_says_which_setting_i
         node.logs().text().contains("waiting for a correct configuration: `storage.")
     })
     .await;
-    assert!(cluster.shows("status").await.contains("node-2 is outside the cluster: `storage."));
+    // The status leaves out a node that responds late.
+    wait::until("the status names the node", async || {
+        cluster.shows("status").await.contains("node-2 is outside the cluster: `storage.")
+    })
+    .await;
     push(&client, 7).await;
     let node = cluster.node(CHANGED);
     assert!(node.terminate().await.success());

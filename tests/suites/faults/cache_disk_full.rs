@@ -45,6 +45,7 @@ async fn a_cache_with_a_full_disk_passes_images_through_and_serves_what_it_has()
             pull(&client, name, image).await;
         }
     }
+    wait::until_logged("cannot store upstream images", || here.logs()).await;
     let told = here
         .logs()
         .lines()

@@ -126,11 +126,10 @@ impl Rollout {
         // The owner still reaches the database and the gateways, but no writer reaches it.
         cluster.all_nodes_up().await;
         self.until_cached().await;
-        let is_down = format!("{} is down", cluster.nodes()[OWNER].name());
-        let reports = || cluster.logs().matches(&is_down).count();
-        let before = reports();
         proxies.iter().for_each(|proxy| proxy.set(Fault::Hang));
-        wait::until("the others take over", async || reports() > before).await;
+        // The freeze may have had it marked as down only just now. Then nothing more is logged.
+        let owner = cluster.nodes()[OWNER].name();
+        cluster.status_in_which("the others take over", |it| it.states[owner] == "down").await;
         times.push(("partitioned owner", self.push_next().await));
         self.read_everywhere().await;
         proxies.iter().for_each(Proxy::heal);
