@@ -36,6 +36,8 @@ const SETTINGS: [(&str, &str); 2] = [("/storage/gcDelay", "1s"), ("/storage/gcIn
 /// A client that knows which images its repository must have.
 struct Writer {
     client: Client,
+    /// For deletions, whose retries must be counted. A patient client hides its own.
+    impatient: Client,
     repository: String,
     /// The repositories of all writers, from which blobs are mounted.
     others: Vec<String>,
@@ -78,6 +80,7 @@ async fn work(client: &Client, seed: u64, stop: &watch::Receiver<bool>) -> Vec<W
     let writers = repositories.iter().map(|repository| {
         let writer = Writer {
             client: client.patient(),
+            impatient: Client::new(client.base()),
             repository: repository.clone(),
             others: repositories.clone(),
             images: Arc::clone(&images),
@@ -189,7 +192,7 @@ impl Writer {
         }
         // An attempt without an answer may have deleted it already.
         let deleted = self
-            .client
+            .impatient
             .retry(|client| {
                 client.delete(&format!("/v2/{}/manifests/{reference}", self.repository))
             })

@@ -10,7 +10,7 @@ use super::{Flavour, command, run, try_run};
 
 /// How long a file system may be busy although the test has closed its files. A process that
 /// another test starts at that moment has copies of them until it runs its program.
-const BUSY_MAX: Duration = Duration::from_secs(2);
+const BUSY_MAX: Duration = Duration::from_secs(10);
 
 /// A mounted file system. Dropping it unmounts it.
 #[derive(Debug)]
