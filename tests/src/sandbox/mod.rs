@@ -176,7 +176,11 @@ impl Sandbox {
     }
 
     fn arrange(&self, command: &mut Command, subcommand: &str) {
-        fs::write(self.config_file(), self.config.to_string()).expect("the configuration file");
+        // A running registry watches the file, and would find it empty during the write.
+        let (file, config) = (self.config_file(), self.config.to_string());
+        if !fs::read_to_string(&file).is_ok_and(|text| text == config) {
+            fs::write(file, config).expect("the configuration file");
+        }
         command
             .args(subcommand.split(' '))
             .arg(self.config_file())

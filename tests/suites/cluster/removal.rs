@@ -141,9 +141,6 @@ async fn the_only_node_that_the_files_name_returns_to_its_cluster_without_its_di
     cluster.add_node();
     let last = cluster.add_node();
     cluster.all_nodes_up().await;
-    // A node shows as up before the others can do without the leader. This write waits for the end
-    // of the change of members.
-    cluster.write_to_logs().await;
     let address = cluster.node(last).address().to_string();
     let search = "for _, key in ipairs(redis.call('KEYS', '*members*')) do if string.find(redis.call('GET', key), ARGV[1], 1, true) then \
                   return 'noted' end end return 'absent'";

@@ -45,6 +45,11 @@ impl AgreedState {
         membership.nodes().map(member).collect()
     }
 
+    /// Returns whether a change of the voters has begun and not ended: Raft's joint consensus.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.membership.membership().get_joint_config().len() > 1
+    }
+
     /// Returns whether the leader hears from a member, as far as the cluster agreed.
     pub(crate) fn is_present(&self, id: NodeId) -> bool {
         !self.silent.contains(&id)

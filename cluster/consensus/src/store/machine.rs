@@ -89,9 +89,12 @@ impl AppliedState {
 
     fn apply(&self, entries: impl IntoIterator<Item = LogEntry>) -> Vec<RaftCommandOutcome> {
         let mut content = self.content.lock();
-        let before = content.agreed.view;
+        let (before, was_changing) = (content.agreed.view, content.agreed.is_changing());
         let outcomes = entries.into_iter().map(|entry| content.apply(entry)).collect();
-        if content.agreed.view != before {
+        // Until a membership change has ended, a quorum needs a majority of the former voters too.
+        // A view that showed a third node as up would promise that the cluster can lose one.
+        let is_early = content.agreed.is_changing() && self.views.borrow().is_some();
+        if (content.agreed.view != before || was_changing) && !is_early {
             self.publish(&content.agreed);
         }
         outcomes

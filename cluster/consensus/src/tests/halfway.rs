@@ -87,6 +87,19 @@ async fn a_node_whose_joining_was_left_half_way_joins_by_the_next_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cluster_can_lose_its_leader_as_soon_as_a_third_node_is_up() {
+    let mut cluster = Cluster::up(2).await;
+    let leader = cluster.leader().await;
+    cluster.network.trouble(DELAY, None);
+    cluster.start(3).await;
+    let id = cluster.id(leader);
+    cluster.until(leader, |view| all_up(view, 3)).await;
+    assert!(!cluster.node(leader).0.applied.with(|agreed| agreed.is_changing()));
+    cluster.kill(leader).await;
+    cluster.until(3, |view| is(view, id, MemberState::Down)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_alone_heard_that_it_joins_asks_again() {
     let (mut cluster, [leader, follower, other]) = slow_cluster().await;
     for others in [follower, other] {

@@ -171,17 +171,6 @@ impl Cluster {
         for node in 1..=nodes {
             self.until(node, |view| all_up(view, nodes)).await;
         }
-        // A node that missed the forming is up before the change that makes it a voter has ended.
-        // Until then, the cluster cannot lose another one.
-        let is_changing = |node: &Consensus| {
-            node.0.applied.with(|agreed| is_joint(agreed.membership.membership()))
-        };
-        let settling = async {
-            while self.nodes.values().any(is_changing) {
-                sleep(Duration::from_millis(20)).await;
-            }
-        };
-        timeout(PATIENCE, settling).await.expect("the membership settles");
         self
     }
 
