@@ -80,12 +80,12 @@ impl Chromium {
 
     /// Returns the value of a JavaScript expression on the page.
     pub(crate) async fn value(&self, expression: &str) -> Value {
-        self.send_command(
-            "/execute/sync",
-            &json!({ "script": format!("return {expression}"), "args": [] }),
-        )
-        .await
-        .unwrap()
+        self.evaluate(expression).await.unwrap()
+    }
+
+    async fn evaluate(&self, expression: &str) -> Result<Value, String> {
+        let script = json!({ "script": format!("return {expression}"), "args": [] });
+        self.send_command("/execute/sync", &script).await
     }
 
     /// Waits until an element is on the page and can be used. Returns its path.
@@ -173,9 +173,18 @@ impl Chromium {
         std::fs::write(pictures.join(format!("{name}.png")), picture).unwrap();
     }
 
-    /// Waits until an expression is true.
+    /// Waits until an expression is true on a page that is fully loaded. The script may fail while
+    /// one page replaces another.
     pub(crate) async fn until(&self, expression: &str) {
-        wait::until(expression, async || self.value(expression).await == true).await;
+        let condition = format!("document.readyState == 'complete' && ({expression})");
+        let mut last = Ok(Value::Null);
+        let holds = wait::within(wait::PATIENCE, async || {
+            last = self.evaluate(&condition).await;
+            let has_alert = last.as_ref().is_err_and(|error| error.contains("unexpected alert"));
+            assert!(!has_alert, "{last:?}");
+            matches!(last, Ok(Value::Bool(true)))
+        });
+        assert!(holds.await, "waited in vain until {expression}: {last:?}");
     }
 }
 

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Image, Manifest, Sandbox,
+    Client, Image, Manifest, Sandbox,
     content::{descriptor, media_type},
     wait,
 };
@@ -72,6 +72,12 @@ async fn sandbox() -> (Sandbox, tempfile::TempDir) {
         page.contains("1 critical") && page.matches("clean").count() == 4
     })
     .await;
+    // The search index reads each repository by itself.
+    for image in ["other%2Fapp/tag/v1.10", "charts%2Fredis/tag/1.2.3", "docs%2Fhandbook/tag/2026"] {
+        let page = format!("/image/{image}");
+        wait::until(&format!("{page} is there"), async || client.get(&page).await.status == 200)
+            .await;
+    }
     (sandbox, directory)
 }
 
@@ -126,6 +132,12 @@ async fn deletes_and_brings_back(browser: &Chromium, url: &str) {
     browser.agree().await;
     browser.until("document.querySelector('.notice')?.textContent.includes('were deleted')").await;
     browser.until("document.querySelectorAll('[name=tag]').length == 2").await;
+    // Otherwise the five tags below could be those from before the deletion.
+    let client = Client::new(url);
+    wait::until("the search index has the deletion", async || {
+        client.get("/image/team%2Fapp").await.text().matches(r#" name="tag""#).count() == 2
+    })
+    .await;
     browser.click(".notice [data-restore]").await;
     browser.until("!location.search").await;
     wait::until("the tags are back", async || {

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use zot_services::Redis;
-use zot_tests::{Client, Image, Manifest, PASSWORDS, Sandbox, in_both_shapes, skip::skip, wait};
+use zot_tests::{
+    Client, Image, Manifest, PASSWORDS, Registry, Sandbox, in_both_shapes, skip::skip, wait,
+};
 
 use crate::{
     chromium::{Chromium, HOST},
@@ -48,11 +50,9 @@ in_both_shapes!(
         browser.click("form[data-login] button").await;
         browser.until("location.pathname == '/image/team%2Fapp'").await;
 
-        wait::until("both tags are shown", async || {
-            browser.open(&format!("{url}/image/team%2Fapp")).await;
-            browser.value("document.querySelectorAll('[name=tag]').length").await == 2
-        })
-        .await;
+        until_tags_are_listed(&registry, 2).await;
+        browser.open(&format!("{url}/image/team%2Fapp")).await;
+        browser.until("document.querySelectorAll('[name=tag]').length == 2").await;
         browser.click("[data-preference=toggleStar]").await;
         browser
             .until("document.querySelector('[data-preference=toggleStar]')?.ariaPressed == 'true'")
@@ -64,13 +64,12 @@ in_both_shapes!(
         // The repository says what was deleted, and brings it back.
         browser.until("location.search == '?deleted=v1'").await;
         browser.until("document.querySelectorAll('[name=tag]').length == 1").await;
+        until_tags_are_listed(&registry, 1).await;
         browser.click(".notice [data-restore][data-tag=v1]").await;
         browser.until("!location.search").await;
-        wait::until("the tag is back", async || {
-            browser.open(&format!("{url}/image/team%2Fapp")).await;
-            browser.value("document.querySelectorAll('[name=tag]').length").await == 2
-        })
-        .await;
+        until_tags_are_listed(&registry, 2).await;
+        browser.open(&format!("{url}/image/team%2Fapp")).await;
+        browser.until("document.querySelectorAll('[name=tag]').length == 2").await;
 
         browser.click("[data-copy]").await;
         browser.until("document.querySelector('[data-copy]').textContent == 'Copied'").await;
@@ -132,6 +131,18 @@ in_both_shapes!(
         browser.until("location.pathname == '/login'").await;
     }
 );
+
+/// Waits until every gateway lists so many tags of `team/app`. Each has its own search index, which
+/// follows changes in the background.
+async fn until_tags_are_listed(registry: &Registry, count: usize) {
+    for gateway in registry.gateways() {
+        wait::until(&format!("{} lists {count} tags", gateway.base()), async || {
+            let page = gateway.get("/image/team%2Fapp").basic("alice", "secret").await.text();
+            page.matches(r#" name="tag""#).count() == count
+        })
+        .await;
+    }
+}
 
 /// Logs in as alice on the login page at `url`, and waits until the page says why there is no
 /// session.
@@ -272,8 +283,10 @@ async fn every_page_fits_into_wide_and_narrow_windows() {
     let signature =
         Image::artifact("application/vnd.dev.cosign.artifact.sig.v1+json", 1, newest.as_ref());
     client.push_image("shop/orders", &signature.digest(), &signature).await;
+    // A repository may be in the search index before its last tag is.
     wait::until("all images are found", async || {
         client.get("/home").await.text().contains("3 repositories")
+            && client.get("/image/shop%2Forders/tag/pr-40").await.status == 200
     })
     .await;
 

@@ -28,9 +28,7 @@ impl Team<'_> {
 
     async fn tab(&self, name: &str) {
         self.browser.click(&format!(".tabs [href$='/{name}']")).await;
-        let is_open =
-            format!("location.pathname.endsWith('/{name}') && document.readyState == 'complete'");
-        self.browser.until(&is_open).await;
+        self.browser.until(&format!("location.pathname.endsWith('/{name}')")).await;
     }
 
     /// Sends a form, and waits until the page has been refreshed and says `done`.
@@ -40,6 +38,14 @@ impl Team<'_> {
         self.browser.click(&format!("#{form} button:not([type])")).await;
         self.browser.shows(".toast", done).await;
         self.browser.assert_fits().await;
+    }
+
+    /// Sends a form that asks first, and waits until the page has been refreshed. A click on an
+    /// element that is being replaced would be lost.
+    async fn confirm(&self, button: &str) {
+        self.browser.click(button).await;
+        self.browser.agree().await;
+        self.browser.until("!document.querySelector('form[aria-busy]')").await;
     }
 
     fn repository(&self) -> String {
@@ -219,8 +225,7 @@ impl Team<'_> {
             assert_eq!(self.pulls(&robot, secret).await, [200; 2]);
         }
         browser.keep_picture(&format!("{}-robots", self.project)).await;
-        browser.click("#retire-ci button").await;
-        browser.agree().await;
+        self.confirm("#retire-ci button").await;
         wait::until("the old secret is refused", async || {
             self.pulls(&robot, old).await == [401; 2]
         })
@@ -242,8 +247,7 @@ impl Team<'_> {
         );
         as_bob("audit").await.expect(403);
         self.tab("members").await;
-        self.browser.click("[aria-label='Remove bob']").await;
-        self.browser.agree().await;
+        self.confirm("[aria-label='Remove bob']").await;
         wait::until("bob is refused", async || self.pulls("bob", "secret").await == [403; 2]).await;
         as_bob("policies").await.expect(404);
         self.tab("audit").await;
@@ -251,9 +255,7 @@ impl Team<'_> {
         self.browser.assert_fits().await;
         self.browser.click("[name=action] [value=member]").await;
         self.browser.click("form.search button").await;
-        self.browser
-            .until("location.search.includes('member') && document.readyState == 'complete'")
-            .await;
+        self.browser.until("location.search.includes('member')").await;
         let text =
             self.browser.value("document.querySelector('tbody').textContent").await.to_string();
         assert!(text.contains("member.remove") && !text.contains("robot"), "{text}");
@@ -323,7 +325,7 @@ async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
         .await;
     for (width, project) in [(1440, "shop"), (390, "mobile")] {
         browser.emulate(width, 900).await;
-        let gateways = [0, 1].map(|number| cluster.gateways()[number].client());
+        let gateways = [0, 1].map(|number| cluster.gateways()[number].client().patient());
         let team = Team { browser: &browser, gateways, project: project.to_owned() };
         team.create_project().await;
         team.add_colleague().await;
