@@ -128,11 +128,13 @@ async fn containerd_pulls_from_another_registry_through_a_cache() {
         let kept = cache.client().head("/v2/registry.test/a/b/manifests/v1").await.expect(200);
         assert_eq!(kept.header("docker-content-digest"), layout.digest("v1"));
     }
-    let requests = cache.logs().with_message("HTTP API");
     let is_by_its_name_there = |line: &Value| {
         line["path"].as_str().is_some_and(|path| path.starts_with("/v2/a/b/manifests/v1?ns="))
     };
-    assert!(requests.iter().any(is_by_its_name_there));
+    wait::until("the request by the upstream's name is logged", async || {
+        cache.logs().with_message("HTTP API").iter().any(is_by_its_name_there)
+    })
+    .await;
 }
 
 /// Returns the settings of a registry whose administrator is alice, and which keeps the tags below
@@ -196,6 +198,8 @@ async fn containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage(s
 
     let new = push(3, "v1").await;
     assert!(containerd.images(&by_tag).await.contains(&old));
+    // After a slow lookup, the cache serves the old image before it has seen the new one.
+    wait::until_logged(&format!("{new}, which is in cooldown"), || cache.logs()).await;
     let waiting = format!("-a {} images {pull}@{new}", containerd.socket);
     assert!(containerd.ctr.refused(&waiting).await.contains("403"));
 

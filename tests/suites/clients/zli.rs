@@ -25,11 +25,14 @@ in_both_shapes!(
             .expect(201);
         let ask =
             async |command: &str| zli.run(&format!("{command} --url {}", registry.url())).await;
-        wait::until("both images are listed", async || {
-            let listed = ask("image list").await;
-            listed.contains("base") && listed.contains("team/app")
-        })
-        .await;
+        // Each gateway has its own search index.
+        for gateway in registry.gateways() {
+            wait::until("both images are listed", async || {
+                let listed = zli.run(&format!("image list --url {}", gateway.base())).await;
+                listed.contains("base") && listed.contains("team/app")
+            })
+            .await;
+        }
         assert!(ask("status").await.contains("online"));
         for command in [
             "image name team/app:v2",

@@ -70,6 +70,17 @@ impl Cluster {
             .await
     }
 
+    /// Waits until the load balancer reaches a gateway. Compose does not wait for its last service.
+    async fn until_serving(&self) {
+        let line = format!("catalog {}", self.registry);
+        let mut said = Ok(String::new());
+        let serves = wait::within(wait::PATIENCE, async || {
+            said = self.crane(&line).await;
+            said.is_ok()
+        });
+        assert!(serves.await, "the load balancer does not serve: {said:?}");
+    }
+
     /// Pushes a new image to `repository`.
     async fn try_push(&mut self, repository: &str) -> Result<(), String> {
         let seed = self.pushed.len() as u64;
@@ -139,6 +150,7 @@ impl Cluster {
         assert!(made.expect("a shell runs").success(), "openssl makes certificates");
         self.compose(compose, TLS, "up -d").await;
         self.registry = "localhost:8443";
+        self.until_serving().await;
         self.push("app").await;
         self.assert_everything_is_there().await;
         self.compose(compose, TLS, "down -t 5").await;
@@ -214,6 +226,7 @@ async fn a_cluster_outlives_a_gateway_and_a_node_and_grows_and_changes_to_tls() 
     // With zot's arguments, and with the configuration in the image.
     cluster.engine.run("run --rm --network none localhost/zot verify /etc/zot/config.json").await;
 
+    cluster.until_serving().await;
     let repositories: Vec<String> = (0..12).map(|number| format!("app/number-{number}")).collect();
     for repository in &repositories {
         cluster.push(repository).await;
