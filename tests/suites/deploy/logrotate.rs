@@ -24,6 +24,8 @@ async fn rotated_logs_go_on_in_new_files() {
     push().await;
     let lines = |file: &Path| fs::read_to_string(file).unwrap_or_default().lines().count();
     wait::until("the push is audited", async || lines(&audit) == 1).await;
+    // The log is written in the background, and an empty file is not rotated.
+    wait::until("the log has lines", async || lines(&output) > 0).await;
 
     // In place of systemd: one unit runs, and is reloaded as its file says.
     let programs = directory.join("programs");
@@ -49,7 +51,9 @@ async fn rotated_logs_go_on_in_new_files() {
         .arg(&file)
         .env("PATH", path));
 
-    wait::until("the files are new", async || output.exists() && audit.exists()).await;
+    // A new file exists a moment before lines go to it.
+    let new_log = || fs::read_to_string(&output).unwrap_or_default();
+    wait::until_logged("reopened the log files", new_log).await;
     push().await;
     wait::until("the next push is in the new file", async || lines(&audit) == 1).await;
     assert_eq!(lines(&logs.join("audit.log.1")), 1);
