@@ -1,6 +1,6 @@
 //! Tests with scripts that behave like the real scanners.
 
-use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, sync::Arc};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf, process::Command, sync::Arc};
 
 use tempfile::TempDir;
 use zot_config::extensions::{CveConfig, DetectionPriority, SbomFormat, ScannerName, TrivyConfig};
@@ -95,7 +95,11 @@ fn played(name: ScannerName, script: &str) -> Played {
 fn played_with(name: ScannerName, trivy: TrivyConfig, script: &str) -> Played {
     let directory = tempfile::tempdir().unwrap();
     let program = directory.path().join("scanner");
-    fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+    // Another process writes it. If this one had it open, a child that another test is starting
+    // would keep it open for a moment, and running it would fail with "text file busy".
+    let mut write = Command::new("/bin/sh");
+    write.args(["-c", r#"printf '#!/bin/sh\n%s\n' "$1" > "$0""#]).arg(&program).arg(script);
+    assert!(write.status().unwrap().success());
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let settings =
         CveConfig { scanner: name, program: Some(program), trivy, ..CveConfig::default() };
@@ -222,7 +226,7 @@ async fn a_program_that_runs_out_of_memory_or_finds_its_directory_in_use_says_so
 async fn a_program_gets_a_part_of_the_memory_and_knows_how_much() {
     // The limit arrives a moment after the start.
     let script = r#"tries=0
-while [ "$(ulimit -d)" = unlimited ] && [ $tries -lt 1000 ]; do tries=$((tries + 1)); done
+while [ "$(ulimit -d)" = unlimited ] && [ $tries -lt 100000 ]; do tries=$((tries + 1)); done
 echo "$(ulimit -d) $GOMEMLIMIT" > "$HOME/seen"; echo '{"matches": []}'"#;
     let Played { scanner, directory } = played(ScannerName::Grype, script);
     scanner.scan("/an/image".as_ref()).await.unwrap();

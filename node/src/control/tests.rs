@@ -16,6 +16,7 @@ use tokio::{io::BufReader, net::UnixStream};
 use zot_config::Config;
 use zot_contract::suite::SuiteClient;
 use zot_runtime::{schedule::StandaloneRoles, tasks::BackgroundTasks};
+use zot_services::wait;
 
 use super::{
     client::call_process,
@@ -177,7 +178,13 @@ async fn a_tag_comes_back_through_the_running_process_and_without_it() {
         let Serving { config, directory, node, .. } = serving;
         drop((node, client));
         let mut items = 0;
-        send_request(&config, &restore, &mut |_| items += 1).await.unwrap();
+        // A child that another test is starting keeps the lock of the store for a moment.
+        wait::until("the store is free", async || {
+            let sent = send_request(&config, &restore, &mut |_| items += 1).await;
+            assert!(matches!(sent, Ok(()) | Err(ControlError::Busy { .. })), "{sent:?}");
+            sent.is_ok()
+        })
+        .await;
         assert_eq!(items, 1);
         drop(directory);
     }

@@ -364,6 +364,8 @@ mod tests {
             timeout(LOCK_RETRY_EVERY, other.update()).await.is_err(),
             "two scanners use the directory"
         );
+        // A child that another test is starting may still have the lock of the abandoned update.
+        drop(other.lock("next.lock").await.unwrap());
         let mut waiting = pin!(other.turn());
         let mut again = pin!(busy.turn());
         assert!(poll!(&mut waiting).is_pending());

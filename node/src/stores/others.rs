@@ -44,6 +44,7 @@ async fn probe_address(address: String) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpListener;
+    use zot_services::{port, wait};
 
     use super::*;
 
@@ -52,11 +53,16 @@ mod tests {
         Config::parse("c.json".as_ref(), &text).unwrap().config
     }
 
-    /// A listener with its port.
+    /// A listener with its port, which no other test gets once it is closed.
     async fn listening() -> (TcpListener, u16) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        (listener, port)
+        let port = port::free();
+        (TcpListener::bind(("127.0.0.1", port)).await.unwrap(), port)
+    }
+
+    /// A child that another test is starting keeps a dropped listener open for a moment.
+    async fn until_not_served(config: &Config) {
+        wait::until("no process is in the way", async || refuse_while_served(config).await.is_ok())
+            .await;
     }
 
     #[tokio::test]
@@ -66,7 +72,7 @@ mod tests {
         let served = refuse_while_served(&config).await.unwrap_err();
         assert_eq!(served.address, format!("127.0.0.1:{port}"));
         drop(listener);
-        refuse_while_served(&config).await.unwrap();
+        until_not_served(&config).await;
     }
 
     #[tokio::test]
@@ -88,6 +94,6 @@ mod tests {
         let config = config(&format!(
             r#""http": {{"address": "127.0.0.1", "port": "{http}"}}, "cluster": {{"hashKey": "sixteen-letters!", "nodes": ["127.0.0.1:{port}"]}}"#
         ));
-        refuse_while_served(&config).await.unwrap();
+        until_not_served(&config).await;
     }
 }
