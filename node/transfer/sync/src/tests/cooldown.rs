@@ -140,7 +140,7 @@ impl Here {
         &self,
         reference: &ManifestReference,
     ) -> Result<StoredManifest, RegistryError> {
-        self.through.get_manifest(&cx(), &app(), reference).await
+        in_no_time(self.through.get_manifest(&cx(), &app(), reference)).await
     }
 
     /// Waits until a manifest is stored under a reference.
@@ -190,8 +190,10 @@ async fn a_bad_image_that_is_there_for_three_hours_reaches_nobody_and_nobody_fai
     // 10,000 pulls in three hours.
     for minute in 0..18 {
         while here.pull(&v1()).await.unwrap().info.warning.is_none() {}
-        let pulls = (0..556).map(|pull| here.pull(&all[pull % all.len()]));
-        for (pull, manifest) in join_all(pulls).await.into_iter().enumerate() {
+        let (cx, app) = (cx(), app());
+        let pulls =
+            (0..556).map(|pull| here.through.get_manifest(&cx, &app, &all[pull % all.len()]));
+        for (pull, manifest) in in_no_time(join_all(pulls)).await.into_iter().enumerate() {
             let info = manifest.unwrap().info;
             assert_eq!(info.digest, [former, former, amd, arm][pull % all.len()]);
             let is_told = info.warning.is_some_and(|text| text.contains("this is the former one"));

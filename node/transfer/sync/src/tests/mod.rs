@@ -153,6 +153,18 @@ fn part(asked: &Asked, whole: &Bytes) -> Answer {
     }
 }
 
+/// Runs `work` while the clock stands still. Otherwise a pull gets the stored image if the machine
+/// holds up its lookup for two seconds. Calls must not overlap.
+async fn in_no_time<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::pause();
+    // A paused clock does not jump while a blocking task runs.
+    let (_working, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(std::time::Duration::from_secs(60)));
+    let done = work.await;
+    tokio::time::resume();
+    done
+}
+
 fn app() -> RepositoryName {
     "app".parse().unwrap()
 }

@@ -40,7 +40,8 @@ impl Both {
             ManifestReference::Tag(tag.parse::<Tag>().unwrap()),
         );
         let (cx, repository) = (cx().wanted_from(host.as_deref()), repository.parse().unwrap());
-        let manifest = self.here.through.get_manifest(&cx, &repository, &tag).await.ok()?;
+        let manifest =
+            in_no_time(self.here.through.get_manifest(&cx, &repository, &tag)).await.ok()?;
         // The next pull finds it here.
         while self
             .here

@@ -94,7 +94,8 @@ async fn head_moves_a_tag_to_an_image_that_is_here_and_fetches_none_that_is_not(
     .await;
     let (here, other) =
         (Here::before(&there.section()), ManifestReference::Tag("other".parse().unwrap()));
-    let head = async || here.through.stat_manifest(&cx(), &app(), &v1()).await.unwrap().digest;
+    let head =
+        async || in_no_time(here.through.stat_manifest(&cx(), &app(), &v1())).await.unwrap().digest;
     assert_eq!(head().await, absent.digest());
     *current.lock() = old.clone();
     here.through.get_manifest(&cx(), &app(), &v1()).await.unwrap();
@@ -129,7 +130,7 @@ async fn a_tag_moves_also_if_its_lookups_take_longer_than_clients_wait() {
     // This response stands for one that came after its client had stopped waiting.
     step.store(1, Ordering::Relaxed);
     assert_eq!(
-        here.through.stat_manifest(&cx(), &app(), &v1()).await.unwrap().digest,
+        in_no_time(here.through.stat_manifest(&cx(), &app(), &v1())).await.unwrap().digest,
         new.digest()
     );
     step.store(2, Ordering::Relaxed);

@@ -100,7 +100,7 @@ async fn tags_are_followed_where_head_is_refused_which_is_remembered() {
     })
     .await;
     let here = Here::before(&there.section());
-    let pull = async || here.through.get_manifest(&cx(), &app(), &tag("v1")).await.unwrap().bytes;
+    let pull = async || here.pull(&tag("v1")).await.unwrap().bytes;
     assert_eq!(pull().await, old.manifest);
     has_moved.store(true, Ordering::Relaxed);
     assert_eq!([pull().await, pull().await], [new.manifest.clone(), new.manifest]);

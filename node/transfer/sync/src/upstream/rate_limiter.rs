@@ -79,9 +79,16 @@ mod tests {
     #[tokio::test]
     async fn a_client_goes_before_copies_that_wait_for_longer() {
         let pace = HostRateLimiter::new(50.0).unwrap();
-        while pace.limiter.check().is_ok() {}
-        let (mut copy, mut client) = (Box::pin(pace.admit_copy()), Box::pin(pace.admit_client()));
-        assert!((&mut copy).now_or_never().is_none() && (&mut client).now_or_never().is_none());
+        // If this thread is held up for 20 ms, the next request is allowed before both wait.
+        let waiting = (0..100).find_map(|_| {
+            while pace.limiter.check().is_ok() {}
+            let (mut copy, mut client) =
+                (Box::pin(pace.admit_copy()), Box::pin(pace.admit_client()));
+            let both_wait =
+                (&mut copy).now_or_never().is_none() && (&mut client).now_or_never().is_none();
+            both_wait.then_some((copy, client))
+        });
+        let (mut copy, mut client) = waiting.expect("requests over the limit wait");
         tokio::select! {
             biased;
             () = &mut copy => panic!("the copy went first"),
