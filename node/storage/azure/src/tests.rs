@@ -74,6 +74,14 @@ fn usual(request: &Request) -> Response {
 async fn open(
     rule: impl Fn(&Request) -> Option<Response> + Send + 'static,
 ) -> Result<AzureContainer, OpenBucketError> {
+    open_with_stall(Duration::from_secs(60), rule).await
+}
+
+/// Like [`open`], but a request fails after it made no progress for `stall`.
+async fn open_with_stall(
+    stall: Duration,
+    rule: impl Fn(&Request) -> Option<Response> + Send + 'static,
+) -> Result<AzureContainer, OpenBucketError> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
@@ -103,11 +111,9 @@ async fn open(
         service_url: Some(endpoint),
         ..AzureConfig::default()
     };
-    let limits = BucketLimits { attempts_max: 1, stall: STALL, ..BucketLimits::default() };
+    let limits = BucketLimits { attempts_max: 1, stall, ..BucketLimits::default() };
     AzureDriver::new(&config).open_container(login, limits).await
 }
-
-const STALL: Duration = Duration::from_secs(2);
 
 /// The names below `p`, by both ways to list.
 async fn names(container: &AzureContainer) -> [Option<Vec<String>>; 2] {
@@ -154,13 +160,14 @@ async fn a_hierarchical_namespace_is_refused_without_the_right_to_read_the_accou
 
 #[tokio::test]
 async fn a_list_may_take_longer_than_other_requests() {
+    const STALL: Duration = Duration::from_secs(2);
     let slow = |request: &Request| {
         if request.line.contains("comp=list") {
             thread::sleep(STALL + Duration::from_millis(300));
         }
         None
     };
-    open(slow).await.unwrap();
+    open_with_stall(STALL, slow).await.unwrap();
 }
 
 #[tokio::test]

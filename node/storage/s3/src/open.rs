@@ -345,7 +345,8 @@ mod tests {
     async fn links_do_not_outlive_the_credentials_that_sign_them() {
         let (mut bucket, _) = bucket(&config(), BucketLimits::default(), options()).await.unwrap();
         for (left_seconds, expected) in [(5000, Some(600)), (300, Some(300)), (10, None)] {
-            let expiry = std::time::SystemTime::now() + Duration::from_secs(left_seconds);
+            let begun = std::time::SystemTime::now();
+            let expiry = begun + Duration::from_secs(left_seconds);
             bucket.signer = S3CredentialsProvider::new(SharedCredentialsProvider::new(
                 Credentials::new("id", "secret", None, Some(expiry), "test"),
             ));
@@ -354,8 +355,10 @@ mod tests {
             let valid = url.as_deref().and_then(|url| {
                 url.split_once("X-Amz-Expires=")?.1.split('&').next()?.parse::<u64>().ok()
             });
+            // The credentials have aged meanwhile.
+            let passed = begun.elapsed().unwrap().as_secs() + 1;
             assert!(
-                valid == expected || valid.map(|seconds| seconds + 1) == expected,
+                (0..=passed).any(|lost| valid.map(|seconds| seconds + lost) == expected),
                 "{left_seconds} s left: {url:?}"
             );
         }

@@ -48,7 +48,7 @@ impl RequestProgress {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn work_that_makes_progress_may_take_any_time() {
         let progress = RequestProgress::new(Duration::from_millis(40));
         let work = async {

@@ -290,8 +290,16 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
     let Some(()) = available(test) else { return };
     let mut server = DynamoDb::start().await;
     let config = one_table(&server.endpoint());
-    put(&open(&config).await, tag("kept", "v1"), RowCondition::Absent, "1").await.unwrap();
-    let store = DynamoMetadata::open(&config, impatient()).await.unwrap();
+    // Under load, any call with short timeouts may fail. Those that must succeed use this store.
+    let patient = open(&config).await;
+    put(&patient, tag("kept", "v1"), RowCondition::Absent, "1").await.unwrap();
+    let mut opened = None;
+    zot_services::wait::until("the server is reached", async || {
+        opened = DynamoMetadata::open(&config, impatient()).await.ok();
+        opened.is_some()
+    })
+    .await;
+    let store = opened.unwrap();
 
     server.process().signal(Signal::STOP);
     // The signal reaches one thread after another.
@@ -318,7 +326,7 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
         store.get(&tag("kept", "v1")).await.is_ok()
     })
     .await;
-    let second = value(&store, &tag("kept", "v2")).await;
+    let second = value(&patient, &tag("kept", "v2")).await;
     assert!(second.is_none() || second.as_deref() == Some("2"));
     // The local server acknowledges a moment before its disk has the last write. So another write
     // follows the one that must survive.
@@ -342,8 +350,8 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
         store.get(&tag("kept", "v1")).await.is_ok()
     })
     .await;
-    assert_eq!(value(&store, &tag("kept", "v1")).await.as_deref(), Some("1"));
-    assert_eq!(value(&store, &tag("kept", "v3")).await.as_deref(), Some("3"));
+    assert_eq!(value(&patient, &tag("kept", "v1")).await.as_deref(), Some("1"));
+    assert_eq!(value(&patient, &tag("kept", "v3")).await.as_deref(), Some("3"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

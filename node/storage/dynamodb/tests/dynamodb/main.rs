@@ -78,6 +78,7 @@ fn one_table(endpoint: &str) -> Config {
 fn options() -> DynamoOptions {
     DynamoOptions {
         keys: Some(AccessKeys::new("id", "secret")),
+        connect_timeout: Duration::from_secs(30),
         attempt_timeout: Duration::from_secs(30),
         ..DynamoOptions::default()
     }

@@ -73,7 +73,17 @@ async fn a_standby_takes_over_and_the_old_primary_is_refused() {
     let late = open(&config).await;
     assert!(late.get(&tag("v2")).await.unwrap().is_some(), "it reads from the new primary");
     standby.kill();
-    let refused = store.get(&tag("v2")).await.unwrap_err();
+    // The process of an open connection ends a moment after its server.
+    let mut refused = None;
+    wait::until("the new primary is gone", async || {
+        match store.get(&tag("v2")).await {
+            Ok(row) => assert!(row.is_some(), "it reads from the old primary"),
+            Err(error) => refused = Some(error),
+        }
+        refused.is_some()
+    })
+    .await;
+    let refused = refused.unwrap();
     assert!(matches!(refused, Error::Unavailable { .. }), "{refused:?}");
     assert!(
         error_chain(&refused).contains("another server was promoted"),
@@ -92,6 +102,9 @@ async fn a_change_is_acknowledged_only_when_the_standby_has_it() {
     let store = open(&config(&primary.url("postgres"))).await;
     put(&store, tag("v1"), RowCondition::Absent, "1").await.unwrap();
     standby.kill();
+    // The process that receives the changes ends a moment after its server.
+    let standbys = "SELECT count(*) FROM pg_stat_replication";
+    wait::until("the standby is gone", async || primary.query(standbys) == "0").await;
 
     let waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     let interrupted = async {

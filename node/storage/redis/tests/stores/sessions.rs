@@ -24,15 +24,21 @@ fn open(settings: &Settings) -> RedisSessions {
     RedisSessions::new(RedisConnection::open(settings).unwrap(), EXPIRY)
 }
 
+/// Returns settings with long timeouts, for machines under load.
+fn patient() -> Settings {
+    let patience = Some(Duration::from_secs(15));
+    Settings { dial_timeout: patience, read_timeout: patience, ..Settings::default() }
+}
+
 fn at(url: &str) -> Settings {
-    Settings { url: Some(Secret::new(url)), ..Settings::default() }
+    Settings { url: Some(Secret::new(url)), ..patient() }
 }
 
 fn behind(sentinels: &RedisSentinels) -> Settings {
     Settings {
         addresses: sentinels.addresses(),
         master_name: Some(MASTER_NAME.into()),
-        ..Settings::default()
+        ..patient()
     }
 }
 
@@ -88,6 +94,10 @@ async fn sentinels_keep_the_contract_before_and_after_the_replica_took_over() {
     sessions_suite(&sessions).await;
     servers.primary().kill();
     wait::until("the replica has taken over", async || sessions.list().await.is_ok()).await;
+    // Replication is asynchronous, so the replica may have missed the last removal.
+    for (upload, _) in sessions.list().await.unwrap() {
+        sessions.remove(upload).await.unwrap();
+    }
     sessions_suite(&sessions).await;
 }
 
@@ -152,7 +162,8 @@ async fn a_server_that_is_away_or_hangs_is_unavailable_and_never_says_absent() {
     let mut server = Redis::start().await;
     let (patient, upload) = (open(&at(&server.url())), UploadId::random());
     patient.save(upload, &session(1), None).await.unwrap();
-    let sessions = open(&at(&format!("{}?dial_timeout=300ms&read_timeout=300ms", server.url())));
+    let hasty = format!("{}?dial_timeout=300ms&read_timeout=300ms", server.url());
+    let sessions = open(&Settings { url: Some(Secret::new(hasty)), ..Settings::default() });
     wait::until("the session is found", async || sessions.load(upload).await.is_ok()).await;
     server.process().signal(Signal::STOP);
     refuses_all(&sessions, upload).await;

@@ -77,6 +77,9 @@ async fn a_server_that_stopped_is_unavailable_and_then_there_again() {
     patient.put(&key(&bytes), bytes.clone()).await.unwrap();
     let at = BlobAddress::from(key(&bytes));
     server.process().signal(Signal::STOP);
+    // The signal reaches one thread after another, so the server may still respond.
+    let hangs = async || matches!(store.size(&at).await, Err(Error::Unavailable { .. }));
+    tokio::time::timeout(PATIENCE, wait::until("the server hangs", hangs)).await.unwrap();
     let within = async |work: std::pin::Pin<
         Box<dyn Future<Output = zot_storage::Result<()>> + Send + '_>,
     >| {
@@ -84,7 +87,6 @@ async fn a_server_that_stopped_is_unavailable_and_then_there_again() {
         assert!(matches!(failed, Err(Error::Unavailable { .. })), "{failed:?}");
     };
     within(Box::pin(async { store.put(&at.key, bytes.clone()).await })).await;
-    within(Box::pin(async { store.size(&at).await.map(drop) })).await;
     within(Box::pin(async {
         store.read(&at, 1 << 20, zot_oci::ByteRange::full(1 << 20).unwrap()).await.map(drop)
     }))

@@ -77,17 +77,18 @@ async fn an_error_in_a_200_is_judged_by_its_code() {
     assert!(matches!(refused, Err(Error::Remote { .. })), "{refused:?}");
 }
 
+/// Returns limits that a pause of 900 ms exceeds in every attempt of an ordinary request. Retries
+/// stay on, because a machine under load may hold up any request for that long.
+fn hasty() -> BucketLimits {
+    BucketLimits { stall: Duration::from_millis(500), ..BucketLimits::default() }
+}
+
 #[tokio::test]
 async fn the_body_of_the_answer_to_a_completion_may_take_as_long_as_its_headers() {
-    let limits = BucketLimits {
-        stall: Duration::from_millis(500),
-        attempts_max: 1,
-        ..BucketLimits::default()
-    };
     let body =
         "<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>".to_owned();
     let late = Reply { status: 200, body, pause: Duration::from_millis(900) };
-    complete(late, limits).await.unwrap();
+    complete(late, hasty()).await.unwrap();
 }
 
 #[tokio::test]
@@ -101,12 +102,7 @@ async fn a_list_may_take_as_long_as_a_completion() {
             pause: Duration::from_millis(900),
         })
     });
-    let limits = BucketLimits {
-        stall: Duration::from_millis(500),
-        attempts_max: 1,
-        ..BucketLimits::default()
-    };
-    let store = open_s3_bucket(&config(&endpoint.await), limits).await.unwrap();
+    let store = open_s3_bucket(&config(&endpoint.await), hasty()).await.unwrap();
     assert_eq!(store.placed(Duration::ZERO, None, 10).await.unwrap(), (Vec::new(), None));
 }
 
