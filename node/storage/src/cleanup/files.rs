@@ -111,10 +111,17 @@ mod tests {
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, &content).unwrap();
         let collector = engine.collector();
+        // The clock stands still during the push, which may take longer than `COMMITTED_WITHIN`. A
+        // paused clock does not jump while a blocking task runs.
+        tokio::time::pause();
+        let (pushing, pushed) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || pushed.recv_timeout(DELAY));
         let (swept, ()) = tokio::join!(collector.sweep(HOUR, u32::MAX), async {
             if is_committed {
                 client.push_blob(content).await;
             }
+            tokio::time::resume();
+            drop(pushing);
         });
         assert!(swept.unwrap().seen > 0);
         let later =

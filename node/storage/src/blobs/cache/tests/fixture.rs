@@ -151,10 +151,16 @@ impl Fixture {
 
     /// Opens the directory again, like a new process.
     pub(super) async fn restart(self) -> Self {
+        let (directory, remote) = self.close().await;
+        Self::at(directory, remote, 64 * MIB).await
+    }
+
+    /// Unlocks the directory. Waits for threads that still have the cache, and with it the lock.
+    pub(super) async fn close(self) -> (TempDir, Arc<Remote>) {
         let Self { blobs, remote, directory } = self;
         until(|| Arc::strong_count(&blobs.cache) == 1).await;
         drop(blobs);
-        Self::at(directory, remote, 64 * MIB).await
+        (directory, remote)
     }
 
     /// Reads a blob until it is in the cache, and waits for the end of the fetch.

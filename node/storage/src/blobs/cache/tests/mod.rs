@@ -139,15 +139,13 @@ async fn a_start_takes_up_what_is_there_and_drops_what_was_not_finished() {
     let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
     let at = fixture.put(1, MIB).await;
     fixture.warm(&at, MIB).await;
-    let Fixture { blobs, remote, directory } = fixture;
-    drop(blobs);
+    let (directory, remote) = fixture.close().await;
     fs::write(directory.path().join("cache/fetching/half"), b"half").unwrap();
     let again = Fixture::at(directory, remote, 64 * MIB).await;
     assert_eq!(again.read(&at, MIB).await.unwrap(), content(1, MIB));
     assert_eq!((again.remote.reads(), again.on_disk()), (1, MIB));
     // Less room at the next start: what does not fit goes.
-    let Fixture { blobs, remote, directory } = again;
-    drop(blobs);
+    let (directory, remote) = again.close().await;
     let less = Fixture::at(directory, remote, MIB).await;
     until(|| less.on_disk() == 0).await;
 }
