@@ -145,6 +145,7 @@ async fn a_new_image_waits_also_if_the_node_dies_that_has_it() {
     let client = cluster.gateways()[0].client().patient();
     images.replace(&client).await;
     let held = format!("there/team/app:v1 has a new image at {}", images.there.address());
+    wait::until_logged(&held, || cluster.logs()).await;
     let owner = cluster.nodes().iter().position(|node| node.logs().text().contains(&held)).unwrap();
     let done = Cell::new(0);
     let kill = async {

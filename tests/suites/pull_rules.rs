@@ -47,9 +47,10 @@ async fn vulnerable_images_are_refused(shape: Shape) {
         pull(&client, "prod/app", "old").await.expect(200);
         trivy.finish();
         let mut refused = pull(&client, "prod/app", "all").await;
-        wait::until("the image is refused", async || {
+        wait::until("the image is refused with a tag to pull instead", async || {
             refused = pull(&client, "prod/app", "old").await;
-            refused.status == 403
+            // If the search for an allowed tag takes too long, refusals name none for a while.
+            refused.status == 403 && !refused.text().contains("no tag that can be pulled is known")
         })
         .await;
         let error = refused.expect_error(403, "DENIED").json()["errors"][0].take();

@@ -3,7 +3,7 @@
 use serde_json::json;
 use zot_tests::{Image, Sandbox, digest_of, in_each_shape, shapes::Shape, wait};
 
-use super::{APP, cache, operations_page, pull, stored, upstream};
+use super::{APP, cache, pull, shown_to_administrators, stored, upstream};
 
 async fn withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow(shape: Shape) {
     let entry = |prefix: &str, follows: bool| json!({"prefix": prefix, "destination": "there", "cooldown": "3s", "cooldownServeReplaced": follows});
@@ -47,7 +47,7 @@ async fn withdrawn_images_stay_refused_and_nightly_tags_warn_or_follow(shape: Sh
     .await;
     wait::until_logged("there/frozen:latest is frozen", || registry.logs()).await;
     assert!(!registry.logs().contains("there/following:latest is frozen"));
-    assert!(operations_page(&client).await.contains("frozen: the tag moves more often"));
+    shown_to_administrators(&client, "frozen: the tag moves more often").await;
 
     // A whole cooldown has passed since the bad image was withdrawn.
     client.get_manifest(APP, &bad.digest()).await.expect_error(403, "DENIED");

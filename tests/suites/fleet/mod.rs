@@ -56,6 +56,18 @@ async fn operations_page(client: &Client) -> String {
     client.get("/operations").basic("alice", "secret").await.expect(200).text()
 }
 
+/// Waits until the operations page has `text`, and returns the page. It leaves out what a node does
+/// not report in time.
+async fn shown_to_administrators(client: &Client, text: &str) -> String {
+    let mut page = String::new();
+    let is_shown = wait::within(wait::PATIENCE, async || {
+        page = operations_page(client).await;
+        page.contains(text)
+    });
+    assert!(is_shown.await, "`{text}` in {page}");
+    page
+}
+
 async fn pull(client: &Client, repository: &str, reference: &str, image: &Image) {
     assert!(
         client.get_manifest(repository, reference).await.expect(200).body == image.manifest.bytes
@@ -108,8 +120,8 @@ async fn administrators_see_what_the_cache_saves_and_which_tags_only_it_has(shap
         pull(&client, APP, "v1", &image).await;
         stored(&registry, APP, &image).await;
     }
-    let page = operations_page(&client).await;
-    assert!(page.contains("Cache savings") && page.contains("(75 %)"), "{page}");
+    let page = shown_to_administrators(&client, "(75 %)").await;
+    assert!(page.contains("Cache savings"), "{page}");
     assert!(!page.contains("Tags deleted upstream"));
     if shape == Shape::AllInOne {
         let metrics = client.get("/metrics").basic("alice", "secret").await.expect(200).text();
@@ -134,10 +146,7 @@ async fn administrators_see_what_the_cache_saves_and_which_tags_only_it_has(shap
         warning().await.contains("there/app:v1 was deleted at")
     })
     .await;
-    wait::until("it is shown", async || {
-        operations_page(&client).await.contains("<code>there/app:v1</code>")
-    })
-    .await;
+    shown_to_administrators(&client, "<code>there/app:v1</code>").await;
     if shape == Shape::AllInOne {
         let status = registry.run("sync status", &[]).stdout;
         assert!(status.contains("DELETED UPSTREAM, STILL SERVED\nthere/app:v1\n"), "{status}");
