@@ -14,7 +14,9 @@ use zot_tests::{
     wait,
 };
 
-use super::{SiteProcesses, TestSite, cut, digest, heal, pair, pull, tags};
+use super::{
+    SiteProcesses, TestSite, cut, digest, follows_at_once, heal, pair, pull, serves, tags,
+};
 
 /// Pushes, moves, signs and deletes at both sites, which do not ask each other for pulls.
 async fn changes_go_both_ways(mut west: TestSite, mut east: TestSite) {
@@ -127,15 +129,16 @@ async fn an_image_is_pulled_before_it_has_arrived(shape: Shape) {
     let base = bytes(7, 3 << 20);
     let images =
         [1, 2, 3].map(|seed| Image::with_layers(seed, vec![base.clone(), bytes(seed, 100_000)]));
-    for (repository, image) in ["app", "app"].into_iter().zip(&images) {
-        at_west.push_image(repository, "latest", image).await;
-        pull(&at_east, repository, "latest", image).await;
-        east.has(repository, &["latest"]).await;
-    }
+    at_west.push_image("app", "latest", &images[0]).await;
+    pull(&at_east, "app", "latest", &images[0]).await;
+    east.has("app", &["latest"]).await;
+    at_west.push_image("app", "latest", &images[1]).await;
+    follows_at_once(&at_east, "app", "latest", &images[1].digest()).await;
+    pull(&at_east, "app", &images[1].digest(), &images[1]).await;
     at_west.push_image("app", &images[2].digest(), &images[2]).await;
     pull(&at_east, "app", &images[2].digest(), &images[2]).await;
     at_west.delete("/v2/app/manifests/latest").await.expect(202);
-    assert_eq!(digest(&at_east, "app", "latest").await, "");
+    follows_at_once(&at_east, "app", "latest", "").await;
     assert_eq!(digest(&at_east, "unknown", "latest").await, "");
     at_east.get_blob("app", &digest_of(b"nowhere")).await.expect(404);
 
@@ -146,11 +149,13 @@ async fn an_image_is_pulled_before_it_has_arrived(shape: Shape) {
         east.has("other", &["v1"]).await;
         pull(&at_east, "other", "v1", &images[0]).await;
     }
-    let logs = west.logs();
     for layer in images.iter().flat_map(|image| &image.layers) {
         let path = format!("/blobs/{}", digest_of(layer));
-        let sent = logs.lines().filter(|line| line.contains(&path) && line.contains("\"GET\""));
-        assert_eq!(sent.count(), 1, "{path}");
+        let is_download = |line: &&str| line.contains(&path) && line.contains("\"GET\"");
+        let sent = || west.logs().lines().filter(is_download).count();
+        // A request is logged after its answer.
+        wait::until("the download is logged", async || sent() > 0).await;
+        assert_eq!(sent(), 1, "{path}");
     }
 
     // A site works while its line drops everything.
@@ -213,9 +218,10 @@ async fn three_sites_agree_after_their_lines_were_cut() {
         });
         assert!(agreed.await, "seed {seed}, round {round}: a site has {found:?}, not {expected:?}");
     }
+    // Replaced images may still be on their way, and a site does not ask one that has just failed.
     for (site, image) in sites.iter().flat_map(|site| pushed.iter().map(move |image| (site, image)))
     {
-        pull(&site.client(), "app", &image.digest(), image).await;
+        serves(&site.client(), "app", &image.digest(), image).await;
     }
 }
 

@@ -7,7 +7,10 @@ mod rights;
 mod target_quirks;
 mod targets;
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 use zot_services::{Fault, Proxy};
@@ -147,6 +150,33 @@ async fn digest(client: &Client, repository: &str, reference: &str) -> String {
         "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json";
     let reply = client.get_manifest(repository, reference).header("accept", accepted).await;
     if reply.status == 404 { String::new() } else { digest_of(&reply.expect(200).body) }
+}
+
+/// Expects that a tag which is at a site follows the other site with the next pull. `expected` is
+/// empty for a deletion.
+async fn follows_at_once(client: &Client, repository: &str, tag: &str, expected: &str) {
+    let begun = Instant::now();
+    let first = digest(client, repository, tag).await;
+    // A site serves its own image if the other one does not respond within two seconds.
+    if first != expected {
+        assert!(begun.elapsed() >= Duration::from_secs(2), "{repository}:{tag} is `{first}`");
+        let follows = async || digest(client, repository, tag).await == expected;
+        wait::until("the tag follows", follows).await;
+    }
+}
+
+/// Waits until a site serves an image with all its blobs.
+async fn serves(client: &Client, repository: &str, reference: &str, image: &Image) {
+    let what = format!("{} serves {} as {repository}:{reference}", client.base(), image.digest());
+    wait::until(&what, async || {
+        let mut is_whole =
+            client.get_manifest(repository, reference).await.body == image.manifest.bytes;
+        for blob in image.blobs() {
+            is_whole &= client.get_blob(repository, &digest_of(blob)).await.body == blob;
+        }
+        is_whole
+    })
+    .await;
 }
 
 /// Pulls an image with all its blobs.

@@ -12,7 +12,7 @@ use zot_tests::{
     wait,
 };
 
-use super::{SiteProcesses, TestSite, cut, digest, heal, pair, pull};
+use super::{SiteProcesses, TestSite, cut, digest, heal, pair, pull, serves};
 
 async fn two() -> (TestSite, TestSite) {
     (
@@ -167,15 +167,18 @@ async fn operators_see_what_waits_what_fails_and_each_conflict() {
         history.contains(&lost.digest()) && history.contains("site east, in a conflict"),
         "{history}"
     );
-    let status = west.sandbox().run("replication status");
-    assert!(
-        status.code == Some(0) && status.stdout.contains(&format!("Last conflict: {conflict}")),
-        "{}",
-        status.stdout
-    );
+    // A notice fails once more if the east still pauses its own requests to the west.
+    let mut status = String::new();
+    wait::until("the status has no failure", async || {
+        let output = west.sandbox().run("replication status");
+        status = output.stdout;
+        output.code == Some(0)
+    })
+    .await;
+    assert!(status.contains(&format!("Last conflict: {conflict}")), "{status}");
     // A restored tag is a change like any other.
     assert_eq!(west.sandbox().run_with("tags restore", &["app:v1"]).code, Some(0));
-    pull(&east.client(), "app", "v1", &lost).await;
+    serves(&east.client(), "app", "v1", &lost).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,11 +51,17 @@ async fn distribution_follows_each_change(shape: Shape) {
     let listed = async || {
         let get =
             there.get_manifest("mirror/team/app", &referrers).header("accept", &index.media_type);
-        // Distribution rewrites a tag in place, and responds with 500 meanwhile.
-        let reply = Some(get.await).filter(|reply| reply.status != 500)?;
+        // Distribution lists a tag before it has written it, and rewrites it in place. Meanwhile it
+        // responds with 404 or 500.
+        let reply = Some(get.await).filter(|reply| reply.status != 404 && reply.status != 500)?;
         Some(reply.expect(200).json()["manifests"].clone())
     };
-    assert_eq!(listed().await.unwrap()[0]["artifactType"], "application/vnd.example.signature");
+    wait::until("the signature is listed", async || {
+        listed()
+            .await
+            .is_some_and(|all| all[0]["artifactType"] == "application/vnd.example.signature")
+    })
+    .await;
 
     line.set(Fault::Cut);
     here.push_image("team/app", "multi", &small).await;
