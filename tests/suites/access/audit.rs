@@ -78,7 +78,9 @@ async fn every_denial_says_who_was_denied_what() {
         let written = || {
             fs::read_to_string(&file)
                 .unwrap()
-                .lines()
+                .split_inclusive('\n')
+                // A read may see only the beginning of a line that is being written.
+                .filter(|line| line.ends_with('\n'))
                 .map(|line| serde_json::from_str::<Value>(line).unwrap())
                 .collect::<Vec<_>>()
         };

@@ -146,14 +146,13 @@ async fn no_secret_is_in_any_log() {
         let last =
             || registry.logs().matches("/v2/the-last-request").count() >= registry.gateways().len();
         wait::until("everything is logged", async || last()).await;
-        let logs = registry.logs();
-        let audit = fs::read_to_string(folder.path().join("audit.log")).unwrap();
+        // The audit log has a writer of its own.
+        let read_audit = || fs::read_to_string(folder.path().join("audit.log")).unwrap();
+        wait::until_logged("/v2/a/blobs/uploads/", read_audit).await;
+        let (logs, audit) = (registry.logs(), read_audit());
         // Secrets are masked, so the lines that contained them must still be there.
         assert!(logs.contains("******"), "{shape:?}");
-        assert!(
-            logs.contains(r#""level":"debug""#) && audit.contains("/v2/a/blobs/uploads/"),
-            "{shape:?}: much is logged"
-        );
+        assert!(logs.contains(r#""level":"debug""#), "{shape:?}: much is logged");
         for (secret, line) in secrets
             .iter()
             .flat_map(|secret| logs.lines().chain(audit.lines()).map(move |line| (secret, line)))

@@ -32,18 +32,15 @@ async fn status(registry: &Registry, user: &str, password: &str) -> u16 {
     registry.client().get("/v2/").basic(user, password).await.status.as_u16()
 }
 
-/// Waits until every gateway answers with this status. The front sends requests to them in turn.
+/// Waits until every gateway answers with this status. The front would leave out a busy one.
 async fn until(registry: &Registry, user: &str, expected: u16) {
     let password = format!("pw-{user}");
-    wait::until("every gateway has read the file", async || {
-        for _ in 0..6 {
-            if status(registry, user, &password).await != expected {
-                return false;
-            }
-        }
-        true
-    })
-    .await;
+    for gateway in registry.gateways() {
+        wait::until("the gateway has read the file", async || {
+            gateway.get("/v2/").basic(user, &password).await.status == expected
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

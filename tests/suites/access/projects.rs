@@ -27,7 +27,9 @@ async fn status(gateway: &Client, path: &str, login: &Login) -> u16 {
 
 /// A password, and the token that the registry issues for it.
 async fn password_and_token(gateway: &Client, user: &str, password: &str) -> [Login; 2] {
-    let issued = gateway.get("/zot/auth/token").basic(user, password).await.expect(200).json();
+    // A gateway reads the projects again for a new secret, and answers 503 if that takes too long.
+    let issued = gateway.retry(|it| it.get("/zot/auth/token").basic(user, password)).await;
+    let issued = issued.reply.expect(200).json();
     let basic = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
     let bearer = format!("Bearer {}", issued["token"].as_str().unwrap());
     [basic, bearer].map(|value| vec![("authorization", value)])
@@ -125,9 +127,12 @@ in_both_shapes!(
     |registry| async move {
         let gateways: Vec<Client> = registry.gateways().iter().map(Client::patient).collect();
         let project = json!({"name": "team", "members": [{"user": "alice", "role": "owner"}]});
-        let create = gateways[0].post("/zot/api/v1/projects").basic("root", "secret");
-        let create = create.header("content-type", "application/json");
-        create.body(project.to_string()).await.expect(201);
+        // A new cluster refuses projects until it knows the release of each member.
+        let created = gateways[0].retry(|gateway| {
+            let create = gateway.post("/zot/api/v1/projects").basic("root", "secret");
+            create.header("content-type", "application/json").body(project.to_string())
+        });
+        created.await.reply.expect(201);
         until_all(&gateways, &password_and_token(&gateways[0], "alice", "secret").await, 404).await;
         push(&registry.client(), "alice", "team/app", "v1", &Image::small(1)).await;
         a_member_comes_and_goes(&gateways).await;

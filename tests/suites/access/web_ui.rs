@@ -106,8 +106,13 @@ in_both_shapes!(
         };
         restore("never").await.expect(404);
         restore("v1").await.expect(204);
-        wait::until("the tag is back", async || !is_listed().await).await;
-        let shown = page("/image/team/api").await;
+        // The next request may go to a gateway whose index does not have the tag again yet.
+        let mut shown = String::new();
+        wait::until("the tag is back", async || {
+            shown = page("/image/team/api").await;
+            !shown.contains("Untagged images")
+        })
+        .await;
         assert!(shown.contains(" by alice") && shown.contains("0 pulls"), "{shown}");
         assert!(!shown.contains(" by bob") && !shown.contains("Tag history"), "{shown}");
     }
