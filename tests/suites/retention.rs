@@ -16,8 +16,6 @@ fn settings(settings: Settings) -> Settings {
         {"repositories": ["ci/**"], "keepTags": [{"patterns": ["^v\\d"]}, {"mostRecentlyPushedCount": 2}]},
         {"repositories": ["base/**"], "keepTags": [{"mostRecentlyPulledCount": 1}]},
     ]);
-    // `gcDelay` is also the time that a push may take from a blob to the manifest, on a busy
-    // machine too.
     let changes = [
         ("gc", json!(true)),
         ("gcDelay", json!("3s")),
@@ -27,6 +25,23 @@ fn settings(settings: Settings) -> Settings {
     changes
         .into_iter()
         .fold(settings, |settings, (key, value)| settings.set(&format!("/storage/{key}"), value))
+}
+
+/// Pushes an image. If that takes longer than the short `gcDelay`, its blobs may be collected before
+/// the manifest arrives, and are pushed again.
+async fn push(client: &Client, repository: &str, tag: &str, image: &Image) {
+    wait::until("the image is pushed", async || {
+        for blob in image.blobs() {
+            client.push_blob(repository, blob).await;
+        }
+        let reply = client.put_manifest(repository, tag, &image.manifest).await;
+        let is_pushed = reply.status == 201;
+        if !is_pushed {
+            reply.expect_error(400, "MANIFEST_BLOB_UNKNOWN");
+        }
+        is_pushed
+    })
+    .await;
 }
 
 async fn has(client: &Client, repository: &str, tags: &[&str]) {
@@ -40,8 +55,8 @@ in_both_shapes!(tags_that_no_rule_keeps_go_with_their_content, settings, |regist
     let client = registry.client();
     let images: Vec<Image> = (1..=5).map(Image::small).collect();
     for (image, tag) in images.iter().zip(["v1", "build-1", "build-2", "build-3", "build-4"]) {
-        client.push_image("ci/app", tag, image).await;
-        client.push_image("other", tag, image).await;
+        push(&client, "ci/app", tag, image).await;
+        push(&client, "other", tag, image).await;
     }
     has(&client, "ci/app", &["build-3", "build-4", "v1"]).await;
     // Its content is collected after `gcDelay`.
@@ -60,9 +75,9 @@ in_both_shapes!(tags_that_no_rule_keeps_go_with_their_content, settings, |regist
 
 in_both_shapes!(the_tag_that_clients_pulled_last_stays, settings, |registry| async move {
     let client = registry.client();
-    client.push_image("base/os", "used", &Image::small(1)).await;
+    push(&client, "base/os", "used", &Image::small(1)).await;
     client.get_manifest("base/os", "used").await.expect(200);
-    client.push_image("base/os", "newer", &Image::small(2)).await;
+    push(&client, "base/os", "newer", &Image::small(2)).await;
     has(&client, "base/os", &["used"]).await;
 });
 
@@ -73,7 +88,7 @@ async fn each_removal_is_in_the_audit_log(shape: Shape) {
         shape.start(settings(Settings::default()).set("/log/audit", file.to_str().unwrap())).await;
     let client = registry.client();
     for seed in 1..=3 {
-        client.push_image("ci/app", &format!("build-{seed}"), &Image::small(seed)).await;
+        push(&client, "ci/app", &format!("build-{seed}"), &Image::small(seed)).await;
     }
     let gone = Image::small(1);
     let expected =
@@ -106,6 +121,14 @@ fn json_output(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Valu
     serde_json::from_str(&output.stdout).unwrap()
 }
 
+/// Restarts the registry with another value for a key of `storage.retention`.
+async fn restart_with(sandbox: &mut Sandbox, key: &str, value: Value) -> Client {
+    assert!(sandbox.terminate().await.success());
+    sandbox.set(&format!("/storage/retention/{key}"), value);
+    sandbox.restart().await;
+    sandbox.client()
+}
+
 #[tokio::test]
 async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_comes_back_at_once() {
     let policies = |pattern: &str| json!([{"repositories": ["apps/**"], "keepTags": [{"patterns": [pattern]}]}]);
@@ -118,19 +141,12 @@ async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_co
     for (seed, tag) in (1..).zip(&tags) {
         sandbox.client().push_image("apps/web", tag, &Image::small(seed)).await;
     }
-    assert!(sandbox.terminate().await.success());
-    sandbox.set("/storage/retention/policies", policies("^V"));
-    sandbox.restart().await;
-    let client = sandbox.client();
+    let client = restart_with(&mut sandbox, "policies", policies("^V")).await;
     wait::until("a run is held", async || held(&client).await == 1).await;
     assert_eq!(client.tags("apps/web").await, tags);
-    let warnings = sandbox
-        .logs()
-        .text()
-        .lines()
-        .filter(|line| line.contains("zot retention confirm FILE apps/web"))
-        .count();
-    assert_eq!(warnings, 1);
+    let warning = "zot retention confirm FILE apps/web";
+    wait::until_logged(warning, || sandbox.logs()).await;
+    assert_eq!(sandbox.logs().text().lines().filter(|line| line.contains(warning)).count(), 1);
     let plan = json_output(&sandbox, "retention plan", &["apps/web"]);
     assert!(
         plan.len() == 30 && plan.iter().all(|decided| decided["held_until_unix_ms"].is_u64()),
@@ -151,12 +167,15 @@ async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_co
     })
     .await;
 
+    // A run between the push and the restore would remove the new tag by the confirmed rules.
+    let client = restart_with(&mut sandbox, "dryRun", json!(true)).await;
     client.push_image("apps/web", "v7", &Image::small(99)).await;
     let restored = json_output(&sandbox, "tags restore", &["--removed-since", "1h"]);
     assert_eq!(
         (&restored[0]["repository"], &restored[0]["tags"], &restored[0]["present"]),
         (&json!("apps/web"), &json!(29), &json!(1))
     );
+    let client = restart_with(&mut sandbox, "dryRun", json!(false)).await;
     wait::until("the next run leaves them alone", async || held(&client).await == 1).await;
     assert_eq!(client.tags("apps/web").await, tags);
     assert_eq!(
@@ -186,13 +205,13 @@ async fn images_named_by_a_digest_stay(shape: Shape) {
     let registry = shape.start(settings).await;
     let client = registry.client();
     let named = format!("sha256-{}", "0".repeat(64));
-    client.push_image("ocp/app", &named, &Image::small(1)).await;
+    push(&client, "ocp/app", &named, &Image::small(1)).await;
     // The signature of an image that is gone.
     let mut signature = Image::small(2);
     let mut manifest: Value = serde_json::from_slice(&signature.manifest.bytes).unwrap();
     manifest["layers"][0]["mediaType"] = "application/vnd.dev.cosign.simplesigning.v1+json".into();
     signature.manifest = Manifest::new(&manifest);
-    client.push_image("ocp/app", &format!("{named}.sig"), &signature).await;
+    push(&client, "ocp/app", &format!("{named}.sig"), &signature).await;
     has(&client, "ocp/app", &[&named]).await;
 }
 
