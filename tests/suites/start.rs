@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde_json::json;
-use zot_services::{DynamoDb, S3};
+use zot_services::{DynamoDb, S3, port};
 use zot_tests::{
     Cluster, Image, Sandbox, cluster::Services, digest_of, sandbox, sandbox::Signal, skip::skip,
     wait,
@@ -76,6 +76,9 @@ async fn a_registry_that_everyone_may_change_warns_until_it_has_logins() {
     const UPLOADS: &str = "/v2/app/blobs/uploads/";
     let mut sandbox = Sandbox::builder().set("/http/address", "0.0.0.0").start().await;
     let warnings = |text: &str| text.matches("everyone who reaches 0.0.0.0:").count();
+    // The log is written in the background, and the warning comes before this line.
+    let starts = |sandbox: &Sandbox| sandbox.logs().text().matches("Ready on").count();
+    wait::until("the start is logged", async || starts(&sandbox) == 1).await;
     assert_eq!([warnings(&sandbox.run("verify").stdout), warnings(sandbox.logs().text())], [1, 1]);
     sandbox.client().post(UPLOADS).await.expect(202);
 
@@ -84,6 +87,7 @@ async fn a_registry_that_everyone_may_change_warns_until_it_has_logins() {
         .unwrap();
     sandbox.set("/http/auth/htpasswd/path", users.to_str().unwrap());
     sandbox.restart().await;
+    wait::until("the second start is logged", async || starts(&sandbox) == 2).await;
     assert_eq!([warnings(&sandbox.run("verify").stdout), warnings(sandbox.logs().text())], [0, 1]);
     sandbox.client().post(UPLOADS).await.expect(401);
     sandbox.client().post(UPLOADS).basic("alice", "pw-alice").await.expect(202);
@@ -91,7 +95,7 @@ async fn a_registry_that_everyone_may_change_warns_until_it_has_logins() {
 
 #[tokio::test]
 async fn a_gateway_without_nodes_says_which_ones_it_waits_for() {
-    let closed = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed = || format!("127.0.0.1:{}", port::free());
     let nodes = [closed(), closed(), closed()];
     let mut sandbox = Sandbox::builder()
         .set("/cluster/nodes", json!(nodes))

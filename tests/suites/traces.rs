@@ -192,10 +192,12 @@ async fn a_push_and_a_pull_are_one_trace_through_gateway_node_and_stores() {
     collector.has(&["POST uploads", "FinishUpload", "s3 "]).await;
     collector.has(&["GET manifests", "GetManifest", "dynamodb "]).await;
     collector.has(&["GET blobs", "", "s3 get"]).await;
-    let logs = cluster.gateways()[0].logs();
-    let traced =
-        logs.with_message("HTTP API").into_iter().filter(|line| line["traceId"] == TRACE).count();
-    assert!(traced >= 5, "{logs}");
+    // The log is written in the background.
+    wait::until("the log has the trace of each request", async || {
+        let requests = cluster.gateways()[0].logs().with_message("HTTP API");
+        requests.iter().filter(|line| line["traceId"] == TRACE).count() >= 5
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
