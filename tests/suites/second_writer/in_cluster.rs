@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use zot_services::{S3, wait};
 use zot_tests::{Client, Cluster, cluster::BUCKET};
 
-use super::{OTHER_DATABASE, assert_fails_with, assert_pulls, copy_of, image, with_postgres};
+use super::{
+    OTHER_DATABASE, assert_pulls, assert_verify_fails_with, copy_of, image, with_postgres,
+};
 
 /// The node whose file is changed first.
 const CHANGED: usize = 2;
@@ -47,7 +49,7 @@ async fn a_node_on_a_copy_of_the_database_or_of_both_stores_stays_out() {
     let (url, bucket) = ("/storage/cacheDriver/url", "/storage/storageDriver/regionendpoint");
     restart_with(&mut cluster, CHANGED, &[(url, old.url("postgres").into())]).await;
     assert_ends_with(&mut cluster, OTHER_DATABASE).await;
-    assert_fails_with(&cluster.node(CHANGED).run("verify", &[]), OTHER_DATABASE);
+    assert_verify_fails_with(|| cluster.nodes()[CHANGED].run("verify", &[]), OTHER_DATABASE).await;
     // Now its stores fit each other, have the right names, and nobody else uses them.
     restart_with(&mut cluster, CHANGED, &[(bucket, other_s3.endpoint().into())]).await;
     assert_ends_with(&mut cluster, copied_bucket).await;
@@ -86,9 +88,9 @@ async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
     restart_with(&mut cluster, CHANGED, &route).await;
     cluster.all_nodes_up().await;
     wait::until("no node accepts a push", async || uploads_get(&client, 503).await).await;
-    let logs = cluster.node(CHANGED).logs();
+    // The other nodes may refuse pushes before this one has logged anything.
     for warning in ["hides repositories of the default store, such as team/old", "get 503"] {
-        assert!(logs.text().contains(warning), "{warning}: {logs}");
+        wait::until_logged(warning, || cluster.nodes()[CHANGED].logs()).await;
     }
     let patient = client.clone().patient();
     for repository in repositories("other") {

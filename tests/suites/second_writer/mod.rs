@@ -7,7 +7,7 @@ mod one_process;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use zot_services::{Postgres, postgres};
+use zot_services::{Postgres, postgres, wait};
 use zot_tests::{
     Client, Image,
     cluster::{Endpoints, Services},
@@ -70,4 +70,17 @@ async fn assert_pulls(client: &Client, repository: &str, tag: &str, image: &Imag
 fn assert_fails_with(output: &Output, text: &str) {
     let printed = [output.stdout.as_str(), &output.stderr].concat();
     assert!(output.code == Some(1) && printed.contains(text), "{text}: {output:?}");
+}
+
+/// Checks that `verify` fails. It only warns if a store responds too late, and then runs again.
+async fn assert_verify_fails_with(verify: impl Fn() -> Output, text: &str) {
+    wait::until("`verify` reaches the stores", async || {
+        let output = verify();
+        let is_reached = output.code != Some(0) || !output.stdout.contains("not respond");
+        if is_reached {
+            assert_fails_with(&output, text);
+        }
+        is_reached
+    })
+    .await;
 }

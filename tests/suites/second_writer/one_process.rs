@@ -4,12 +4,13 @@ use serde_json::{Value, json};
 use zot_services::{DynamoDb, Redis, wait, wrong_clock};
 use zot_tests::{
     Sandbox,
-    sandbox::{Builder, Signal},
+    sandbox::{Builder, OUTAGE, Signal},
     skip::skip,
 };
 
 use super::{
-    OTHER_DATABASE, assert_fails_with, assert_pulls, copy_of, heartbeats, image, with_postgres,
+    OTHER_DATABASE, assert_fails_with, assert_pulls, assert_verify_fails_with, copy_of, heartbeats,
+    image, with_postgres,
 };
 
 /// Prepares a registry that removes garbage and abandoned uploads as soon as it can.
@@ -30,16 +31,7 @@ async fn assert_staging_stays_out(production: &Sandbox, storage: &Value, server:
     let staging = eager(storage).set(&format!("/storage/cacheDriver/{}", server.0), server.1);
     let mut staging = staging.tolerate_errors(OTHER_DATABASE).prepare();
     let named = format!("{OTHER_DATABASE}: process {} on host", production.pid());
-    // A database that has just started may respond too late, which `verify` only warns of.
-    wait::until("`verify` reaches the database", async || {
-        let output = staging.run("verify");
-        let is_reached = !output.stdout.contains("did not respond");
-        if is_reached {
-            assert_fails_with(&output, &named);
-        }
-        is_reached
-    })
-    .await;
+    assert_verify_fails_with(|| staging.run("verify"), &named).await;
     staging.spawn();
     assert!(!staging.ended().await.success());
     assert!(staging.logs().text().contains(&named), "{}", staging.logs());
@@ -91,7 +83,8 @@ async fn rebuild_and_pair_from_a_laptop_name_the_running_registry_and_change_not
     assert_fails_with(&laptop.run("rebuild"), &named);
     // With a copy of the bucket, `pair` would take production's database.
     laptop.set("/storage/storageDriver/rootdirectory", "/second-writer-copy");
-    assert_fails_with(&laptop.run("verify"), "needs its own bucket and its own database");
+    let advice = "needs its own bucket and its own database";
+    assert_verify_fails_with(|| laptop.run("verify"), advice).await;
     assert_fails_with(&laptop.run("pair"), &named);
     assert_pulls(&production.client(), "app", "v1", &image(1)).await;
 
@@ -125,7 +118,7 @@ async fn a_clock_that_is_hours_ahead_does_not_make_a_running_registry_look_stopp
     assert_fails_with(&laptop.run("rebuild"), &named);
     assert!(!staging.ended().await.success());
     assert!(staging.logs().text().contains(&named), "{}", staging.logs());
-    assert_fails_with(&staging.run("verify"), &named);
+    assert_verify_fails_with(|| staging.run("verify"), &named).await;
     assert_pulls(&production.client(), "app", "v1", &image(1)).await;
 }
 
@@ -141,6 +134,8 @@ async fn staging_that_started_while_production_was_frozen_deletes_nothing_once_b
     let storage = endpoints.store();
     let mut production = eager(&storage).tolerate_errors("another registry").start().await;
     production.client().push_image("app", "v1", &image(1)).await;
+    // Calls to the stores that the freeze interrupts time out, and fail their jobs.
+    OUTAGE.iter().for_each(|error| production.tolerate_errors(error));
     production.signal(Signal::STOP);
     let copy = copy_of(&server).await;
     let staging = eager(&storage).set("/storage/cacheDriver/url", copy.url("postgres"));
