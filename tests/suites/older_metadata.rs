@@ -6,7 +6,8 @@ use std::{fs, sync::Arc};
 use serde_json::json;
 use zot_services::{Redis, wait};
 use zot_tests::{
-    Client, Cluster, Image, Sandbox, cluster::Services, content, digest_of, skip::skip,
+    Client, Cluster, Image, Sandbox, cluster::Services, content, digest_of, sandbox::OUTAGE,
+    skip::skip,
 };
 
 use crate::rebuild::rebuild;
@@ -139,7 +140,7 @@ async fn redis_that_restarts_from_an_old_snapshot_loses_no_image_of_the_bucket()
     };
     let mut redis = Redis::start().await;
     let database = json!({"name": "redis", "url": redis.url()});
-    let cluster = Cluster::builder()
+    let mut cluster = Cluster::builder()
         .shared(&services.endpoints())
         .set("/storage/cacheDriver", database)
         .sized(1, 2)
@@ -156,6 +157,8 @@ async fn redis_that_restarts_from_an_old_snapshot_loses_no_image_of_the_bucket()
         redis.query(&["EVAL", marks, "0"]).trim() == "0"
     })
     .await;
+    // Jobs fail while Redis is down, and requests until the nodes have reconnected.
+    OUTAGE.iter().for_each(|error| cluster.tolerate_errors(error));
     redis.restart().await;
-    has_everything(&client).await;
+    has_everything(&client.patient()).await;
 }

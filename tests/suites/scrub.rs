@@ -150,8 +150,12 @@ async fn damaged_content_of_another_registry_is_fetched_again() {
 
     // A missing file is noticed without a scrub.
     fs::remove_file(file(&here, &image(1))).unwrap();
-    assert!(client.get_blob("team/app", &digest).await.expect(200).body == image(1).layers[0]);
-    wait::until("the blob is stored again", async || is_whole()).await;
+    // The first pull may still be served by the fetch before, which has written its file already.
+    wait::until("the blob is stored again", async || {
+        assert!(client.get_blob("team/app", &digest).await.expect(200).body == image(1).layers[0]);
+        is_whole()
+    })
+    .await;
     assert!(here.terminate().await.success());
     assert_eq!(here.run("scrub").code, Some(0));
 }

@@ -67,7 +67,9 @@ async fn a_scrub_writes_deleted_objects_of_a_layout_again() {
         objects.iter().all(|name| s3.has(BUCKET, &format!("{layout}/{name}")))
     };
     wait::until("the layout is written", is_complete).await;
-    for deleted in [format!("{layout}/_pointers"), format!("{layout}/blobs"), layout.clone()] {
+    // The whole layout goes first: after a partial repair, the projector is still about to write
+    // the index, and would put it into the deleted layout.
+    for deleted in [layout.clone(), format!("{layout}/_pointers"), format!("{layout}/blobs")] {
         services.s3.lock().await.delete_prefix(BUCKET, &deleted);
         assert!(!is_complete().await);
         wait::until("the layout is complete again", async || {
@@ -103,7 +105,7 @@ async fn a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push(
     let endpoints = Endpoints { s3: s3.endpoint(), dynamodb, redis, postgresql };
     let mut cluster = Cluster::builder().sized(1, 2).shared(&endpoints).start().await;
     OUTAGE.iter().for_each(|error| cluster.tolerate_errors(error));
-    let client = cluster.gateways()[0].client();
+    let client = cluster.gateways()[0].client().patient();
     client.push_image("app", "latest", &Image::small(0)).await;
     let dump = cluster.directory().join("dump");
     let dump = dump.to_str().unwrap();
