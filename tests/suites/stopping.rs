@@ -99,7 +99,9 @@ async fn a_gateway_finishes_a_push_under_way_and_the_others_have_it() {
 
 #[tokio::test]
 async fn a_client_that_never_finishes_does_not_hold_it_up() {
-    for (signal, drain_seconds) in [(Signal::TERM, 10), (Signal::INT, 2)] {
+    // The process fails if it cannot close its storage in the last third of this time.
+    let drain_seconds = 12;
+    let stop = async |signal: Signal| {
         // With these settings, only the drain timeout can end running requests.
         let builder = Sandbox::builder()
             .set("/http/readTimeout", "1h")
@@ -122,7 +124,8 @@ async fn a_client_that_never_finishes_does_not_hold_it_up() {
         // The registry promises this number of seconds. The rest is for a machine under load.
         assert!(took < Duration::from_secs(drain_seconds) + wait::PATIENCE, "{took:?}");
         drop(idle);
-    }
+    };
+    tokio::join!(stop(Signal::TERM), stop(Signal::INT));
 }
 
 #[tokio::test]
