@@ -186,11 +186,13 @@ impl GatewayServer {
         let (access, keepers) = doors.open(&process.config).await?;
         let is_searched =
             process.config.extensions.search.as_ref().is_some_and(|search| search.enable);
-        let trust = Arc::new(trust(&process.config)?);
-        trust.watch_trusted_root(&process.tasks);
+        let verifier =
+            || trust(&process.config).inspect(|trust| trust.watch_trusted_root(&process.tasks));
         let finder = is_searched
-            .then(|| finder(process, &registry, claims.clone(), Arc::clone(&trust), changes()));
-        let signatures = signatures(process, &registry, claims.clone(), trust);
+            .then(verifier)
+            .transpose()?
+            .map(|trust| finder(process, &registry, claims.clone(), trust, changes()));
+        let signatures = signatures(process, &registry, claims.clone(), Arc::new(verifier()?));
         let access = ArcSwap::from_pointee(access);
         let opened = GatewayServices {
             registry,
@@ -334,7 +336,7 @@ fn finder(
     process: &ServerProcess,
     registry: &Arc<dyn Registry>,
     claims: Option<Arc<ClaimSealer>>,
-    trust: Arc<SignatureVerifier>,
+    trust: SignatureVerifier,
     changes: BoxStream<'static, RegistryChanges>,
 ) -> SearchExtension {
     let accounts = accounts(registry, claims.clone());

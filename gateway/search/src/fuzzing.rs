@@ -39,7 +39,7 @@ impl EmptySearch {
         let search = ImageSearch::new(SearchedRegistry {
             registry,
             context: Box::new(|_| CallContext::internal()),
-            trust: Arc::new(SignatureVerifier::new(Vec::new())),
+            trust: SignatureVerifier::new(Vec::new()),
             are_scanned: true,
         });
         search.note_progress(Some(0));

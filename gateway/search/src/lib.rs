@@ -102,8 +102,9 @@ pub struct SearchedRegistry {
     pub registry: Arc<dyn Registry>,
     /// Makes the context of a call, with the signed claim that it needs.
     pub context: Box<dyn Fn(RegistryCallScope<'_>) -> CallContext + Send + Sync>,
-    /// Verifies signatures of images.
-    pub trust: Arc<SignatureVerifier>,
+    /// Verifies signatures of images. Only the search sets its keys, so that it notices each change
+    /// and verifies the indexed signatures again.
+    pub trust: SignatureVerifier,
     /// Whether nodes scan images for known vulnerabilities.
     pub are_scanned: bool,
 }
@@ -151,7 +152,7 @@ impl SearchedRegistry {
         Self {
             registry,
             context: Box::new(|_| CallContext::internal()),
-            trust: Arc::new(SignatureVerifier::new(Vec::new())),
+            trust: SignatureVerifier::new(Vec::new()),
             are_scanned: false,
         }
     }

@@ -43,7 +43,7 @@ fn finder(registry: &Arc<dyn Registry>) -> SearchExtension {
     let search = ImageSearch::new(SearchedRegistry {
         registry: Arc::clone(registry),
         context: Box::new(|_| CallContext::internal()),
-        trust: Arc::new(SignatureVerifier::new(Vec::new())),
+        trust: SignatureVerifier::new(Vec::new()),
         are_scanned: false,
     });
     tokio::spawn(Arc::clone(&search).follow(stream::pending().boxed()));
