@@ -360,6 +360,20 @@ async fn a_scan_that_could_not_run_can_be_repeated_at_once() {
 }
 
 #[tokio::test]
+async fn a_scan_that_a_crash_interrupted_is_repeated() {
+    let trivy = Trivy::install();
+    let mut sandbox = Sandbox::builder().set("/extensions", trivy.extensions()).start().await;
+    let large = image(1, &format!("large software with {WEAK}"));
+    sandbox.client().push_image("app", "v1", &large).await;
+    wait::until("the scan has begun", async || trivy.scans() == 1).await;
+    sandbox.kill9();
+    trivy.finish();
+    // The new process finds the claim of the old one, which holds for half a minute.
+    sandbox.restart().await;
+    assert_eq!(vulnerabilities(&sandbox.client(), "app:v1").await["Summary"]["Count"], 1);
+}
+
+#[tokio::test]
 async fn an_image_in_two_stores_is_scanned_in_each() {
     let (trivy, other) = (Trivy::install(), tempfile::tempdir().expect("a temporary directory"));
     let stores = json!({ "/prod": { "rootDirectory": other.path() } });

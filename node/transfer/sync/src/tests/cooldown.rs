@@ -3,15 +3,18 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
 use futures::future::join_all;
 use parking_lot::Mutex;
 use serde_json::json;
+use tokio::{runtime::Handle, sync::watch, task::block_in_place};
 use zot_config::extensions::{CooldownNewTags, SyncContent};
-use zot_contract::{Manifests as _, PageRequest, StoredManifest};
+use zot_contract::{
+    Manifests as _, PageRequest, RegistryCall, RegistryGate, RegistryMethod, StoredManifest,
+};
 use zot_oci::{Manifest, Tag};
 
 use super::{
@@ -222,6 +225,67 @@ async fn a_bad_image_that_is_there_for_three_hours_reaches_nobody_and_nobody_fai
     assert_eq!(here.pull(&v1()).await.unwrap().info.warning, None);
     records.pass(24 * 60);
     assert_eq!((here.watch().await, records.records.lock().len()), (0, 0));
+}
+
+/// A registry whose next read of a manifest, once it `is_late`, misses an image that is stored
+/// while the result is on its way.
+#[derive(Debug)]
+struct LateRead {
+    now: Arc<dyn Registry>,
+    before: MemoryRegistry,
+    is_late: Arc<AtomicBool>,
+    /// The upstream holds the layer of the image until this is dropped.
+    holding: Mutex<Option<watch::Sender<()>>>,
+}
+
+impl RegistryGate for LateRead {
+    fn admit(
+        &self,
+        _: &CallContext,
+        call: RegistryCall<'_>,
+    ) -> Result<&dyn Registry, RegistryError> {
+        let is_read = matches!(call.method, RegistryMethod::GetManifest);
+        if !is_read || !self.is_late.load(Ordering::Relaxed) || self.holding.lock().take().is_none()
+        {
+            return Ok(&*self.now);
+        }
+        let storing = async {
+            while self.now.stat_manifest(&cx(), &app(), &v1()).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        block_in_place(|| Handle::current().block_on(storing));
+        Ok(&self.before)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_image_waits_also_if_the_former_one_is_stored_during_its_lookup() {
+    let there = There::default();
+    let former = there.image("app", Some("v1"), b"former");
+    let (holding, held_by) = watch::channel(());
+    let (is_late, layer) = (Arc::<AtomicBool>::default(), Digest::sha256(b"former").to_string());
+    let registry = Scripted::start({
+        let (there, is_late) = (there.clone(), Arc::clone(&is_late));
+        move |asked| {
+            let answer = there.answer(asked);
+            if asked.path.ends_with("/manifests/v1") {
+                let tagged = there.0.lock().manifests[&("app".to_owned(), "v1".to_owned())].clone();
+                is_late.store(Digest::sha256(&tagged) != former, Ordering::Relaxed);
+            }
+            if asked.path.ends_with(&layer) { answer.held_by(held_by.clone()) } else { answer }
+        }
+    })
+    .await;
+    let (section, records) = (waiting(&registry, |_| {}), Arc::<RememberedCooldowns>::default());
+    let here = Here::with(&section, Arc::clone(&records));
+    let (now, holding) = (Arc::clone(&here.memory), Mutex::new(Some(holding)));
+    let memory = Arc::new(LateRead { now, before: MemoryRegistry::default(), is_late, holding });
+    let here = Here { memory, ..here }.restarted(&section, &records);
+    let pull = async || here.through.get_manifest(&cx(), &app(), &v1()).await.unwrap().info.digest;
+    assert_eq!(pull().await, former);
+    there.image("app", Some("v1"), b"new");
+    assert_eq!(pull().await, former);
 }
 
 impl Here {
