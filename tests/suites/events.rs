@@ -14,8 +14,6 @@ use zot_tests::{
     wait,
 };
 
-use crate::long_pushes::push_despite_gc;
-
 fn extensions(sinks: Value) -> Value {
     json!({"events": {"enable": true, "sinks": sinks}})
 }
@@ -231,8 +229,8 @@ async fn garbage_collection_tells_of_what_it_removes(shape: Shape) {
         .set("/storage/gcInterval", "1s");
     let registry =
         shape.start(settings.set("/storage/retention", json!({"policies": policies}))).await;
-    push_despite_gc(&registry.client(), "app", "v1", &Image::small(1)).await;
-    push_despite_gc(&registry.client(), "app", "v2", &Image::small(2)).await;
+    registry.client().push_despite_gc("app", "v1", &Image::small(1)).await;
+    registry.client().push_despite_gc("app", "v2", &Image::small(2)).await;
     wait::until("all events came", async || events(&hook).len() == 5).await;
     let deleted = format!("deleted {}", Image::small(1).digest());
     assert_eq!(

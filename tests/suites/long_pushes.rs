@@ -3,24 +3,7 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use tokio::sync::oneshot;
-use zot_tests::{Client, Image, Registry, content, digest_of, in_both_shapes, wait};
-
-/// Pushes an image to a registry whose `gcDelay` is a few seconds. If the machine stands still for
-/// that long before the manifest arrives, the blobs are collected and must be pushed again.
-pub(crate) async fn push_despite_gc(client: &Client, repository: &str, tag: &str, image: &Image) {
-    wait::until("a push ends within `gcDelay`", async || {
-        for blob in image.blobs() {
-            client.push_blob(repository, blob).await;
-        }
-        let reply = client.put_manifest(repository, tag, &image.manifest).await;
-        if reply.error_code() == "MANIFEST_BLOB_UNKNOWN" {
-            return false;
-        }
-        reply.expect(201);
-        true
-    })
-    .await;
-}
+use zot_tests::{Image, Registry, content, digest_of, in_both_shapes, wait};
 
 async fn outlasts_gc_delay(registry: Registry) {
     let client = registry.client();

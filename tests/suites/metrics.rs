@@ -21,8 +21,6 @@ use zot_tests::{
     wait,
 };
 
-use crate::long_pushes::push_despite_gc;
-
 /// zot's metrics of requests.
 const OF_REQUESTS: [&str; 6] = [
     "zot_http_requests_total",
@@ -66,7 +64,7 @@ in_both_shapes!(
     the_metrics_of_zot_have_its_names_and_true_values,
     settings,
     |registry| async move {
-        push_despite_gc(&registry.client(), "app", "v1", &Image::small(1)).await;
+        registry.client().push_despite_gc("app", "v1", &Image::small(1)).await;
         for gateway in registry.gateways() {
             let gateway =
                 if registry.shape() == Shape::Cluster { gateway.patient() } else { gateway };
@@ -207,7 +205,7 @@ async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
             if Instant::now() >= next_requests {
                 for client in &clients {
                     let image = Image::small(1);
-                    push_despite_gc(client, "app", "v1", &image).await;
+                    client.push_despite_gc("app", "v1", &image).await;
                     client.get_manifest("app", &image.digest()).await.expect(200);
                 }
                 clients[1].get_manifest("there/app", "v1").await;

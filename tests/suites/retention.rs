@@ -27,23 +27,6 @@ fn settings(settings: Settings) -> Settings {
         .fold(settings, |settings, (key, value)| settings.set(&format!("/storage/{key}"), value))
 }
 
-/// Pushes an image. If that takes longer than the short `gcDelay`, its blobs may be collected before
-/// the manifest arrives, and are pushed again.
-async fn push(client: &Client, repository: &str, tag: &str, image: &Image) {
-    wait::until("the image is pushed", async || {
-        for blob in image.blobs() {
-            client.push_blob(repository, blob).await;
-        }
-        let reply = client.put_manifest(repository, tag, &image.manifest).await;
-        let is_pushed = reply.status == 201;
-        if !is_pushed {
-            reply.expect_error(400, "MANIFEST_BLOB_UNKNOWN");
-        }
-        is_pushed
-    })
-    .await;
-}
-
 async fn has(client: &Client, repository: &str, tags: &[&str]) {
     wait::until(&format!("{repository} has {tags:?}"), async || {
         client.tags(repository).await == tags
@@ -55,8 +38,8 @@ in_both_shapes!(tags_that_no_rule_keeps_go_with_their_content, settings, |regist
     let client = registry.client();
     let images: Vec<Image> = (1..=5).map(Image::small).collect();
     for (image, tag) in images.iter().zip(["v1", "build-1", "build-2", "build-3", "build-4"]) {
-        push(&client, "ci/app", tag, image).await;
-        push(&client, "other", tag, image).await;
+        client.push_despite_gc("ci/app", tag, image).await;
+        client.push_despite_gc("other", tag, image).await;
     }
     has(&client, "ci/app", &["build-3", "build-4", "v1"]).await;
     // Its content is collected after `gcDelay`.
@@ -75,9 +58,9 @@ in_both_shapes!(tags_that_no_rule_keeps_go_with_their_content, settings, |regist
 
 in_both_shapes!(the_tag_that_clients_pulled_last_stays, settings, |registry| async move {
     let client = registry.client();
-    push(&client, "base/os", "used", &Image::small(1)).await;
+    client.push_despite_gc("base/os", "used", &Image::small(1)).await;
     client.get_manifest("base/os", "used").await.expect(200);
-    push(&client, "base/os", "newer", &Image::small(2)).await;
+    client.push_despite_gc("base/os", "newer", &Image::small(2)).await;
     has(&client, "base/os", &["used"]).await;
 });
 
@@ -88,7 +71,7 @@ async fn each_removal_is_in_the_audit_log(shape: Shape) {
         shape.start(settings(Settings::default()).set("/log/audit", file.to_str().unwrap())).await;
     let client = registry.client();
     for seed in 1..=3 {
-        push(&client, "ci/app", &format!("build-{seed}"), &Image::small(seed)).await;
+        client.push_despite_gc("ci/app", &format!("build-{seed}"), &Image::small(seed)).await;
     }
     let gone = Image::small(1);
     let expected =
@@ -205,13 +188,13 @@ async fn images_named_by_a_digest_stay(shape: Shape) {
     let registry = shape.start(settings).await;
     let client = registry.client();
     let named = format!("sha256-{}", "0".repeat(64));
-    push(&client, "ocp/app", &named, &Image::small(1)).await;
+    client.push_despite_gc("ocp/app", &named, &Image::small(1)).await;
     // The signature of an image that is gone.
     let mut signature = Image::small(2);
     let mut manifest: Value = serde_json::from_slice(&signature.manifest.bytes).unwrap();
     manifest["layers"][0]["mediaType"] = "application/vnd.dev.cosign.simplesigning.v1+json".into();
     signature.manifest = Manifest::new(&manifest);
-    push(&client, "ocp/app", &format!("{named}.sig"), &signature).await;
+    client.push_despite_gc("ocp/app", &format!("{named}.sig"), &signature).await;
     has(&client, "ocp/app", &[&named]).await;
 }
 

@@ -1,7 +1,7 @@
 //! Uploads of blobs, in all ways that the specification has (distribution-spec, "Pushing blobs").
 
 use bytes::Bytes;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use serde_json::json;
 use zot_services::{Redis, skip::skip};
 use zot_tests::{Client, Reply, Sandbox, cluster::Services, content, digest_of, in_both_shapes};
@@ -224,25 +224,25 @@ in_both_shapes!(an_upload_is_continued_where_the_connection_broke, |registry| as
     let bytes = content::bytes(1, 100_000);
     let upload = client.start_upload("a").await;
     client.append(&upload, 0, &bytes[..50_000]).await.expect(202);
-    let broken = stream::iter([
-        Ok(Bytes::from_static(b"lost")),
-        Err(std::io::Error::other("the client goes away")),
-    ]);
-    client.patch(&upload).stream(broken).try_send().await.unwrap_err();
-    // The registry reports how many bytes of the interrupted request it has kept.
-    let mut status = client.get(&upload).await;
-    zot_tests::wait::until("the broken request is over", async || {
-        status = client.get(&upload).await;
-        status.status == 204
+    let breaks = stream::once(async {
+        // The client sends the piece before only while the body is pending.
+        tokio::task::yield_now().await;
+        Err(std::io::Error::other("the client goes away"))
+    });
+    let broken = stream::iter([Ok(Bytes::copy_from_slice(&bytes[50_000..60_000]))]).chain(breaks);
+    let patch = client.patch(&upload).header("content-range", "50000-99999");
+    patch.stream(broken).try_send().await.unwrap_err();
+    // The registry reports how many bytes of the interrupted request it has kept. That request may
+    // still be running.
+    zot_tests::wait::until("the rest is accepted", async || {
+        let status = client.get(&upload).await;
+        let Some(last) = status.header("range").strip_prefix("0-") else { return false };
+        let kept = last.parse::<usize>().unwrap() + 1;
+        assert!((50_000..=60_000).contains(&kept), "{kept}");
+        client.append(&upload, kept, &bytes[kept..]).await.status == 202
     })
     .await;
-    let kept: usize =
-        status.header("range").strip_prefix("0-").unwrap().parse::<usize>().unwrap() + 1;
-    assert!(kept == 50_000 || kept == 50_004, "{kept}");
-    if kept == 50_000 {
-        client.append(&upload, kept, &bytes[kept..]).await.expect(202);
-        client.finish_upload(&upload, &digest_of(&bytes), b"").await.expect(201);
-    }
+    client.finish_upload(&upload, &digest_of(&bytes), b"").await.expect(201);
 });
 
 in_both_shapes!(a_blob_is_mounted_from_the_repository_that_has_it, |registry| async move {

@@ -113,6 +113,8 @@ impl Postgres {
     pub fn wait_for_standbys(&self) {
         self.query("ALTER SYSTEM SET synchronous_standby_names = '*'");
         self.query("SELECT pg_reload_conf()");
+        // Commits wait only after the checkpointer has read the setting.
+        self.query("CHECKPOINT");
     }
 
     /// Promotes a standby.

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 
 use super::{Call, Client};
-use crate::content::{Image, Manifest, digest_of};
+use crate::{
+    content::{Image, Manifest, digest_of},
+    wait,
+};
 
 impl Client {
     /// Pushes a blob with POST and PUT, and returns its digest.
@@ -53,6 +56,23 @@ impl Client {
         }
         self.put_manifest(repository, reference, &image.manifest).await.expect(201);
         image.digest()
+    }
+
+    /// Pushes an image to a registry whose `gcDelay` is a few seconds. If the machine stands still
+    /// for that long before the manifest arrives, the blobs are collected and must be pushed again.
+    pub async fn push_despite_gc(&self, repository: &str, reference: &str, image: &Image) {
+        wait::until("a push ends within `gcDelay`", async || {
+            for blob in image.blobs() {
+                self.push_blob(repository, blob).await;
+            }
+            let reply = self.put_manifest(repository, reference, &image.manifest).await;
+            let is_pushed = reply.status == 201;
+            if !is_pushed {
+                reply.expect_error(400, "MANIFEST_BLOB_UNKNOWN");
+            }
+            is_pushed
+        })
+        .await;
     }
 
     /// Gets a manifest by tag or digest, and accepts any media type.

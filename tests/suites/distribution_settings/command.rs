@@ -5,7 +5,6 @@ use std::process::Command;
 use zot_tests::{Image, PASSWORDS, Sandbox, digest_of, wait};
 
 use super::{Deployment, Product};
-use crate::long_pushes::push_despite_gc;
 
 /// Runs a command to its end. Returns whether it succeeded, and all its output.
 fn run(command: &mut Command) -> (bool, String) {
@@ -23,8 +22,8 @@ async fn neither_an_old_cron_job_nor_garbage_collection_removes_untagged_images(
     let client = registry.spawn(command).await;
     let image = Image::small(1);
     for name in ["pinned", "ci"] {
-        push_despite_gc(&client, name, "latest", &image).await;
-        push_despite_gc(&client, name, "latest", &Image::small(2)).await;
+        client.push_despite_gc(name, "latest", &image).await;
+        client.push_despite_gc(name, "latest", &Image::small(2)).await;
     }
     for flags in [&["--delete-untagged=true"][..], &["-m", "--dry-run"], &["-dm"]] {
         let (succeeded, said) =

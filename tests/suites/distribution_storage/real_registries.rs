@@ -5,7 +5,6 @@ use zot_services::{DockerRegistry, docker_registry::DistributionRelease, skip::s
 use zot_tests::{Client, Cluster, Image, Sandbox, cluster::Services, digest_of, wait};
 
 use super::{RELEASE, assert_image, files, get_manifest, large, report};
-use crate::long_pushes::push_despite_gc;
 use crate::movers::{
     assert_complete,
     odd_images::{OddRepository, odd_repositories},
@@ -85,7 +84,7 @@ fn layer_of(seed: u64) -> String {
 
 /// Deletes one image and moves one tag, and waits until garbage collection has removed the image.
 async fn change(client: &Client) {
-    push_despite_gc(client, "app", "moved", &Image::small(9)).await;
+    client.push_despite_gc("app", "moved", &Image::small(9)).await;
     delete(client, DELETED_HERE).await;
     let layer = layer_of(DELETED_HERE);
     wait::until("the layer is removed", async || {

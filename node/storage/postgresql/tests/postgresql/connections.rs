@@ -47,7 +47,9 @@ async fn calls_that_are_not_polled_hold_no_connections() {
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_share_the_open_connections_if_the_server_takes_no_more() {
     let test = "connections::calls_share_the_open_connections_if_the_server_takes_no_more";
-    let Some(server) = server(test).await else { return };
+    let Some(()) = available(test) else { return };
+    // On the shared server, this grant could collide with that of another test.
+    let server = Postgres::start().await;
     server.query("CREATE ROLE limited LOGIN CONNECTION LIMIT 1; GRANT CREATE ON DATABASE postgres TO limited");
     let store =
         open(&schema(&format!("postgresql://limited@127.0.0.1:{}/postgres", server.port()))).await;
