@@ -80,9 +80,5 @@ fn spawn_member(directory: &TempDir, port: u16) -> Process {
         std::fs::write(&bus, &chosen).expect("the file of the port");
         chosen
     });
-    spawn(
-        &room,
-        port,
-        &["--cluster-enabled", "yes", "--cluster-node-timeout", "2000", "--cluster-port", &bus],
-    )
+    spawn(&room, port, &["--cluster-enabled", "yes", "--cluster-port", &bus])
 }

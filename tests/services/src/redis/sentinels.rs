@@ -10,8 +10,11 @@ use crate::{port, process::Process, wait};
 /// The primary's name at the sentinels.
 pub const MASTER_NAME: &str = "main";
 
-/// How long a server may be silent before it counts as down, in milliseconds.
-const DOWN_AFTER_MS: u32 = 1000;
+/// How long a server may be silent before it counts as down, in milliseconds. It is long, because
+/// a busy machine must not cause a failover.
+const DOWN_AFTER_MS: u32 = 60_000;
+/// The same for a test that is about to make the primary fail.
+const FAILOVER_AFTER_MS: u32 = 1000;
 
 /// A primary, its replica, and three sentinels.
 pub struct RedisSentinels {
@@ -56,7 +59,8 @@ impl RedisSentinels {
         self.sentinels.iter().map(|(port, _)| format!("127.0.0.1:{port}")).collect()
     }
 
-    /// Returns the server that the first sentinel considers the primary.
+    /// Returns the server that the first sentinel considers the primary, to kill or stop it. From
+    /// now on, the sentinels replace a silent primary quickly.
     pub fn primary(&mut self) -> &mut Process {
         let said =
             query(self.sentinels[0].0, &["SENTINEL", "get-master-addr-by-name", MASTER_NAME]);
@@ -65,6 +69,11 @@ impl RedisSentinels {
             .nth(1)
             .and_then(|port| port.parse().ok())
             .expect("the port of the primary");
+        let time = FAILOVER_AFTER_MS.to_string();
+        for (sentinel, _) in &self.sentinels {
+            let command = ["SENTINEL", "SET", MASTER_NAME, "down-after-milliseconds", &time];
+            assert_eq!(query(*sentinel, &command).trim(), "OK");
+        }
         &mut self.servers.iter_mut().find(|(server, _)| *server == port).expect("one of ours").1
     }
 
