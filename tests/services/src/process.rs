@@ -4,12 +4,17 @@ use std::{
     fs::{self, File},
     path::Path,
     process::{Child, Command, ExitStatus},
+    thread,
+    time::{Duration, Instant},
 };
 
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
 use crate::{guardian, wait};
+
+/// The longest wait for a process to stop. One that waits for a disk stops only afterwards.
+const STOPS_WITHIN: Duration = Duration::from_secs(10);
 
 /// A child process that ends when it is dropped, and at the latest with the test binary.
 pub struct Process {
@@ -31,9 +36,21 @@ impl Process {
         self.child.id()
     }
 
-    /// Sends it a signal.
+    /// Sends it a signal. After SIGSTOP, waits until it has stopped: its other threads go on
+    /// serving until one thread has got a processor and taken the signal.
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).expect("the process is there");
+        let begun = Instant::now();
+        while signal == Signal::STOP && !self.is_stopped() && begun.elapsed() < STOPS_WITHIN {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Returns whether it has stopped or ended.
+    fn is_stopped(&self) -> bool {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
+        let state = status.lines().find_map(|line| line.strip_prefix("State:"));
+        state.is_none_or(|state| state.trim_start().starts_with(['T', 'Z']))
     }
 
     /// Returns whether it is still running.
