@@ -76,6 +76,8 @@ fn configuration(port: u16, servers: &[u16]) -> String {
         "defaults".to_owned(),
         "  mode http".to_owned(),
         "  timeout connect 2s".to_owned(),
+        // Otherwise, a server that stands still for a second counts as down.
+        "  timeout check 10s".to_owned(),
         "  timeout client 60s".to_owned(),
         "  timeout server 60s".to_owned(),
         "  option redispatch".to_owned(),

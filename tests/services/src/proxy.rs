@@ -118,7 +118,10 @@ async fn accept(listener: TcpListener, port: u16, target: u16, mut faults: watch
     loop {
         let cut = *faults.borrow_and_update() == Fault::Cut;
         if cut {
-            listener = None;
+            // A child that is just starting has a copy of the socket, which would go on listening.
+            if let Some(listener) = listener.take() {
+                rustix::net::shutdown(&listener, rustix::net::Shutdown::Read).ok();
+            }
         } else if listener.is_none() {
             listener = Some(
                 TcpListener::bind((Ipv4Addr::LOCALHOST, port))
@@ -178,8 +181,10 @@ async fn connection(client: TcpStream, target: u16, mut faults: watch::Receiver<
     );
     let ended = async { tokio::join!(up, down) };
     tokio::select! {
-        _ = ended => {}
+        // Data that was sent after the fault began must not get through.
+        biased;
         _ = faults.wait_for(|fault| matches!(fault, Fault::Reset | Fault::Cut)) => {}
+        _ = ended => {}
     }
     if *faults.borrow() == Fault::Reset {
         for socket in sockets.into_iter().flatten() {
