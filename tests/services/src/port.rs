@@ -10,9 +10,10 @@ use std::{
 use tokio::net::TcpSocket;
 
 /// The first port, and the number of ports. All of them, and the ports that lie [`PLANE`] above,
-/// are below 32768, where Linux begins with outgoing connections.
+/// are below 32768, where Linux begins with outgoing connections. The two ranges must not
+/// overlap.
 const FIRST: u16 = 11_000;
-const COUNT: u16 = 11_000;
+const COUNT: u16 = PLANE;
 /// The default distance between an all-in-one process's port for clients and its port for other
 /// members of the cluster.
 const PLANE: u16 = 10_000;
