@@ -1,10 +1,6 @@
 //! Amazon's local DynamoDB server.
 
-use std::{
-    net::{Ipv4Addr, TcpStream},
-    path::PathBuf,
-    process::Command,
-};
+use std::{path::PathBuf, process::Command};
 
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
@@ -167,8 +163,9 @@ impl DynamoDb {
     }
 
     async fn answers(&self) {
+        // It listens before it serves, and its first answer can take longer than clients wait.
         wait::until("the DynamoDB server answers", async || {
-            TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok()
+            SERVICE.try_call(self.port, "ListTables", &json!({})).is_some()
         })
         .await;
     }

@@ -1,6 +1,12 @@
 //! PostgreSQL servers that Patroni watches: when the primary dies, it makes the standby the next one.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::{Ipv4Addr, TcpStream},
+    path::PathBuf,
+    process::Command,
+};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -25,6 +31,7 @@ pub struct Patroni {
 struct PatroniMember {
     process: Process,
     port: u16,
+    api_port: u16,
     directory: TempDir,
 }
 
@@ -66,6 +73,12 @@ impl Patroni {
 
     /// Kills the primary, and waits until Patroni has made the standby the next one.
     pub async fn fail_over(&self) {
+        // Patroni records a synchronous standby two seconds after PostgreSQL shows it. Until then,
+        // it would restart the primary instead.
+        wait::until("Patroni may promote the standby", async || {
+            self.members.iter().any(PatroniMember::is_synchronous_standby)
+        })
+        .await;
         let primary = self.primary().expect("there is a primary");
         primary.kill_server();
         wait::until("the standby takes over", async || {
@@ -84,13 +97,24 @@ impl Patroni {
 
 impl PatroniMember {
     fn spawn(number: usize, etcd: u16) -> Self {
-        let (directory, port) = (own_directory(), port::free());
+        let (directory, port, api_port) = (own_directory(), port::free(), port::free());
         let file = directory.path().join("patroni.yml");
-        fs::write(&file, settings(number, etcd, port, &directory).to_string()).expect("a file");
+        let settings = settings(number, etcd, port, api_port, &directory);
+        fs::write(&file, settings.to_string()).expect("a file");
         let mut command = Command::new(find_program("patroni").expect("it is installed"));
         as_account(&mut command).arg(file).current_dir("/");
         let process = Process::spawn(command, &directory.path().join("output.log"));
-        Self { process, port, directory }
+        Self { process, port, api_port, directory }
+    }
+
+    fn is_synchronous_standby(&self) -> bool {
+        let mut response = String::new();
+        let asked =
+            TcpStream::connect((Ipv4Addr::LOCALHOST, self.api_port)).and_then(|mut stream| {
+                stream.write_all(b"GET /sync HTTP/1.0\r\n\r\n")?;
+                stream.read_to_string(&mut response)
+            });
+        asked.is_ok() && response.split(' ').nth(1) == Some("200")
     }
 
     fn query(&self, sql: &str) -> Option<String> {
@@ -116,8 +140,8 @@ impl Drop for PatroniMember {
 }
 
 /// The configuration of a Patroni, as JSON, which is YAML too.
-fn settings(number: usize, etcd: u16, port: u16, directory: &TempDir) -> Value {
-    let (api, address) = (port::free(), format!("127.0.0.1:{port}"));
+fn settings(number: usize, etcd: u16, port: u16, api: u16, directory: &TempDir) -> Value {
+    let address = format!("127.0.0.1:{port}");
     let file = |name: &str| directory.path().join(name).display().to_string();
     let common = json!({
         // The shortest times that Patroni accepts.
