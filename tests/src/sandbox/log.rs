@@ -34,8 +34,12 @@ const OVERLOADED: &str = "too many other calls to DynamoDB are waiting";
 pub struct Log(String);
 
 impl Log {
+    /// Reads the complete lines. The last one may be half written, and lack the text that makes its
+    /// error an accepted one.
     pub(crate) fn read(file: &Path) -> Self {
-        Self(String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned())
+        let mut bytes = fs::read(file).unwrap_or_default();
+        bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1));
+        Self(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// Returns the whole text.
