@@ -47,8 +47,10 @@ impl Client {
     }
 
     fn build(base: &str, connector: Connector, http2: bool) -> Self {
+        // The pool may hand out a connection that the registry has just closed. A request of which
+        // nothing was sent then takes another one.
         let http = legacy::Client::builder(TokioExecutor::new())
-            .retry_canceled_requests(false)
+            .retry_canceled_requests(true)
             .http2_only(http2)
             .build(connector);
         Self { base: base.into(), http, patient: false }
