@@ -30,7 +30,11 @@ pub(crate) fn run(seed: u64, broken: Broken) -> Course {
     let mut process = Command::new(env::current_exe().unwrap());
     process.args(["--exact", "process::a_simulation_that_was_asked_for_is_run", "--nocapture"]);
     process.env(SEED, seed.to_string()).env(BROKEN, format!("{broken:?}")).stderr(Stdio::inherit());
-    let output = process.output().unwrap();
+    // Every simulation draws the same names for temporary directories. If other simulations had
+    // them already, it would draw further random numbers, and take another course. The disks are in
+    // memory where there is such a place, because nothing here tests the disk.
+    let disks = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let output = process.env("TMPDIR", disks.path()).output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     let report = said.lines().find_map(|line| line.split_once(REPORT)).map(|(_, report)| report);
     let report = report.unwrap_or_else(|| {

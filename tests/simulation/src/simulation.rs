@@ -365,7 +365,7 @@ impl Simulation {
     }
 }
 
-/// A node's disk: in memory where there is such a place, because nothing here tests the disk.
+/// A node's disk, in the directory that `process.rs` makes for this simulation alone.
 fn directory() -> tempfile::TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+    tempfile::tempdir().unwrap()
 }
