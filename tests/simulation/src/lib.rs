@@ -35,6 +35,9 @@ use stores::Broken;
 
 /// The number of simulations by default.
 const ROUNDS: u64 = 30;
+/// The most seeds that are tried until one notices a broken promise. Every change of the product
+/// gives each seed another course, so a few of them may all miss it.
+const NOTICING_SEEDS_MAX: u64 = 24;
 
 #[test]
 fn what_is_promised_holds_whatever_happens() {
@@ -80,9 +83,10 @@ fn one_seed_is_one_course_of_events() {
     }
 }
 
-/// Returns whether one of a few seeds notices a broken promise.
+/// Returns whether some seed notices a broken promise.
 fn is_noticed(broken: Broken) -> bool {
-    let noticed = (1..=8).find(|seed| !process::run(*seed, broken).violations.is_empty());
+    let noticed =
+        (1..=NOTICING_SEEDS_MAX).find(|seed| !process::run(*seed, broken).violations.is_empty());
     println!("{broken:?} is noticed with seed {noticed:?}");
     noticed.is_some()
 }
@@ -107,10 +111,10 @@ fn a_second_writer_without_the_guard_is_noticed() {
     assert!(is_noticed(Broken::WriterGuard));
 }
 
-/// Returns whether one of a few seeds finds a tag that is no register.
+/// Returns whether some seed finds a tag that is no register.
 fn finds_stale_read(broken: Broken) -> bool {
     let is_stale = |violation: &String| violation.contains("is no register");
-    (1..=8).any(|seed| process::run(seed, broken).violations.iter().any(is_stale))
+    (1..=NOTICING_SEEDS_MAX).any(|seed| process::run(seed, broken).violations.iter().any(is_stale))
 }
 
 #[test]
