@@ -22,6 +22,8 @@ async fn all_referrers_of_an_image_are_listed_in_the_order_of_their_pushes() {
         subject = Some(image.descriptor().digest);
     })
     .await;
+    // A query waits five seconds for the index, which a busy machine may need for these referrers.
+    while library.search.complete().await.is_err() {}
     let subject = subject.unwrap();
     let found = library
         .run_query(&format!("{{Referrers(repo: \"app\" digest: \"{subject}\") {{Digest}}}}"))

@@ -100,11 +100,14 @@ async fn with_form(sandbox: &GatewaySandbox, form: String) -> SandboxResponse {
 async fn an_identity_token_is_handed_back_and_opens_the_registry() {
     let token_service = MockTokenService::start(ISSUED);
     let sandbox = token_service.registry(&Value::Null).await;
+    let begun = now();
     let token = token_service.token("zot");
     let mut replies = vec![with_password(&sandbox, &token).await];
     for field in ["password", "id_token", "access_token", "refresh_token", "token"] {
         replies.push(with_form(&sandbox, format!("grant_type=password&{field}={token}")).await);
     }
+    // The token ages while the requests are made, and both times are rounded down.
+    let left_min = 100 - (now() - begun) - 1;
     for reply in replies {
         assert_eq!(reply.status, 200, "{reply:?}");
         assert_eq!(
@@ -116,7 +119,7 @@ async fn an_identity_token_is_handed_back_and_opens_the_registry() {
             (json["token"].as_str(), json["access_token"].as_str()),
             (Some(token.as_str()), Some(token.as_str()))
         );
-        assert!((95..=100).contains(&json["expires_in"].as_u64().unwrap()), "{json}");
+        assert!((left_min..=100).contains(&json["expires_in"].as_i64().unwrap()), "{json}");
         assert!(json["issued_at"].as_str().unwrap().ends_with('Z'), "{json}");
     }
     assert_eq!(send_with_token(&sandbox, "GET", "/v2/", &token).await.status, 200);

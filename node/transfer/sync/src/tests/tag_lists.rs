@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use zot_config::extensions::CooldownNewTags;
-use zot_contract::{Catalog as _, PageRequest};
+use zot_contract::{Catalog as _, Manifests as _, PageRequest};
 
 use super::{cooldown::waiting, there::There, *};
 use crate::upstream::LISTINGS_MAX;
@@ -28,8 +28,13 @@ async fn the_upstream_s_list_is_fetched_once_for_many_clients() {
 #[tokio::test]
 async fn lists_of_many_repositories_take_turns() {
     let (hold, held) = watch::channel(());
+    let arrived = Arc::new(Semaphore::new(0));
+    let arriving = Arc::clone(&arrived);
     let registry = Scripted::start(move |asked| match asked.path.contains("/tags/list") {
-        true => Answer::new(200).body(r#"{"tags": ["v1"]}"#).held_by(held.clone()),
+        true => {
+            arriving.add_permits(1);
+            Answer::new(200).body(r#"{"tags": ["v1"]}"#).held_by(held.clone())
+        }
         false => Answer::new(404),
     })
     .await;
@@ -40,11 +45,9 @@ async fn lists_of_many_repositories_take_turns() {
     };
     let received = || registry.requests().iter().filter(|it| it.contains("/tags/list")).count();
     let meanwhile = async {
-        while received() < LISTINGS_MAX {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
+        arrived.acquire_many(LISTINGS_MAX.try_into().unwrap()).await.unwrap().forget();
         // Pulls do not wait for lists, and further lists would have arrived by the end of this one.
-        let pulled = here.pull(&"absent".parse().unwrap()).await;
+        let pulled = here.through.get_manifest(&cx(), &app(), &"absent".parse().unwrap()).await;
         assert!(matches!(
             pulled,
             Err(RegistryError::NameUnknown { .. } | RegistryError::ManifestUnknown { .. })
@@ -53,7 +56,8 @@ async fn lists_of_many_repositories_take_turns() {
         drop(hold);
     };
     let lists = futures::future::join_all((0..2 * LISTINGS_MAX).map(list));
-    let (lists, ()) = tokio::join!(lists, meanwhile);
+    // A client waits ten seconds for its list, which a busy machine may need for all of them.
+    let (lists, ()) = in_no_time(futures::future::join(lists, meanwhile)).await;
     assert!(lists.iter().all(|list| list.entries.len() == 1));
 }
 
