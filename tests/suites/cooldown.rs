@@ -141,7 +141,6 @@ async fn a_new_image_waits_also_if_the_node_dies_that_has_it() {
     let builder = Cluster::builder().sized(1, 3).shared(&Services::shared_with_postgresql().await);
     section["downloadDir"] = builder.directory().join("downloads").to_str().into();
     let mut cluster = builder.set("/extensions/sync", section).start().await;
-    cluster.all_nodes_up().await;
     let client = cluster.gateways()[0].client().patient();
     images.replace(&client).await;
     let held = format!("there/team/app:v1 has a new image at {}", images.there.address());

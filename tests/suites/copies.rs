@@ -219,7 +219,6 @@ async fn another_node_goes_on_with_the_copies_of_one_that_was_killed() {
     let builder = Cluster::builder().sized(1, 3).shared(&Services::shared_with_postgresql().await);
     section["downloadDir"] = builder.directory().join("downloads").to_str().into();
     let mut cluster = builder.set("/extensions/sync", section).start().await;
-    cluster.all_nodes_up().await;
     way.set(Fault::Latency(Duration::from_millis(20)));
     wait::until("copies are under way", async || {
         layers.iter().any(|layer| sent(&there, &digest_of(layer)) > 0)

@@ -161,7 +161,6 @@ async fn the_next_owner_sends_the_events_of_a_node_that_died() {
         .set("/extensions", extensions(webhook(port)))
         .start()
         .await;
-    cluster.all_nodes_up().await;
     let front = cluster.front().await;
     let client = Client::new(&format!("http://{}", front.address())).patient();
     // Each node owns some of them.

@@ -134,7 +134,6 @@ async fn a_node_that_dies_takes_nothing_out_of_the_search() {
     let servers = Services::shared_with_postgresql().await;
     let mut cluster =
         Cluster::builder().shared(&servers).set("/extensions/search", json!({})).start().await;
-    cluster.all_nodes_up().await;
     let front = cluster.front().await;
     let client = Client::new(&format!("http://{}", front.address())).patient();
     let mut expected = Vec::new();

@@ -87,10 +87,14 @@ impl Builder {
         self
     }
 
-    /// Starts all processes and waits until every gateway is ready.
+    /// Starts all processes and waits until every gateway is ready and every node is up.
     pub async fn start(self) -> Cluster {
         let mut cluster = self.prepare();
         cluster.start().await;
+        // A majority forms the cluster. The other nodes join it, and take over repositories.
+        if cluster.nodes.len() > 2 {
+            cluster.all_nodes_up().await;
+        }
         cluster
     }
 

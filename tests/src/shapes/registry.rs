@@ -57,9 +57,6 @@ impl Registry {
         let builder =
             changes.into_iter().fold(builder, |builder, (path, value)| builder.set(&path, value));
         let cluster = builder.start().await;
-        // The cluster may form with two nodes. When the third one joins, it takes over
-        // repositories, and work in the background for them may be delayed.
-        cluster.all_nodes_up().await;
         let front = cluster.front().await;
         Self {
             holder: Holder::Own(Box::new(cluster)),

@@ -56,7 +56,6 @@ async fn a_gateway_with_another_secret_can_do_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_another_secret_is_named_and_disturbs_no_other() {
     let mut cluster = Cluster::builder().set("/cluster/claimKey", SECRET).start().await;
-    cluster.all_nodes_up().await;
     assert!(cluster.node(2).terminate().await.success());
     cluster.node(2).set("/cluster/claimKey", OTHER);
     cluster.node(2).spawn();

@@ -52,7 +52,6 @@ async fn no_request_fails_while_a_node_is_drained_and_removed() {
     unless_stalled(STALL, async || {
         let Some(builder) = shared().await else { return };
         let mut cluster = builder.start().await;
-        cluster.all_nodes_up().await;
         let front = cluster.front().await;
         push_to_all(&front).await;
         let worker = Worker::start(front.client());
@@ -146,7 +145,6 @@ async fn long_transfers_come_to_their_end_while_their_node_is_drained_and_ends()
         let Some(builder) = shared().await else { return };
         // The transfers take half a minute on a busy machine.
         let mut cluster = builder.set("/http/limits/drainTimeout", "300s").start().await;
-        cluster.all_nodes_up().await;
         let front = cluster.front().await;
         let client = front.client();
         let begun = repositories()

@@ -81,7 +81,6 @@ async fn a_node_that_was_removed_is_a_new_member_when_it_starts_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_a_disk_of_its_own_is_removed_only_if_its_repositories_may_be_lost() {
     let mut cluster = Cluster::builder().start().await;
-    cluster.all_nodes_up().await;
     push_to_all(&cluster.gateway(0).client()).await;
     for act in ["drain", "remove"] {
         let said = cluster.refuses(act, &["node-1"]).await;
@@ -99,7 +98,6 @@ async fn a_node_with_a_disk_of_its_own_is_removed_only_if_its_repositories_may_b
 async fn gateways_go_over_to_a_cluster_that_was_formed_anew() {
     let Some(builder) = shared().await else { return };
     let mut cluster = builder.start().await;
-    cluster.all_nodes_up().await;
     push_to_all(&cluster.gateway(0).client()).await;
     // The new cluster's first views have numbers that the old cluster has already passed.
     for act in ["drain", "undrain", "drain", "undrain", "drain", "undrain"] {

@@ -93,7 +93,6 @@ async fn of_240_concurrent_tags_none_is_lost_though_dynamodb_serves_one_call_at_
         .fold(Cluster::builder().shared(&endpoints), Builder::tolerate_errors)
         .start()
         .await;
-    cluster.all_nodes_up().await;
     proxy.set(Mood::OneAtATime(Duration::from_millis(20)));
     push_at_once(&cluster, 240).await;
     proxy.set(Mood::Fair);

@@ -62,7 +62,6 @@ async fn an_upload_goes_on_where_it_was_acknowledged_after_its_gateway_and_its_n
     unless_stalled(STALL, async || {
         let Some(builder) = shared().await else { return };
         let mut cluster = builder.start().await;
-        cluster.all_nodes_up().await;
         let first = cluster.gateway(0).client();
         let begun = repositories().into_iter().zip(LENGTHS.into_iter().cycle());
         let uploads = join_all(begun.map(|(repository, length)| {
@@ -88,8 +87,6 @@ async fn every_request_of_an_upload_may_meet_another_gateway() {
     unless_stalled(STALL, async || {
         let Some(builder) = shared().await else { return };
         let cluster = builder.start().await;
-        // A long body is refused if its repository moves to a node that joins.
-        cluster.all_nodes_up().await;
         let front = cluster.front().await;
         for (repository, length) in repositories().into_iter().zip(LENGTHS.into_iter().cycle()) {
             Upload::begin(&front.client(), &repository, length).await.finish(&front.client()).await;
@@ -139,7 +136,6 @@ async fn is_under_way(client: &Client, upload: &str, request: &JoinHandle<Reply>
 async fn a_small_chunk_that_is_being_sent_when_its_node_dies_goes_to_another_node() {
     let Some(builder) = shared().await else { return };
     let mut cluster = builder.start().await;
-    cluster.all_nodes_up().await;
     let client = cluster.gateway(0).client();
     let half = Bytes::from(content::bytes(3, 10_000));
     let (content, mut sending) = ([half.clone(), half.clone()].concat(), Vec::new());

@@ -47,8 +47,6 @@ async fn uploads_and_sessions_outlive_all_processes() {
     fs::write(&users, ALICE).expect("a file");
     let mut cluster =
         builder.set("/http/auth/htpasswd/path", users.to_str().expect("a path")).start().await;
-    // A long body is refused if its repository moves to a node that joins.
-    cluster.all_nodes_up().await;
 
     let [one, other] = [0, 1].map(|gateway| cluster.gateways()[gateway].client());
     let cookie = log_in(&one).await;

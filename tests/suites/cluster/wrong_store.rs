@@ -65,7 +65,6 @@ async fn refuses(cluster: &mut Cluster, mistake: &Mistake) {
 async fn a_node_with_another_store_acknowledges_nothing_and_says_which_setting_is_wrong() {
     let Some(builder) = shared_with_dynamodb().await else { return };
     let mut cluster = builder.sized(1, 3).tolerate_errors("storage").start().await;
-    cluster.all_nodes_up().await;
     Services::shared().await.s3.lock().await.create_bucket("elsewhere");
     let client = cluster.gateway(0).client().patient();
     push(&client, 0).await;

@@ -340,7 +340,6 @@ async fn nodes_that_freeze_during_collections_take_nothing_from_others_when_they
         .fold(builder, |builder, (path, value)| builder.set(path, Value::from(value)))
         .start()
         .await;
-    cluster.all_nodes_up().await;
     let front = cluster.front().await;
     let random = SeededRandom::new(SeededRandom::fresh_seed());
     let mut writers = work_during(&front.client(), async {

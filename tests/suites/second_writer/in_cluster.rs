@@ -38,7 +38,6 @@ async fn a_node_on_a_copy_of_the_database_or_of_both_stores_stays_out() {
     let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
     let mut cluster =
         builder.tolerate_errors(OTHER_DATABASE).tolerate_errors(copied_bucket).start().await;
-    cluster.all_nodes_up().await;
     let (old, other_s3) = tokio::join!(copy_of(&server), S3::start());
     other_s3.create_bucket(BUCKET);
     let client = cluster.gateway(0).client().patient();
@@ -78,7 +77,6 @@ async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
     let Some((_server, endpoints)) = with_postgres("a_new_route").await else { return };
     let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
     let mut cluster = builder.tolerate_errors("storage.subPaths").start().await;
-    cluster.all_nodes_up().await;
     let client = cluster.gateway(0).client();
     client.clone().patient().push_image("team/old", "v1", &image(1)).await;
     let mut store = endpoints.store();

@@ -60,8 +60,6 @@ async fn run_in_cluster(profile: &str, servers: impl AsyncFnOnce() -> Endpoints)
         return skip(&format!("conformance {profile} in a cluster"), &reason);
     }
     let cluster = Cluster::builder().shared(&servers().await).start().await;
-    // The cluster forms with two nodes, and the suite repeats no request while repositories move.
-    cluster.all_nodes_up().await;
     let front = cluster.front().await;
     if run_main(profile, front.address(), cluster.directory(), PLAIN).await {
         assert!(front.shares().iter().all(|requests| *requests > 500), "{:?}", front.shares());
