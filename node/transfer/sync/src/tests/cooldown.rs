@@ -12,9 +12,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{runtime::Handle, sync::watch, task::block_in_place};
 use zot_config::extensions::{CooldownNewTags, SyncContent};
-use zot_contract::{
-    Manifests as _, PageRequest, RegistryCall, RegistryGate, RegistryMethod, StoredManifest,
-};
+use zot_contract::{Manifests as _, PageRequest, RegistryCall, RegistryMethod, StoredManifest};
 use zot_oci::{Manifest, Tag};
 
 use super::{
@@ -238,7 +236,7 @@ struct LateRead {
     holding: Mutex<Option<watch::Sender<()>>>,
 }
 
-impl RegistryGate for LateRead {
+impl zot_contract::RegistryGate for LateRead {
     fn admit(
         &self,
         _: &CallContext,
