@@ -173,10 +173,13 @@ impl UpstreamImages {
         tag: &Tag,
     ) -> Result<Option<StoredManifest>, UpstreamFailure> {
         let (cx, reference) = (CallContext::internal(), ManifestReference::Tag(tag.clone()));
+        // Memory first: an image leaves it once it is stored, which may be just after the read.
+        let looked_up = LookedUp::at(source, repository, tag);
+        let passed_on = self.last_manifest(&looked_up);
         match self.registry.get_manifest(&cx, repository, &reference).await {
             Ok(former) => Ok(Some(former)),
             Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }) => {
-                Ok(self.last_manifest(&LookedUp::at(source, repository, tag)))
+                Ok(self.last_manifest(&looked_up).or(passed_on))
             }
             Err(error) => Err(UpstreamFailure::unavailable(error)),
         }
