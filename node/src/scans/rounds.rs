@@ -36,8 +36,9 @@ const READ_AGAIN_EVERY: Duration = SCAN_AGAIN;
 const LIST_AGAIN: Duration = Duration::from_secs(10);
 
 /// How long an untagged image waits before it joins the queue. Clients push the images of an index
-/// by digest just before the index, and the events of their scans should name its tag.
-const UNTAGGED_DELAY: Duration = Duration::from_secs(3);
+/// by digest just before the index, and the events of their scans should name its tag. An image that
+/// another process has claimed is checked again after the same time.
+const QUEUE_DELAY: Duration = Duration::from_secs(3);
 
 /// Images of a repository whose results are read at a time.
 const IMAGES_AT_A_TIME: usize = 1000;
@@ -75,7 +76,7 @@ struct ScanRounds<'n> {
     listed: HashSet<RepositoryName>,
     /// The manifests that changed since their repository was last read.
     pushed: HashMap<RepositoryName, BTreeSet<Digest>>,
-    /// Untagged images, each with the time at which it joins the queue.
+    /// Untagged and claimed images, each with the time at which it joins the queue.
     delayed: VecDeque<(Instant, WaitingImage)>,
 }
 
@@ -229,7 +230,7 @@ impl<'n> ScanRounds<'n> {
         self.listed.insert(name.clone());
         for image in images {
             if image.tag.is_empty() {
-                self.delayed.push_back((Instant::now() + UNTAGGED_DELAY, image));
+                self.delayed.push_back((Instant::now() + QUEUE_DELAY, image));
             } else {
                 self.waiting.add(image);
             }
@@ -247,9 +248,17 @@ impl<'n> ScanRounds<'n> {
             if store.engine.unscanned(&[*digest], database).await?.is_empty() {
                 return Ok(Vec::new());
             }
-            scan_all(self.scans, &store.engine, name, *digest, &image.reference(), database).await
+            let reference = image.reference();
+            let images =
+                scan_all(self.scans, &store.engine, name, *digest, &reference, database).await?;
+            Ok::<_, BoxError>(store.engine.unscanned(&images, database).await?)
         };
-        if let Err(error) = scanned.await {
+        let left = scanned.await;
+        // Another process has claimed these. It may have died, and then its claim expires.
+        if left.as_ref().is_ok_and(|left| !left.is_empty()) {
+            self.delayed.push_back((Instant::now() + QUEUE_DELAY, image.clone()));
+        }
+        if let Err(error) = left {
             not_scanned(name, &*error);
             self.listed.remove(name);
             // The others of this repository would probably fail too.
