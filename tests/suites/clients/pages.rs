@@ -135,10 +135,12 @@ in_both_shapes!(
 /// Waits until every gateway lists so many tags of `team/app`. Each has its own search index, which
 /// follows changes in the background.
 async fn until_tags_are_listed(registry: &Registry, count: usize) {
+    // A request for a page would begin a session.
+    let query = json!({"query": r#"{ImageList(repo: "team/app") {Results {Tag}}}"#}).to_string();
     for gateway in registry.gateways() {
         wait::until(&format!("{} lists {count} tags", gateway.base()), async || {
-            let page = gateway.get("/image/team%2Fapp").basic("alice", "secret").await.text();
-            page.matches(r#" name="tag""#).count() == count
+            let search = gateway.post("/v2/_zot/ext/search").basic("alice", "secret");
+            search.body(query.clone()).await.text().matches(r#""Tag""#).count() == count
         })
         .await;
     }
