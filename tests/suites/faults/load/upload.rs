@@ -128,11 +128,15 @@ impl Upload {
         let pending = model.begin([(Fact::blob(&self.repository, &digest), Some(digest.clone()))]);
         let expected: &[u16] =
             if self.doubt == Doubt::Never { &[201] } else { &[201, 404, 409, 416] };
-        let reply = attempt(
-            client.finish_upload(&self.location, &digest, &self.content[self.acknowledged..]),
-            expected,
-        )
-        .await?;
+        let rest = &self.content[self.acknowledged..];
+        let mut call = client.finish_upload(&self.location, &digest, rest);
+        // A chunk that seemed lost may still be applied. Without a range, the registry would append
+        // its bytes a second time and refuse the digest.
+        if self.doubt != Doubt::Never && !rest.is_empty() {
+            let range = format!("{}-{}", self.acknowledged, self.content.len() - 1);
+            call = call.header("content-range", &range);
+        }
+        let reply = attempt(call, expected).await?;
         if reply.status == 201 {
             pending.acknowledged();
         }
