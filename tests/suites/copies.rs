@@ -400,8 +400,6 @@ async fn a_tag_that_is_deleted_where_it_was_pushed_does_not_come_back_from_a_cop
         json!({"registries": [{"urls": [url], "onDemand": true, "listUpstreamTags": false, "pollInterval": "1s", "content": content}]})
     };
     let mut other = Sandbox::builder().prepare();
-    // `gcDelay` is also the time that a push may take from a blob to the manifest, on a busy
-    // machine.
     let settings = Settings::of(|settings| {
         let settings = settings.set("/storage/gcDelay", "3s").set("/storage/gcInterval", "1s");
         settings.set("/extensions/sync", section(&other.url()))
@@ -411,7 +409,7 @@ async fn a_tag_that_is_deleted_where_it_was_pushed_does_not_come_back_from_a_cop
     other.spawn();
     other.ready().await;
     let (client, there, images) = (registry.client(), other.client(), [1, 2].map(Image::small));
-    client.push_image("app", "v1", &images[0]).await;
+    client.push_despite_gc("app", "v1", &images[0]).await;
     let has_tag = async |client: &Client| {
         let reply = client.get("/v2/app/tags/list").await;
         reply.status == 200 && reply.list("tags") == ["v1"]
@@ -419,8 +417,10 @@ async fn a_tag_that_is_deleted_where_it_was_pushed_does_not_come_back_from_a_cop
     wait::until("the other registry has a copy", async || has_tag(&there).await).await;
     client.delete("/v2/app/manifests/v1").await.expect(202);
     client.get_manifest("app", "v1").await.expect(404);
-    wait::until("the image is gone", async || registry.logs().contains("garbage collected blobs"))
-        .await;
+    // The blobs of a slow push may have been collected before, but no manifest.
+    let is_removal =
+        |line: &str| line.contains("garbage collected blobs") && line.contains(r#""manifests":1"#);
+    wait::until("the image is gone", async || registry.logs().lines().any(is_removal)).await;
     let looks = || {
         let logs = other.logs();
         let is_look = |line: &&Value| {

@@ -1,6 +1,9 @@
 //! A full disk. Pushes get a clear error, no acknowledged change is lost, reads continue, and
 //! pushes work again when there is space.
 
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
 use zot_tests::{Client, Image, Manifest, PASSWORDS, Reply, content::bytes, digest_of, wait};
 
 use crate::{
@@ -239,14 +242,21 @@ async fn deletions_on_a_disk_without_any_space_make_room_for_pushes() {
     disk.fill(0);
     push_until_refused(&client, "b").await;
     // An administrator who restarts the registry first is no worse off.
-    sandbox.set("/storage/gcDelay", "1s");
+    let gc_delay = Duration::from_secs(1);
+    sandbox.set("/storage/gcDelay", format!("{gc_delay:?}"));
     sandbox.set("/storage/gcInterval", "1s");
     sandbox.restart().await;
     let client = sandbox.client();
+    push_until_refused(&client, "b").await;
+    let freed_from = Instant::now() + gc_delay;
     for (number, image) in images.iter().enumerate() {
-        push_until_refused(&client, "b").await;
+        // Later pushes would use up the space that garbage collection frees.
+        timeout_at(freed_from, push_until_refused(&client, "b")).await.ok();
+        let untagged_at = Instant::now();
         client.delete(&format!("/v2/a/manifests/v{number}")).await.expect(202);
-        client.delete(&format!("/v2/a/manifests/{}", image.digest())).await.expect(202);
+        let deleted = client.delete(&format!("/v2/a/manifests/{}", image.digest())).await;
+        let is_collected = deleted.status == 404 && untagged_at.elapsed() >= gc_delay;
+        assert!(deleted.status == 202 || is_collected, "{} {}", deleted.status, deleted.text());
     }
     assert_eq!(
         client.get("/v2/a/tags/list").await.json()["tags"].as_array().map_or(0, Vec::len),
@@ -260,7 +270,8 @@ async fn deletions_on_a_disk_without_any_space_make_room_for_pushes() {
         seed += 1;
         let layer = bytes(seed, LAYER_BYTES);
         let upload = client.start_upload("c").await;
-        client.finish_upload(&upload, &digest_of(&layer), &layer).await.status == 201
+        let finished = client.finish_upload(&upload, &digest_of(&layer), &layer).try_send().await;
+        finished.is_ok_and(|reply| reply.status == 201)
     })
     .await;
 }

@@ -100,24 +100,36 @@ async fn a_pinned_image_expires_a_week_after_its_last_pull() {
 }
 
 async fn runtimes_keep_images_also_through_a_cache_and_crawlers_do_not(shape: Shape) {
-    let policy = json!({"repositories": ["**"], "keepTags": [{"pulledWithin": "8s"}]});
-    let settings = Settings::default()
-        .set("/storage/retention", json!({"policies": [policy], "holdFor": "0s"}));
+    let retention = |within: &str| {
+        let policy = json!({"repositories": ["**"], "keepTags": [{"pulledWithin": within}]});
+        json!({"policies": [policy], "holdFor": "0s"})
+    };
+    // The pushes may take longer than the short time, which applies once the tags are in use.
+    let settings = Settings::default().set("/storage/retention", retention("1h"));
     let registry = shape.start(collecting(settings)).await;
     let sync = json!({"registries": [upstream(&registry.url(), json!({}))]});
     let edge = Sandbox::builder().set("/extensions/sync", sync).start().await;
     let (client, through_edge) = (registry.client(), edge.client());
     for (seed, tag) in (1..).zip(["direct", "cached", "crawled", "crawled-in-cache"]) {
-        client.push_image("app", tag, &Image::small(seed)).await;
+        client.push_despite_gc("app", tag, &Image::small(seed)).await;
     }
-    wait::until("retention has removed what only crawlers want", async || {
-        assert_eq!(resolve(&client, "app", "direct", CONTAINERD).await, 200);
-        assert_eq!(resolve(&through_edge, APP, "cached", CONTAINERD).await, 200);
-        resolve(&client, "app", "crawled", "RenovateBot/41").await;
-        resolve(&through_edge, APP, "crawled-in-cache", "RenovateBot/41").await;
-        client.tags("app").await.len() <= 2
-    })
-    .await;
+    let are_crawled_gone = async || {
+        let (direct, cached, _, _, tags) = tokio::join!(
+            resolve(&client, "app", "direct", CONTAINERD),
+            resolve(&through_edge, APP, "cached", CONTAINERD),
+            resolve(&client, "app", "crawled", "RenovateBot/41"),
+            resolve(&through_edge, APP, "crawled-in-cache", "RenovateBot/41"),
+            client.tags("app"),
+        );
+        assert_eq!((direct, cached), (200, 200));
+        tags.len() <= 2
+    };
+    assert!(!are_crawled_gone().await);
+    let changes = [("/storage/retention", retention("8s"))];
+    tokio::join!(
+        registry.reconfigure(&changes, &["retention"]),
+        wait::until("retention has removed what only crawlers want", are_crawled_gone),
+    );
     assert_eq!(client.tags("app").await, ["cached", "direct"]);
 }
 in_each_shape!(retention, runtimes_keep_images_also_through_a_cache_and_crawlers_do_not);

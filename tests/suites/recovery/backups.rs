@@ -100,8 +100,8 @@ async fn damaged_garbage_is_a_note_and_a_damaged_part_of_a_tagged_image_is_a_fai
 #[tokio::test]
 async fn tags_that_garbage_collection_has_removed_lead_to_the_backup() {
     let sandbox = Sandbox::builder().set("/storage/gcDelay", "1s").start().await;
-    sandbox.client().push_image("app", "kept", &Image::small(1)).await;
-    sandbox.client().push_image("app", "v1", &Image::small(2)).await;
+    sandbox.client().push_despite_gc("app", "kept", &Image::small(1)).await;
+    sandbox.client().push_despite_gc("app", "v1", &Image::small(2)).await;
     sandbox.client().delete("/v2/app/manifests/v1").await.expect(202);
     wait::until("the deleted tag is collected", async || {
         sandbox.run("gc run");

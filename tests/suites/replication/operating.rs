@@ -60,13 +60,7 @@ async fn a_site_that_is_restored_from_an_old_backup_catches_up_and_undoes_nothin
 async fn retention_waits_for_the_other_site_and_removes_nothing_there() {
     let (mut west, mut east) = two().await;
     let policies = json!([{"repositories": ["**"], "keepTags": [{"patterns": ["^v"]}]}]);
-    for (key, value) in [
-        ("gcDelay", json!("3s")),
-        ("gcInterval", json!("1s")),
-        ("retention", json!({"policies": policies, "delay": "1s"})),
-    ] {
-        west.set(&format!("/storage/{key}"), value);
-    }
+    west.set("/storage/retention", json!({"policies": policies, "delay": "1s"}));
     let (of_west, of_east) = (west.entry(json!({})), east.entry(json!({"repositories": ["app"]})));
     tokio::join!(west.start(vec![of_east]), east.start(vec![of_west]));
     cut(&[&west, &east]);
@@ -78,7 +72,11 @@ async fn retention_waits_for_the_other_site_and_removes_nothing_there() {
         at_west.push_image(repository, "v2", &release).await;
         at_west.push_image(repository, "build", &build).await;
     }
-    let layer = zot_tests::digest_of(&build.layers[0]);
+    // Only now, because a push may take longer than this delay.
+    west.set("/storage/gcDelay", "3s");
+    west.set("/storage/gcInterval", "1s");
+    west.sandbox().restart().await;
+    let (at_west, layer) = (west.client(), zot_tests::digest_of(&build.layers[0]));
     wait::until("garbage is collected", async || {
         at_west.get_blob("local", &layer).await.status == 404
     })
