@@ -1,11 +1,15 @@
 //! Helm, which chooses a chart's version from the tag list.
 
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use serde_json::json;
 use zot_tests::{
     Sandbox, in_each_shape,
     shapes::{Settings, Shape},
+    wait,
 };
 
 use crate::program::Program;
@@ -27,13 +31,17 @@ async fn a_version_range_finds_the_newest_chart_through_a_cache(shape: Shape) {
             there.address()
         ))
         .await;
-        let shown = helm
-            .run(&format!(
-                "show chart --plain-http --version ^1.0 oci://{}/charts/web",
-                cache.address()
-            ))
-            .await;
-        assert!(shown.contains(&format!("version: {chosen}\n")), "{shown}");
+        let show =
+            format!("show chart --plain-http --version ^1.0 oci://{}/charts/web", cache.address());
+        let begun = Instant::now();
+        wait::until("Helm chooses the newest version", async || {
+            let shown = helm.run(&show).await;
+            let is_chosen = shown.contains(&format!("version: {chosen}\n"));
+            // The cache lists only its own tags if the upstream takes 3 s.
+            assert!(is_chosen || begun.elapsed() >= Duration::from_secs(3), "{shown}");
+            is_chosen
+        })
+        .await;
     }
 }
 in_each_shape!(version_range, a_version_range_finds_the_newest_chart_through_a_cache);

@@ -4,6 +4,8 @@ mod cooldown;
 mod reload;
 mod usage;
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -82,6 +84,26 @@ async fn stored(registry: &Registry, repository: &str, image: &Image) {
     wait::until("the image is stored", async || registry.logs().contains(&copied)).await;
 }
 
+/// Lists the first two tags until the upstream is quick, and returns the link to the rest.
+///
+/// An upstream counts as away after 3 s. After a list that took more than 2.5 s, it counts as slow
+/// instead, and the cache serves that list.
+async fn first_page_of_quick_upstream(client: &Client) -> String {
+    let (begun, mut quick, mut link) = (Instant::now(), 0, String::new());
+    wait::until("the upstream lists its tags quickly", async || {
+        let asked = Instant::now();
+        let first = client.get(&format!("/v2/{APP}/tags/list?n=2")).await.expect(200);
+        let is_merged = first.list("tags") == ["1.0.0", "1.1.0"];
+        assert!(is_merged || begun.elapsed() >= Duration::from_secs(3), "{}", first.text());
+        link = first.header("link").to_owned();
+        // The first quick response may be the end of a slow list.
+        quick = if is_merged && asked.elapsed() < Duration::from_secs(2) { quick + 1 } else { 0 };
+        quick == 2
+    })
+    .await;
+    link.split(['<', '>']).nth(1).unwrap().to_owned()
+}
+
 async fn tag_lists_have_the_upstream_s_tags_unless_it_is_away(shape: Shape) {
     let (there, way, url) = upstream_behind_proxy().await;
     let registry =
@@ -95,14 +117,12 @@ async fn tag_lists_have_the_upstream_s_tags_unless_it_is_away(shape: Shape) {
     pull(&client, APP, "1.0.0", &image).await;
     stored(&registry, APP, &image).await;
     client.put_manifest(APP, "1.5-own", &image.manifest).basic("alice", "secret").await.expect(201);
-    let first = client.get(&format!("/v2/{APP}/tags/list?n=2")).await.expect(200);
-    assert_eq!(first.list("tags"), ["1.0.0", "1.1.0"]);
-    let next = first.header("link").split(['<', '>']).nth(1).unwrap();
+    let next = first_page_of_quick_upstream(&client).await;
 
     way.set(Fault::Hang);
     assert_eq!(client.tags(APP).await, ["1.0.0", "1.5-own"], "a silent upstream is away too");
     way.set(Fault::Cut);
-    let rest = client.get(next).await.expect(200);
+    let rest = client.get(&next).await.expect(200);
     assert_eq!(rest.list("tags"), ["1.5-own", "2.0.0"], "a list that has begun is not cut short");
     assert!(!rest.headers.contains_key("link"));
     assert_eq!(client.tags(APP).await, ["1.0.0", "1.5-own"]);
