@@ -1,6 +1,6 @@
 //! The faults in the table, and how tests cause and end them.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, pin::pin, time::Duration};
 
 use zot_services::{Fault, HttpProxy, Mood, Postgres, Proxy, Redis, http_proxy, wrong_clock};
 use zot_tests::{
@@ -13,19 +13,23 @@ use zot_tests::{
 use crate::{
     NODE_ENDS,
     disk::{Disk, PLAIN},
+    rounds::is_full_run,
 };
 
 /// The number of the affected node.
 const STRUCK: usize = 0;
 const DISK_MEBIBYTES: u64 = 64;
+/// The throttled calls that one node can retry if it is every third. Each costs five of its 500
+/// tokens, and the two calls in between return two.
+const THROTTLED_MAX: u64 = 150;
 
 /// A fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     RedisDown,
     RedisEmptied,
-    /// DynamoDB refuses every third call. With every second one, nodes would soon use up their
-    /// retries: one for five successful calls, plus a hundred.
+    /// DynamoDB refuses every third call. In the long run, nodes use up their retries: one for five
+    /// successful calls, plus a hundred.
     DynamoDbThrottles,
     DynamoDbDown,
     /// PostgreSQL holds the metadata, and there is no Redis.
@@ -214,6 +218,22 @@ impl Loss {
             (Self::NodeFrozen, _) => cluster.node(STRUCK).signal(Signal::STOP),
             _ => {}
         }
+    }
+
+    /// Awaits `actions` during the fault. The slower the machine, the more retries the background
+    /// work takes from them. So before those run out, DynamoDB throttles only as much as nodes can
+    /// retry for ever. The published figures are for every third call throughout.
+    pub(super) async fn during<T>(self, way: &Way, actions: impl Future<Output = T>) -> T {
+        let (Self::DynamoDbThrottles, Way::Http(proxy), false) = (self, way, is_full_run()) else {
+            return actions.await;
+        };
+        let mut actions = pin!(actions);
+        tokio::select! {
+            done = &mut actions => return done,
+            _ = wait::within(Duration::MAX, async || proxy.refused() >= THROTTLED_MAX) => {}
+        }
+        proxy.set(Mood::Refuses(7, 400, http_proxy::DYNAMODB_THROTTLED));
+        actions.await
     }
 
     pub(super) async fn heal(self, cluster: &mut Cluster, way: &mut Way) {

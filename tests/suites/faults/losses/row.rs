@@ -75,14 +75,10 @@ pub(super) async fn row(loss: Loss, expected: [Expected; 5], clean_up: CleanUp) 
     clean_up::has_run(&cluster).await;
     loss.strike(&mut cluster, &mut way).await;
     let columns = if there.is_some() { COLUMNS_OF_CACHE } else { COLUMNS };
-    let cells = join_all(
-        columns
-            .into_iter()
-            .zip(expected)
-            .map(|(column, expected)| Cell::try_out(&client, column, expected)),
-    )
-    .await;
-    let is_seen = clean_up.is_seen(&cluster).await;
+    let cells = columns.into_iter().zip(expected);
+    let cells = join_all(cells.map(|(column, expected)| Cell::try_out(&client, column, expected)));
+    let observed = async { (cells.await, clean_up.is_seen(&cluster).await) };
+    let (cells, is_seen) = loss.during(&way, observed).await;
     let told = cells.iter().map(ToString::to_string).chain([if is_seen {
         clean_up.to_string()
     } else {
