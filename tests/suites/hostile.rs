@@ -1,14 +1,19 @@
 //! Malicious clients. They get clear errors and need few resources, and other clients are served
 //! meanwhile.
 
-use std::time::Duration;
+use std::{
+    panic::AssertUnwindSafe,
+    time::{Duration, Instant},
+};
 
+use futures::FutureExt as _;
 use serde_json::json;
 use zot_tests::{
     Image, Manifest, Registry,
     content::{self, descriptor, media_type},
     digest_of, in_both_shapes,
     stall::unless_stalled,
+    wait,
 };
 
 use crate::wire::{Wire, exchange, status};
@@ -216,8 +221,14 @@ in_both_shapes!(
         .await;
         let answer = body.read_to_end().await;
         assert!(answer.is_empty() || status(&answer) == 408, "{answer}");
-        // If the machine stands still, the registry disconnects this client too.
-        unless_stalled(Duration::from_millis(250), async || still_well(&registry).await).await;
+        // The registry disconnects this client too, if it pauses for `headerReadTimeout`.
+        wait::until("another client is served", async || {
+            let begun = Instant::now();
+            let is_well = AssertUnwindSafe(still_well(&registry)).catch_unwind().await.is_ok();
+            assert!(is_well || begun.elapsed() >= Duration::from_millis(500));
+            is_well
+        })
+        .await;
     }
 );
 

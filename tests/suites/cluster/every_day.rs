@@ -7,10 +7,10 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
-use zot_tests::{Cluster, Image, cluster::Member, wait};
+use zot_tests::{Cluster, Image, cluster::Member, sandbox::Output, stall::unless_stalled, wait};
 
 use crate::{
-    start::{print_note, repositories, shared},
+    start::{STALL, print_note, repositories, shared},
     worker::Worker,
 };
 
@@ -37,6 +37,11 @@ async fn write(members: &[&Member], text: &str, line: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_outlives_its_secret_and_all_of_its_machines() {
+    // The worker does not retry, so it fails if the machine stands still.
+    unless_stalled(STALL, outlive_secret_and_machines).await;
+}
+
+async fn outlive_secret_and_machines() {
     let Some(builder) = shared().await else { return };
     let mut cluster =
         builder.tolerate_errors("could not load the new `cluster.claimKeyFile`").prepare();
@@ -100,7 +105,7 @@ async fn all_nodes_are_replaced(cluster: &mut Cluster) {
         cluster.remove(name).await;
         cluster.forget_node(0);
     }
-    let correction = format!("\"nodes\": {:?}", addresses(cluster));
+    let correction = format!("\"nodes\": {:?}", addresses(cluster).await);
     let is_warned = async || {
         cluster.gateways()[0]
             .logs()
@@ -110,27 +115,34 @@ async fn all_nodes_are_replaced(cluster: &mut Cluster) {
     };
     wait::until("the gateway warns of its configuration", is_warned).await;
     assert!(cluster.gateway(0).terminate().await.success());
-    let verified = cluster.gateways()[0].run("verify", &[]);
-    let told = (verified.stdout.clone() + &verified.stderr).replace('\\', "");
-    assert!(
-        told.contains("3 of 3 are no longer members of the cluster") && told.contains(&correction),
-        "{told}"
-    );
-    let verified = cluster.nodes()[0].verify();
-    assert!(
-        (verified.stdout.clone() + &verified.stderr)
-            .contains("3 of 3 are no longer members of the cluster"),
-        "{verified:?}"
-    );
+    let lost = "3 of 3 are no longer members of the cluster";
+    reports(|| cluster.gateways()[0].run("verify", &[]), &[lost, &correction]).await;
+    reports(|| cluster.nodes()[0].verify(), &[lost]).await;
     cluster.gateway(0).spawn();
     cluster.ready().await;
-    cluster.gateway(0).client().get_manifest(&repositories()[0], "v1").await.expect(200);
+    cluster.gateway(0).client().patient().get_manifest(&repositories()[0], "v1").await.expect(200);
+}
+
+/// Waits until a command prints all `texts`. It leaves out nodes that take a second to respond.
+async fn reports(command: impl Fn() -> Output, texts: &[&str]) {
+    let mut told = String::new();
+    let has_all = wait::within(wait::PATIENCE, async || {
+        let output = command();
+        told = (output.stdout + &output.stderr).replace('\\', "");
+        texts.iter().all(|text| told.contains(text))
+    });
+    assert!(has_all.await, "{texts:?} in {told}");
 }
 
 /// The addresses of the nodes, in the order in which the cluster names them.
-fn addresses(cluster: &Cluster) -> Vec<String> {
-    let output = cluster.gateways()[0].run("cluster status", &["--json"]);
-    let status: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+async fn addresses(cluster: &Cluster) -> Vec<String> {
+    let mut status = serde_json::Value::Null;
+    wait::until("a node responds in time", async || {
+        let output = cluster.gateways()[0].run("cluster status", &["--json"]);
+        status = serde_json::from_str(&output.stdout).unwrap_or_default();
+        status["view"]["members"].is_array()
+    })
+    .await;
     let members = status["view"]["members"].as_array().unwrap();
     members.iter().map(|member| member["address"].as_str().unwrap().to_owned()).collect()
 }

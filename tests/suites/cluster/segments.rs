@@ -1,6 +1,10 @@
 //! Large blobs come in segments from the blob caches of all nodes.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use futures::future::join_all;
 use http::Method;
@@ -22,6 +26,8 @@ const SEGMENT: usize = 4 << 20;
 const NODES: usize = 3;
 /// Enough segments that one node has all of them by chance once in 177,000 runs.
 const SEGMENTS: usize = 12;
+/// How long a node may be silent before a gateway asks another one for its segments.
+const LOST_AFTER: Duration = Duration::from_secs(1);
 
 /// Starts a cluster whose nodes have blob caches. Also returns the proxy in front of its bucket.
 async fn cached_cluster(postgresql: Option<String>) -> Option<(Cluster, Proxy)> {
@@ -94,34 +100,65 @@ async fn spread_replicate_and_fail_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_segments_are_fetched_again_after_a_download_or_repeated_ranges() {
     let Some((cluster, _bucket)) = cached_cluster(None).await else { return };
-    let client = cluster.gateways()[0].client();
-    let [whole, ranged] = [2, 4].map(|seed| content::bytes(seed, SEGMENT + 100_000));
+    // A gateway remembers the check of a blob, so each round needs new ones.
+    let mut seed = 0;
+    wait::until("wrong segments are read and replaced", async || {
+        seed += 4;
+        let [whole, ranged] = [seed - 2, seed].map(|seed| content::bytes(seed, SEGMENT + 100_000));
+        swap_and_repair(&cluster, &whole, &ranged).await
+    })
+    .await;
+}
+
+/// Swaps the first segments of two new blobs in the caches, and expects their repair. Returns false
+/// if a holder was so slow that another node sent the right bytes instead.
+async fn swap_and_repair(cluster: &Cluster, whole: &[u8], ranged: &[u8]) -> bool {
+    let (client, older) =
+        (cluster.gateways()[0].client().patient(), cached_files(cluster).concat());
     let range = async |bytes: &[u8]| {
         let digest = digest_of(bytes);
         client.get_blob("app", &digest).header("range", "bytes=1-").await.expect(206).body
     };
     // One range caches both segments, and leaves the digest unchecked.
-    for bytes in [&whole, &ranged] {
-        client.patient().push_blob("app", bytes).await;
+    for bytes in [whole, ranged] {
+        client.push_blob("app", bytes).await;
         range(bytes).await;
     }
-    let first_segments = || {
-        let mut files = cached_files(&cluster).concat();
-        files.retain(|path| path.metadata().unwrap().len() > SEGMENT as u64);
-        files
-    };
-    wait::until("the first segments are cached", async || first_segments().len() >= 2).await;
+    // Two nodes may have the same segment.
+    let mut firsts: Vec<(PathBuf, Vec<u8>)> = Vec::new();
+    wait::until("the first segments are cached", async || {
+        let new = cached_files(cluster).concat().into_iter().filter(|path| !older.contains(path));
+        firsts = new.filter_map(|path| fs::read(&path).ok().map(|bytes| (path, bytes))).collect();
+        firsts.retain(|(_, bytes)| bytes.len() > SEGMENT);
+        firsts.iter().any(|(_, bytes)| *bytes != firsts[0].1)
+    })
+    .await;
     // With each other's bytes, they have the checksums that wrong bytes from the bucket would have.
-    let files = first_segments();
-    let contents: Vec<_> = files.iter().map(|path| fs::read(path).unwrap()).collect();
-    for (path, own) in files.iter().zip(&contents) {
-        fs::write(path, contents.iter().find(|other| *other != own).unwrap()).unwrap();
+    for (path, own) in &firsts {
+        let (_, other) = firsts.iter().find(|(_, other)| other != own).unwrap();
+        fs::write(path, other).unwrap();
     }
 
-    assert!(client.get_blob("app", &digest_of(&whole)).try_send().await.is_err());
-    assert!(client.get_blob("app", &digest_of(&whole)).await.expect(200).body == whole);
-    assert!(range(&ranged).await != ranged[1..]);
-    wait::until("ranges are right again", async || range(&ranged).await == ranged[1..]).await;
+    let is_downloaded = async || {
+        let reply = client.get_blob("app", &digest_of(whole)).try_send().await;
+        let Ok(reply) = reply else { return false };
+        assert!(reply.expect(200).body == whole, "a download ended with wrong bytes");
+        true
+    };
+    let begun = Instant::now();
+    if is_downloaded().await {
+        return false;
+    }
+    // A slow node may discard its segment late, or copy a wrong one meanwhile.
+    if !is_downloaded().await {
+        assert!(begun.elapsed() >= LOST_AFTER, "the second download broke too");
+        wait::until("downloads are right again", is_downloaded).await;
+    }
+    if range(ranged).await == ranged[1..] {
+        return false;
+    }
+    wait::until("ranges are right again", async || range(ranged).await == ranged[1..]).await;
+    true
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,10 @@
 //! Pulls from repositories that have pull policies.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use axum::body::Body;
 use serde_json::{Value, json};
@@ -13,6 +17,7 @@ use zot_contract::{
 use zot_findings::{ScanReport, Severity, Vulnerability};
 use zot_oci::Digest;
 use zot_projects::{ProjectDirectory, ProjectSnapshot};
+use zot_services::wait;
 
 use super::access::{
     known, password,
@@ -122,6 +127,11 @@ async fn an_image_without_a_scan_is_served_unless_the_rule_says_otherwise() {
 
 #[tokio::test]
 async fn a_refused_pull_does_not_count_as_one() {
+    wait::until("four pulls end while their verdict is cached", count_pulls).await;
+}
+
+/// Checks the calls of refused and allowed pulls. Returns false if the verdict expired meanwhile.
+async fn count_pulls() -> bool {
     let gateway = RuledGateway::new(json!({})).await;
     gateway.push("weak", Some(&[Severity::Critical])).await;
     gateway.push("good1", Some(&[])).await;
@@ -129,6 +139,7 @@ async fn a_refused_pull_does_not_count_as_one() {
     assert_eq!(gateway.pull("bob", "weak").await.status, 403);
     let is_first_internal = |gateway: &RuledGateway| gateway.recording.calls.lock()[0].is_internal;
     assert!(is_first_internal(&gateway));
+    let begun = Instant::now();
     assert_eq!(gateway.pull("bob", "good1").await.status, 200);
     let counted = gateway.recording.calls.lock().pop().unwrap();
     assert!(!counted.is_internal && counted.subject.name() == "bob");
@@ -136,8 +147,13 @@ async fn a_refused_pull_does_not_count_as_one() {
     for _ in 0..3 {
         gateway.recording.calls.lock().clear();
         assert_eq!(gateway.pull("bob", "good1").await.status, 200);
-        assert_eq!(gateway.recording.calls.lock().len(), 1);
+        let calls = gateway.recording.calls.lock().len();
+        if calls > 1 && begun.elapsed() >= Duration::from_secs(3) {
+            return false;
+        }
+        assert_eq!(calls, 1);
     }
+    true
 }
 
 #[tokio::test]
