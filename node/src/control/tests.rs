@@ -6,7 +6,6 @@ use std::{
     os::unix::{fs::PermissionsExt as _, net},
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use proptest::prelude::*;
@@ -120,8 +119,8 @@ impl Serving {
     }
 
     async fn stop(&self) {
-        assert_eq!(self.tasks.shutdown(Duration::from_secs(10)).await, Vec::<String>::new());
-        self.node.close(Duration::from_secs(10)).await.unwrap();
+        assert_eq!(self.tasks.shutdown(wait::PATIENCE).await, Vec::<String>::new());
+        self.node.close(wait::PATIENCE).await.unwrap();
     }
 }
 

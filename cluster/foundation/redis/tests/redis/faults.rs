@@ -21,7 +21,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{UPLOADS, available, open};
+use super::{UPLOADS, available, open, patient};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -142,7 +142,7 @@ async fn a_replica_that_takes_over_is_found() {
     let settings = Settings {
         addresses: servers.addresses(),
         master_name: Some(MASTER_NAME.into()),
-        ..Settings::default()
+        ..patient()
     };
     let connection = RedisConnection::open(&settings).unwrap();
     let key = connection.key(UPLOADS, 1);

@@ -1,13 +1,12 @@
 //! The suites of the ports, and the number of calls that an engine makes.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use zot_config::storage::DynamoDb as Config;
 use zot_contract::{
     Registry,
     suite::{RegistryFixture, SuiteClient, content, registry_suite},
 };
-use zot_dynamodb::{DynamoCallCounts, DynamoMetadata, DynamoOperation, DynamoOptions};
+use zot_dynamodb::{DynamoCallCounts, DynamoMetadata, DynamoOperation};
 use zot_storage::{
     Engine,
     blobs::MemoryBlobs,
@@ -16,7 +15,7 @@ use zot_storage::{
     testing::metadata_suite,
 };
 
-use crate::{one_table, open, options, put, server, tables, tag, version};
+use crate::{one_table, open, put, server, tables, tag, version};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_keep_the_contract_of_metadata() {
@@ -25,17 +24,6 @@ async fn tables_keep_the_contract_of_metadata() {
     };
     metadata_suite(&open(&tables(&server.endpoint())).await).await;
     metadata_suite(&open(&one_table(&server.endpoint())).await).await;
-}
-
-/// Opens tables so that the calls of many clients wait for their turn, however slow the emulator
-/// is.
-async fn open_for_crowds(config: &Config) -> DynamoMetadata {
-    DynamoMetadata::open(
-        config,
-        DynamoOptions { call_timeout: Duration::from_secs(120), ..options() },
-    )
-    .await
-    .unwrap()
 }
 
 fn engine(metadata: Arc<DynamoMetadata>) -> Engine {
@@ -48,9 +36,7 @@ async fn an_engine_over_tables_keeps_the_contract() {
         return;
     };
     registry_suite(async || {
-        RegistryFixture::new(engine(Arc::new(
-            open_for_crowds(&one_table(&server.endpoint())).await,
-        )))
+        RegistryFixture::new(engine(Arc::new(open(&one_table(&server.endpoint())).await)))
     })
     .await;
 }
@@ -87,7 +73,7 @@ async fn tags_that_are_pushed_at_once_through_several_processes_are_all_there() 
     let blobs = Arc::<MemoryBlobs>::default();
     let mut clients = Vec::new();
     for _ in 0..3 {
-        let metadata = Arc::new(open_for_crowds(&config).await);
+        let metadata = Arc::new(open(&config).await);
         let registry: Arc<dyn Registry> =
             Arc::new(Engine::new(metadata, blobs.clone(), Arc::<MemorySessions>::default(), true));
         clients.push(SuiteClient::new(&registry, "app"));

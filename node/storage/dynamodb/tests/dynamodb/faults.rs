@@ -21,13 +21,6 @@ async fn behind_proxy(endpoint: &str, operation: &str) -> (DynamoMetadata, Proxy
     (open(&one_table(&proxy.endpoint())).await, proxy)
 }
 
-/// Like [`behind_proxy`], but the store's calls do not time out.
-async fn patient_behind_proxy(endpoint: &str, operation: &str) -> (DynamoMetadata, Proxy) {
-    let proxy = Proxy::start(endpoint, operation, Vec::new()).await;
-    let options = DynamoOptions { call_timeout: Duration::from_secs(120), ..options() };
-    (DynamoMetadata::open(&one_table(&proxy.endpoint()), options).await.unwrap(), proxy)
-}
-
 async fn delete(
     store: &dyn MetadataStore,
     key: RowKey,
@@ -195,7 +188,7 @@ async fn an_unmet_condition_after_a_lost_attempt_is_a_conflict_only_if_it_stays_
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_that_pass_are_waited_for() {
     let Some(server) = server("faults::refusals_that_pass_are_waited_for").await else { return };
-    let (store, proxy) = patient_behind_proxy(&server.endpoint(), "TransactWriteItems").await;
+    let (store, proxy) = behind_proxy(&server.endpoint(), "TransactWriteItems").await;
     let throttled = Fault::Refuse(400, "ProvisionedThroughputExceededException");
     proxy.plan(&[
         throttled,
@@ -230,7 +223,10 @@ async fn rows_that_a_batch_leaves_unread_are_not_taken_for_absent() {
     else {
         return;
     };
-    let (store, proxy) = behind_proxy(&server.endpoint(), "BatchGetItem").await;
+    let proxy = Proxy::start(&server.endpoint(), "BatchGetItem", Vec::new()).await;
+    // The last call is retried until this time is up.
+    let options = DynamoOptions { call_timeout: Duration::from_secs(10), ..options() };
+    let store = DynamoMetadata::open(&one_table(&proxy.endpoint()), options).await.unwrap();
     let keys = [tag("unread", "v1"), tag("unread", "v2")];
     put(&store, keys[0].clone(), RowCondition::Absent, "1").await.unwrap();
     proxy.plan(&[Fault::LeaveUnread, Fault::LeaveUnread]);
@@ -252,7 +248,7 @@ async fn throttling_that_lasts_is_told_in_time_and_not_made_worse() {
     else {
         return;
     };
-    let (store, proxy) = patient_behind_proxy(&server.endpoint(), "GetItem").await;
+    let (store, proxy) = behind_proxy(&server.endpoint(), "GetItem").await;
     proxy.plan(&vec![Fault::Refuse(400, "ThrottlingException"); 10_000]);
     let key = tag("throttled", "v1");
     let all = futures::future::join_all((0..200).map(|_| store.get(&key)));

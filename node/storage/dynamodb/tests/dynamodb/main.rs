@@ -9,15 +9,12 @@ mod proxy;
 mod rows;
 mod tables;
 
-use std::{
-    sync::atomic::{AtomicUsize, Ordering},
-    time::Duration,
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::OnceCell;
 use zot_config::storage::DynamoDb as Config;
 use zot_dynamodb::{AccessKeys, DynamoMetadata, DynamoOptions};
-use zot_services::DynamoDb;
+use zot_services::{DynamoDb, wait::PATIENCE};
 use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 
 /// The server that most tests share.
@@ -74,12 +71,13 @@ fn one_table(endpoint: &str) -> Config {
 }
 
 /// Returns options with long timeouts, so that only calls without any response are retried, even on
-/// a slow machine.
+/// a slow machine. The timeout of a call includes its wait behind the calls of other clients.
 fn options() -> DynamoOptions {
     DynamoOptions {
         keys: Some(AccessKeys::new("id", "secret")),
-        connect_timeout: Duration::from_secs(30),
-        attempt_timeout: Duration::from_secs(30),
+        connect_timeout: PATIENCE,
+        attempt_timeout: PATIENCE,
+        call_timeout: 2 * PATIENCE,
         ..DynamoOptions::default()
     }
 }

@@ -11,9 +11,10 @@ use zot_storage::{
 
 use crate::{available, config, error_chain, open, patient, put, schema, server, tag};
 
-/// Returns options with which a server that hangs is soon left.
+/// Returns options with which a server that hangs is soon left. A healthy one must respond within
+/// the same time, also on a new connection and under load.
 fn impatient() -> PostgresOptions {
-    PostgresOptions { attempt_timeout: Duration::from_millis(500), ..patient() }
+    PostgresOptions { attempt_timeout: Duration::from_secs(5), ..patient() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

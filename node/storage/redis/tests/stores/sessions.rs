@@ -26,7 +26,7 @@ fn open(settings: &Settings) -> RedisSessions {
 
 /// Returns settings with long timeouts, for machines under load.
 fn patient() -> Settings {
-    let patience = Some(Duration::from_secs(15));
+    let patience = Some(wait::PATIENCE);
     Settings { dial_timeout: patience, read_timeout: patience, ..Settings::default() }
 }
 
