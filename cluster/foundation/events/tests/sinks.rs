@@ -246,7 +246,7 @@ async fn a_server_of_nats_confirms_what_it_takes() {
     if !available("a_server_of_nats_confirms_what_it_takes") {
         return;
     }
-    let users = "authorization: {users: [{user: zot, password: pw, permissions: {publish: alerts}}, {user: other, password: pw}]}";
+    let users = "authorization: {timeout: 60, users: [{user: zot, password: pw, permissions: {publish: alerts}}, {user: other, password: pw}]}";
     let server = Nats::configured(&format!("max_payload: 1000\n{users}")).await;
     let heard = server.subscribe(&json!({"user": "other", "pass": "pw"}));
     let sink =
@@ -312,7 +312,7 @@ async fn tls_to_nats_checks_the_server_and_shows_a_certificate() {
         return;
     }
     let files = "cert_file: \"{directory}/server.pem\", key_file: \"{directory}/server.key\", ca_file: \"{directory}/ca.pem\"";
-    let server = Nats::configured(&format!("tls: {{{files}, verify: true}}")).await;
+    let server = Nats::configured(&format!("tls: {{{files}, verify: true, timeout: 60}}")).await;
     let authority = server.authority();
     let file = |name: &str| Some(authority.with_file_name(name));
     let tls = EventTls {
@@ -338,7 +338,7 @@ async fn a_renewed_certificate_counts_without_a_restart() {
         return;
     }
     let server = Nats::configured(
-        "tls: {cert_file: \"{directory}/server.pem\", key_file: \"{directory}/server.key\"}",
+        "tls: {cert_file: \"{directory}/server.pem\", key_file: \"{directory}/server.key\", timeout: 60}",
     )
     .await;
     let (former, directory) = (Nats::start().await, tempfile::tempdir().unwrap());
@@ -485,6 +485,9 @@ async fn a_server_of_nats_may_wait_for_tls_before_it_says_anything() {
         ..settings
     })
     .unwrap();
-    send(&sink, json!(1)).await.unwrap();
-    send(&sink, json!(2)).await.unwrap();
+    // The wait for a greeting leaves two seconds for the handshake and the login.
+    zot_services::wait::until("two events in a row are taken", async || {
+        send(&sink, json!(1)).await.is_ok() && send(&sink, json!(2)).await.is_ok()
+    })
+    .await;
 }

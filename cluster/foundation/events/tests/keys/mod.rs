@@ -45,7 +45,7 @@ impl Identities {
         let preloaded = format!("{}: {account_token}", account.name());
         Self {
             configuration: format!(
-                "operator: {operator_token}\nresolver: MEMORY\nresolver_preload: {{{preloaded}}}"
+                "operator: {operator_token}\nresolver: MEMORY\nresolver_preload: {{{preloaded}}}\nauthorization: {{timeout: 60}}"
             ),
             credentials,
         }

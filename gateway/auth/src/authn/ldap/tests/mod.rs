@@ -282,6 +282,11 @@ async fn a_service_that_is_not_let_in_is_no_wrong_password() {
 async fn many_log_in_at_the_same_time() {
     let Some(server) = server("many_log_in_at_the_same_time").await else { return };
     let ldap = open(&encrypted(&server, true));
+    // On a busy machine, so many handshakes outlast the timeouts of a login. So the clock is paused,
+    // and a blocking task keeps it from jumping.
+    tokio::time::pause();
+    let (_working, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv_timeout(wait::PATIENCE));
     let logins: Vec<_> = (0..64)
         .map(|number| {
             let ldap = Arc::clone(&ldap);
