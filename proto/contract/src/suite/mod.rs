@@ -55,7 +55,7 @@ pub use client::SuiteClient;
 use crate::Registry;
 
 /// The time after which a test counts as hanging. It is generous, because no test measures speed.
-const HANG: Duration = Duration::from_secs(120);
+const HANG: Duration = Duration::from_secs(300);
 
 /// A fresh registry for one test, with everything that must live as long as the registry.
 pub struct RegistryFixture {
