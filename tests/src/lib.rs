@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod content;
 pub mod distribution_tree;
 pub mod front;
+mod gc_window;
 mod print_note;
 pub mod sandbox;
 pub mod shapes;
@@ -24,6 +25,7 @@ pub use crate::{
     cluster::Cluster,
     content::{Image, Manifest, digest_of},
     front::Front,
+    gc_window::closed_gc_window,
     print_note::print_note,
     sandbox::Sandbox,
     shapes::Registry,

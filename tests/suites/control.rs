@@ -1,25 +1,17 @@
 //! Commands on the stores, beside a running registry and without one.
 
-use std::{
-    fs,
-    path::Path,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{fs, path::Path, time::Duration};
 
 use serde_json::{Value, json};
-use zot_tests::{Cluster, Image, Sandbox, cluster::Services, content, skip::skip, wait};
+use zot_tests::{
+    Cluster, Image, Sandbox, closed_gc_window, cluster::Services, content, skip::skip, wait,
+};
 
 /// Runs a command with `--json` and returns its result.
 fn json_output(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Value> {
     let output = sandbox.run_with(command, &[arguments, &["--json"]].concat());
     assert_eq!((output.code, output.stderr.as_str()), (Some(0), ""), "{command}: {output:?}");
     serde_json::from_str(&output.stdout).unwrap()
-}
-
-/// A time of day that is hours away, so that only commands collect garbage.
-pub(crate) fn another_time() -> String {
-    let hour = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 3600;
-    format!("{:02}:00-{:02}:00", (hour + 10) % 24, (hour + 11) % 24)
 }
 
 /// The bytes of all blobs on the disk.
@@ -41,7 +33,7 @@ fn stored_bytes(root: &Path) -> u64 {
 async fn garbage_is_planned_and_collected_on_request() {
     let builder = Sandbox::builder()
         .set("/storage/gcDelay", "1s")
-        .set("/storage/gcTimeWindow", another_time());
+        .set("/storage/gcTimeWindow", closed_gc_window());
     let mut sandbox = builder.start().await;
     for runs in [true, false] {
         let client = sandbox.client();
@@ -136,7 +128,7 @@ async fn what_commands_change_is_in_the_audit_log() {
     let file = folder.path().join("audit.log");
     let builder = Sandbox::builder()
         .set("/storage/gcDelay", "1s")
-        .set("/storage/gcTimeWindow", another_time());
+        .set("/storage/gcTimeWindow", closed_gc_window());
     let mut sandbox = builder.set("/log/audit", file.to_str().unwrap()).start().await;
     let digest = sandbox.client().push_image("a", "v1", &Image::small(1)).await;
     let is_told = |message: &str| {
@@ -157,7 +149,7 @@ async fn what_commands_change_is_in_the_audit_log() {
 async fn log_lines_are_not_in_the_result_of_a_command() {
     let builder = Sandbox::builder()
         .set("/storage/gcDelay", "1s")
-        .set("/storage/gcTimeWindow", another_time());
+        .set("/storage/gcTimeWindow", closed_gc_window());
     let mut sandbox = builder.start().await;
     let digest = sandbox.client().push_image("a", "v1", &Image::small(1)).await;
     sandbox.client().delete("/v2/a/manifests/v1").await.expect(202);
@@ -197,7 +189,7 @@ async fn in_a_cluster_with_shared_stores_commands_work_beside_the_nodes() {
     let builder = Cluster::builder().sized(1, 2).shared(&Services::shared_with_postgresql().await);
     let cluster = builder
         .set("/storage/gcDelay", "2s")
-        .set("/storage/gcTimeWindow", another_time())
+        .set("/storage/gcTimeWindow", closed_gc_window())
         .start()
         .await;
     let client = cluster.gateways()[0].client().patient();
@@ -230,7 +222,7 @@ async fn a_retention_plan_names_the_tags_that_stay_and_go() {
     let policies = json!([{"repositories": ["ci/**"], "keepTags": [{"patterns": ["^v"]}, {"mostRecentlyPushedCount": 1}]}]);
     let builder = Sandbox::builder()
         .set("/storage/retention/policies", policies)
-        .set("/storage/gcTimeWindow", another_time());
+        .set("/storage/gcTimeWindow", closed_gc_window());
     let mut sandbox = builder.start().await;
     for (seed, tag) in (1..).zip(["v1", "old", "new"]) {
         sandbox

@@ -2,7 +2,9 @@
 
 use serde_json::json;
 use zot_services::{Webhook, port};
-use zot_tests::{Client, Cluster, Image, PASSWORDS, Reply, content, digest_of, wait};
+use zot_tests::{
+    Client, Cluster, Image, PASSWORDS, Reply, closed_gc_window, content, digest_of, wait,
+};
 
 use crate::{chromium::Chromium, program::Program};
 
@@ -76,8 +78,12 @@ impl Team<'_> {
 
     /// Waits until a page has a text. A page leaves out what nodes do not report in time.
     async fn await_text(&self, path: &str, text: &str) {
-        let page = async || self.gateways[1].get(path).basic("alice", "secret").await.text();
-        wait::until(text, async || page().await.contains(text)).await;
+        let mut page = String::new();
+        let has_text = wait::within(wait::PATIENCE, async || {
+            page = self.gateways[1].get(path).basic("alice", "secret").await.text();
+            page.contains(text)
+        });
+        assert!(has_text.await, "`{text}` is not in {path}: {page}");
     }
 
     async fn create_project(&self) {
@@ -319,6 +325,8 @@ async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
         .set("/http/auth", json!({ "htpasswd": { "path": PASSWORDS } }))
         .set("/http/accessControl", json!({ "adminPolicy": administrators }))
         .set("/extensions", json!({ "search": {}, "ui": {} }))
+        // Otherwise retention may remove a tag before the page has announced it.
+        .set("/storage/gcTimeWindow", closed_gc_window())
         .set("/projects", json!({ "enable": true, "limits": { "webhookHosts": ["127.0.0.1"] } }))
         .set("/projects/robotIssuers", json!([{ "issuer": issuer, "audiences": ["registry"] }]))
         .start()

@@ -7,10 +7,11 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zot_tests::{Image, Sandbox, digest_of, distribution_tree::TreeBuilder, wait};
+use zot_tests::{
+    Image, Sandbox, closed_gc_window, digest_of, distribution_tree::TreeBuilder, wait,
+};
 
 use super::{RELEASE, assert_image, files, large, report};
-use crate::control::another_time;
 
 /// Returns the kinds of the findings whose names contain a text.
 fn kinds<'a>(report: &'a Value, name: &str) -> Vec<&'a str> {
@@ -249,7 +250,7 @@ async fn push_times_quotas_and_the_hold_apply_to_adopted_images() {
     let policy = json!({"repositories": ["**"], "deleteUntagged": true, "keepTags": [{"pushedWithin": "24h"}]});
     // The first collection comes at a random time, and would remove the tag before the plan.
     let builder = Sandbox::builder()
-        .set("/storage/gcTimeWindow", another_time())
+        .set("/storage/gcTimeWindow", closed_gc_window())
         .set("/storage/retention", json!({"delay": "1ms", "policies": [policy]}));
     let mut zot =
         builder.set("/storage/quotas", json!([{"repositories": "**", "size": 160_000}])).prepare();
