@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 use zot_azure::AzureDriver;
 use zot_bucket::{
     BucketBlobs, BucketLimits,
-    testing::{bucket_suite, content, key},
+    testing::{bucket_suite, content, key, patient},
 };
 use zot_config::{
     Secret,
@@ -62,7 +62,7 @@ fn config(server: &Azurite, root: &str) -> AzureConfig {
 }
 
 async fn open(config: &AzureConfig) -> BucketBlobs {
-    AzureDriver::new(config).open_blobs(BucketLimits::default()).await.unwrap()
+    AzureDriver::new(config).open_blobs(patient()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,7 +78,7 @@ async fn what_cannot_be_used_is_named_with_the_reason() {
     };
     let good = config(server, "refused");
     let refused = async |config: AzureConfig| {
-        let limits = BucketLimits { attempts_max: 1, ..BucketLimits::default() };
+        let limits = BucketLimits { attempts_max: 1, ..patient() };
         AzureDriver::new(&config).open_blobs(limits).await.unwrap_err()
     };
     let missing = refused(AzureConfig { container: "nowhere".into(), ..good.clone() }).await;
@@ -119,7 +119,7 @@ async fn an_account_with_a_hierarchical_namespace_is_refused() {
         service_url: Some(endpoint),
         ..AzureConfig::default()
     };
-    let refused = AzureDriver::new(&config).open_blobs(BucketLimits::default()).await.unwrap_err();
+    let refused = AzureDriver::new(&config).open_blobs(patient()).await.unwrap_err();
     assert_eq!(refused.wrong_key, Some("accountname"));
     assert!(refused.to_string().contains("hierarchical namespace"), "{refused}");
 }

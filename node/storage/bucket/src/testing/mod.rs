@@ -8,6 +8,8 @@
 mod layouts;
 mod uploads;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::TryStreamExt;
 use zot_contract::UploadId;
@@ -18,7 +20,7 @@ use zot_storage::{
     testing::{blob_store_suite, layouts_suite},
 };
 
-use crate::BucketBlobs;
+use crate::{BucketBlobs, BucketLimits};
 
 /// Tests a service. `open` opens its bucket below a root directory, as another process would. An
 /// upload's first parts must have 5 to 8 MiB.
@@ -28,6 +30,14 @@ pub async fn bucket_suite(open: impl AsyncFn(&str) -> BucketBlobs) {
     layouts_suite(&bucket.layouts(), &bucket).await;
     uploads::suite(&open).await;
     layouts::suite(&open).await;
+}
+
+/// Returns the limits for tests that are not about timeouts. On a busy machine, an emulator can
+/// take longer than the default allows to work off the parts of several uploads.
+#[must_use]
+pub fn patient() -> BucketLimits {
+    let patience = Duration::from_secs(120);
+    BucketLimits { connect: patience, stall: patience, ..BucketLimits::default() }
 }
 
 /// Returns the name of a root directory that nothing uses.

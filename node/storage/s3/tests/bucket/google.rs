@@ -3,8 +3,8 @@
 use std::{process::Command, time::Duration};
 
 use zot_bucket::{
-    BucketBlobs, BucketLimits, RequestCounts,
-    testing::{bucket_suite, content, key},
+    BucketBlobs, RequestCounts,
+    testing::{bucket_suite, content, key, patient},
 };
 use zot_config::storage::GcsConfig;
 use zot_contract::UploadId;
@@ -25,7 +25,7 @@ fn config(server: &GoogleStorage, root: &str) -> GcsConfig {
 }
 
 async fn open(config: &GcsConfig) -> BucketBlobs {
-    GcsDriver::new(config).open_blobs(BucketLimits::default()).await.unwrap()
+    GcsDriver::new(config).open_blobs(patient()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,9 +93,8 @@ async fn an_identity_of_another_provider_uses_the_bucket_and_signs_links() {
 async fn a_bucket_of_google_that_cannot_be_used_is_named() {
     let server = GoogleStorage::start(BUCKET);
     let good = config(&server, "r");
-    let refused = async |config: GcsConfig| {
-        GcsDriver::new(&config).open_blobs(BucketLimits::default()).await.unwrap_err()
-    };
+    let refused =
+        async |config: GcsConfig| GcsDriver::new(&config).open_blobs(patient()).await.unwrap_err();
     let missing = refused(GcsConfig { bucket: "nowhere".into(), ..good.clone() }).await;
     assert_eq!(missing.wrong_key, Some("bucket"));
     let other = GoogleStorage::start(BUCKET).key_file();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::timeout;
-use zot_bucket::BucketLimits;
+use zot_bucket::{BucketLimits, testing::patient};
 use zot_contract::UploadId;
 use zot_s3::open_s3_bucket;
 use zot_storage::{BlobAddress, blobs::BlobStore};
@@ -20,11 +20,7 @@ const HANG: Duration = Duration::from_secs(60);
 async fn uploads_share_little_memory_and_all_end() {
     needs_server!("limits::uploads_share_little_memory_and_all_end");
     let server = shared().await;
-    let limits = BucketLimits {
-        upload_bytes_max: 8 << 20,
-        kept_bytes_max: 1 << 20,
-        ..BucketLimits::default()
-    };
+    let limits = BucketLimits { upload_bytes_max: 8 << 20, kept_bytes_max: 1 << 20, ..patient() };
     let store = open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap();
     let upload = async |size: usize| {
         let bytes = content(size);
@@ -46,7 +42,7 @@ async fn uploads_share_little_memory_and_all_end() {
 async fn a_slow_upload_makes_room_for_others() {
     needs_server!("limits::a_slow_upload_makes_room_for_others");
     let server = shared().await;
-    let limits = BucketLimits { upload_bytes_max: 3 << 20, ..BucketLimits::default() };
+    let limits = BucketLimits { upload_bytes_max: 3 << 20, ..patient() };
     let store = open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap();
     let (slow, quick) = (content(4 * MIB), content(4 * MIB + 1));
     let mut held = store.stage(UploadId::random()).await.unwrap();
@@ -75,7 +71,7 @@ async fn a_slow_upload_makes_room_for_others() {
 async fn an_upload_that_went_back_to_its_start_holds_no_memory() {
     needs_server!("limits::an_upload_that_went_back_to_its_start_holds_no_memory");
     let server = shared().await;
-    let limits = BucketLimits { upload_bytes_max: 1 << 20, ..BucketLimits::default() };
+    let limits = BucketLimits { upload_bytes_max: 1 << 20, ..patient() };
     let store = open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap();
     let bytes = content(MIB);
     // As after a blob that could not be stored: its client starts over with another upload.

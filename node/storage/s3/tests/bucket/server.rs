@@ -5,7 +5,7 @@ use aws_sdk_s3::{
     config::{BehaviorVersion, Credentials, Region},
 };
 use tokio::sync::OnceCell;
-use zot_bucket::{BucketBlobs, BucketLimits};
+use zot_bucket::{BucketBlobs, testing::patient};
 use zot_config::{Secret, storage};
 use zot_contract::UploadId;
 use zot_s3::open_s3_bucket;
@@ -71,5 +71,5 @@ pub(crate) fn config(endpoint: &str) -> storage::S3Config {
 }
 
 pub(crate) async fn open(config: &storage::S3Config) -> BucketBlobs {
-    open_s3_bucket(config, BucketLimits::default()).await.unwrap()
+    open_s3_bucket(config, patient()).await.unwrap()
 }

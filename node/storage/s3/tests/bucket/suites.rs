@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use zot_bucket::{BucketLimits, testing::bucket_suite};
+use zot_bucket::{
+    BucketLimits,
+    testing::{bucket_suite, patient},
+};
 use zot_config::storage;
 use zot_contract::suite::{RegistryFixture, registry_suite};
 use zot_s3::open_s3_bucket;
@@ -27,12 +30,8 @@ async fn a_bucket_keeps_the_rules_of_all_services() {
 async fn a_store_with_hardly_any_memory_keeps_it_too() {
     needs_server!("suites::a_store_with_hardly_any_memory_keeps_it_too");
     let server = shared().await;
-    let limits = BucketLimits {
-        upload_bytes_max: 1,
-        kept_bytes_max: 0,
-        flight_bytes_max: 0,
-        ..BucketLimits::default()
-    };
+    let limits =
+        BucketLimits { upload_bytes_max: 1, kept_bytes_max: 0, flight_bytes_max: 0, ..patient() };
     blob_store_suite(&open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap()).await;
 }
 
