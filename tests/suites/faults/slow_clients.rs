@@ -1,14 +1,11 @@
 //! Clients that are slow, or disconnect during a request. The registry keeps the received bytes for
 //! a while, and removes them if no client continues.
 
-use std::{
-    fs, io,
-    time::{Duration, Instant},
-};
+use std::{fs, io, time::Duration};
 
 use futures::{StreamExt as _, future::join_all};
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
-use zot_tests::{Client, Sandbox, content::bytes, digest_of, wait};
+use zot_tests::{Client, Sandbox, content::bytes, digest_of, stall::unless_stalled, wait};
 
 use crate::load::offset;
 
@@ -16,8 +13,6 @@ use crate::load::offset;
 const ABORTED: u64 = 300;
 /// The number of bytes that a client announces but does not send.
 const MISSING: usize = 50_000;
-/// How long the upload of a slow client may rest.
-const EXPIRY: Duration = Duration::from_secs(1);
 
 /// Sends a request with an incomplete body, and disconnects. Returns an error if the registry
 /// disconnects first.
@@ -140,15 +135,12 @@ async fn aborted_uploads_expire_and_leave_nothing() {
 
 #[tokio::test]
 async fn an_upload_that_is_slow_but_moves_does_not_expire() {
-    let sandbox =
-        Sandbox::builder().set("/storage/uploadExpiry", format!("{EXPIRY:?}")).start().await;
-    wait::until("a slow upload ends", async || push_slowly(&sandbox.client()).await).await;
+    let sandbox = Sandbox::builder().set("/storage/uploadExpiry", "1s").start().await;
+    unless_stalled(Duration::from_millis(400), async || push_slowly(&sandbox.client()).await).await;
 }
 
-/// Pushes a blob with an upload that takes three times as long as an upload may rest. Returns false
-/// if the machine was so slow that it expired between two requests.
-async fn push_slowly(client: &Client) -> bool {
-    let begun = Instant::now();
+/// Pushes a blob with an upload that takes three times as long as an upload may rest.
+async fn push_slowly(client: &Client) {
     let content = bytes(1, 40_000);
     let pieces: Vec<_> = content.chunks(4_000).map(bytes::Bytes::copy_from_slice).collect();
     let (sender, slow) = futures::channel::mpsc::channel(0);
@@ -156,7 +148,7 @@ async fn push_slowly(client: &Client) -> bool {
         futures::stream::iter(pieces)
             .then(async |piece| {
                 // The test needs a slow client.
-                tokio::time::sleep(EXPIRY * 3 / 10).await;
+                tokio::time::sleep(Duration::from_millis(300)).await;
                 Ok(Ok(piece))
             })
             .forward(sender),
@@ -164,18 +156,7 @@ async fn push_slowly(client: &Client) -> bool {
     let upload = client.start_upload("a").await;
     let call =
         client.patch(&upload).header("content-type", "application/octet-stream").stream(slow);
-    let appended = call.try_send().await;
-    // A refusal may break the connection, because the body is still on its way.
-    if !appended.as_ref().is_ok_and(|reply| reply.status != 404) && begun.elapsed() >= EXPIRY {
-        trickling.abort();
-        return false;
-    }
-    appended.unwrap().expect(202);
+    call.await.expect(202);
     trickling.await.unwrap().unwrap();
-    let finished = client.finish_upload(&upload, &digest_of(&content), b"").await;
-    if finished.status == 404 && begun.elapsed() >= 4 * EXPIRY {
-        return false;
-    }
-    finished.expect(201);
-    true
+    client.finish_upload(&upload, &digest_of(&content), b"").await.expect(201);
 }
