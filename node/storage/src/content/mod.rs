@@ -47,7 +47,7 @@ use crate::{
         rows::{ProgressRow, SchemaRow},
     },
     projection::Projector,
-    quota::{OpenUploadLedger, QuotaCounters},
+    quota::{OpenUploadLedger, QuotaCounters, WaitingBlobs},
     replication::{ChangeSource, OwnSite},
     writers::WriterGuard,
 };
@@ -91,6 +91,8 @@ pub struct ContentStore {
     pub(crate) open_uploads: Arc<OnceLock<Mutex<OpenUploadLedger>>>,
     /// The space that copies of upstream images may use; any without it.
     pub(crate) copies: Arc<ArcSwapOption<QuotaCounters>>,
+    /// The copied blobs that do not count against that space yet.
+    pub(crate) waiting_blobs: Arc<Mutex<WaitingBlobs>>,
     /// The rules for immutable tags; every tag may change without it.
     immutable_tags: Arc<OnceLock<Arc<dyn ImmutableTagRules>>>,
     /// The receivers of events; none without it.
@@ -121,6 +123,7 @@ impl ContentStore {
             quotas: Arc::default(),
             open_uploads: Arc::default(),
             copies: Arc::default(),
+            waiting_blobs: Arc::default(),
             immutable_tags: Arc::default(),
             events: Arc::default(),
             site: None,

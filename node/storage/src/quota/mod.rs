@@ -9,6 +9,7 @@
 //! | `open_uploads.rs` | knows how much space open uploads hold |
 //! | `admission.rs` | decides whether a blob or an upload fits |
 //! | `links.rs` | counts each link that is added or removed |
+//! | `copies.rs` | counts what the pull-through cache copies (`extensions.sync.cacheSize`) |
 //! | `recount.rs` | recounts everything periodically |
 //!
 //! # How space is counted
@@ -23,6 +24,7 @@
 //! has it already. A recount corrects that.
 
 mod admission;
+mod copies;
 mod links;
 mod open_uploads;
 mod projects;
@@ -34,6 +36,7 @@ mod space_change;
 mod usage;
 
 pub(crate) use admission::UploadAdmission;
+pub(crate) use copies::WaitingBlobs;
 pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, OpenUploadLedger, QuotaScope};
 pub use recount::QuotaUsage;
 pub use repositories::RepositoryLimit;

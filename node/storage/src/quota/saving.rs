@@ -7,10 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use zot_macros::boxed;
 
-use super::{
-    space_change::{GATHERED_FOR, SpaceChange},
-    usage::QuotaCounters,
-};
+use super::{space_change::GATHERED_FOR, usage::QuotaCounters};
 use crate::{ContentStore, Result, error::chain};
 
 impl ContentStore {
@@ -46,20 +43,6 @@ impl ContentStore {
         self.quotas.load().as_ref().is_some_and(|quotas| {
             quotas.repository_sizes.is_some() || quotas.counters.iter().any(|it| it.is_limited())
         })
-    }
-
-    /// Whether copies of upstream images have a size.
-    pub fn has_size_of_copies(&self) -> bool {
-        self.copies.load().is_some()
-    }
-
-    /// Counts a blob that was copied from an upstream.
-    pub(crate) fn count_copied(&self, bytes: u64) {
-        if let Some(copies) = self.copies.load_full()
-            && let Some((counter, _)) = copies.only()
-        {
-            copies.gather(counter, SpaceChange { added: bytes, removed: 0 });
-        }
     }
 
     /// Stores what is counted about once a second while it changes, until the future is dropped.

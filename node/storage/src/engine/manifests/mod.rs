@@ -156,6 +156,9 @@ impl Engine {
                 return Err(too_late().into());
             }
         }
+        if cx.is_internal {
+            self.content.count_copied_image(&manifest);
+        }
         self.content.wake();
         let warning = (push.media_type.as_str() != row.media_type).then(|| {
             let kept = &push.media_type;

@@ -79,7 +79,7 @@ impl Engine {
             if self.content.metadata.commit(transaction).await? == CommitOutcome::Committed {
                 self.content.count_added(repository, digest, &link, expected).await;
                 if cx.is_internal && !known {
-                    self.content.count_copied(size);
+                    self.content.note_copied_blob(digest, size);
                 }
                 if known && !self.stays(digest).await? {
                     // Garbage collection removed the blob, because no repository had it any more,

@@ -129,6 +129,23 @@ async fn a_cached_image_without_a_tag_stays_for_a_week_after_its_last_use() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_image_counts_although_the_cache_was_measured_before_its_manifest_came() {
+    let (engine, clock) = collecting(Some(2 * IMAGE - 1)).await;
+    let copies = client(&engine, "cached", true);
+    copies.push_image(1, &["v1"]).await;
+    clock.fetch_add(1, Ordering::Relaxed);
+    let manifest = copies.image(2).await;
+    // This stores what has been counted so far.
+    engine.content.replace_limits(None, Some(2 * IMAGE - 1)).await;
+    assert_eq!(engine.collector().trim_copies().await.unwrap(), TrimmedCopies::default());
+    copies.put(manifest.push(&["v2"])).await.unwrap();
+    // By then, the process reads the corrected count.
+    tokio::time::advance(Duration::from_secs(10)).await;
+    engine.collector().trim_copies().await.unwrap();
+    assert_eq!(copies.tags().await, ["v2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn in_a_cache_with_a_size_it_stays_until_the_room_is_needed() {
     let (engine, clock) = collecting(Some(3 * IMAGE - 1)).await;
     let copies = client(&engine, "cached", true);
