@@ -62,7 +62,10 @@ impl Job for MeasureStores {
         }
         sizes.sort_by_key(|(_, size)| std::cmp::Reverse(*size));
         metrics::sizes(&sizes, self.repositories_max);
-        *self.next.lock() = Instant::now() + begun.elapsed() * REST;
+        // An empty store is slow only on a busy machine, and its first repositories should not wait.
+        if !sizes.is_empty() {
+            *self.next.lock() = Instant::now() + begun.elapsed() * REST;
+        }
         Ok(JobReport::nothing())
     }
 }
