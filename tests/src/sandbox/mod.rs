@@ -52,8 +52,8 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// Starts a registry with defaults: its own root directory, a free port, log level info, and no
-    /// garbage collection.
+    /// Starts a registry with defaults: its own root directory, a free port, and log level info.
+    /// Garbage collection first runs at a random time within a minute.
     pub async fn start() -> Self {
         Self::builder().start().await
     }

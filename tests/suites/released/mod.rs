@@ -7,7 +7,7 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Client, Sandbox, digest_of,
+    Client, Sandbox, closed_gc_window, digest_of,
     skip::{find_program, skip},
 };
 
@@ -35,6 +35,8 @@ fn unpack(archive: &str) -> Option<(Sandbox, Value)> {
             "/storage/subPaths",
             json!({"/a": {"rootDirectory": directory.join("root-a"), "gc": false}}),
         )
+        // The stores have old blobs that no manifest needs. The sweep that upgrades them still runs.
+        .set("/storage/gcTimeWindow", closed_gc_window())
         .set("/http/compat", json!(["docker2s2"]))
         .set(
             "/http/auth",
