@@ -37,6 +37,8 @@ fn unpack(archive: &str) -> Option<(Sandbox, Value)> {
         )
         // The stores have old blobs that no manifest needs. The sweep that upgrades them still runs.
         .set("/storage/gcTimeWindow", closed_gc_window())
+        // Otherwise the old upload is ended at a random time within a minute of the start.
+        .set("/storage/uploadExpiry", "438000h")
         .set("/http/compat", json!(["docker2s2"]))
         .set(
             "/http/auth",
@@ -99,13 +101,10 @@ async fn check_tags_and_referrers(client: &Client, expected: &Value) {
     }
 }
 
-/// Continues an unfinished upload, unless it has expired.
+/// Continues an unfinished upload.
 async fn check_upload(client: &Client, upload: &Value) {
     let [user, password] = ALICE;
-    let status = client.get(text(&upload["location"])).basic(user, password).await;
-    if status.status == 404 {
-        return;
-    }
+    let status = client.get(text(&upload["location"])).basic(user, password).await.expect(204);
     assert_eq!(status.header("range"), text(&upload["range"]));
     let rest = text(&upload["rest"]).as_bytes();
     client
