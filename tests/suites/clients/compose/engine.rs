@@ -68,6 +68,11 @@ impl Engine {
         self.docker.run(line).await
     }
 
+    /// Runs a command of docker that may fail. Returns its output or its error message.
+    pub(super) async fn attempt(&self, line: &str) -> Result<String, String> {
+        self.docker.attempt(line).await
+    }
+
     /// Builds an image from a directory.
     pub(super) async fn build(
         &self,

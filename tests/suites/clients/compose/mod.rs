@@ -21,6 +21,10 @@ use crate::{
     program::{Program, locate},
 };
 
+/// The time limit for what includes the start of a container, or several commands. It is the
+/// `start_period` of the health checks.
+const LONG_PATIENCE: Duration = Duration::from_secs(300);
+
 /// Returns the directory `deploy/`.
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
@@ -131,6 +135,17 @@ impl Cluster {
         true
     }
 
+    /// On a busy machine, PostgreSQL may answer late now and then. A node notices with its next
+    /// upload that it is back, so this pushes to new repositories until one belongs to that node.
+    async fn until_sessions_are_reached(&mut self) {
+        let begun = Instant::now();
+        while !self.reaches_sessions().await {
+            assert!(begun.elapsed() < LONG_PATIENCE, "the nodes do not reach PostgreSQL");
+            let repository = format!("app/further-{}", self.pushed.len());
+            self.push(&repository).await;
+        }
+    }
+
     /// Returns the engine's id for the container of `service`.
     async fn container(&self, service: &str) -> String {
         self.engine
@@ -168,19 +183,22 @@ impl Cluster {
             "exec {} zot cluster status /etc/zot/config.json",
             self.container(service).await
         );
-        let mut said = String::new();
-        let came = wait::within(wait::PATIENCE, async || {
-            said = self.engine.run(&line).await;
-            expected(&said)
+        let mut said = Ok(String::new());
+        // The command fails if it cannot connect to any node within two seconds.
+        let came = wait::within(LONG_PATIENCE, async || {
+            said = self.engine.attempt(&line).await;
+            said.as_ref().is_ok_and(|said| expected(said))
         });
-        assert!(came.await, "the cluster says:\n{said}");
+        assert!(came.await, "the cluster says:\n{}", said.unwrap_or_else(|error| error));
     }
 }
 
 /// Returns a version of compose for `engine`. If it is missing, reports that this test is skipped,
 /// and returns `None`.
 fn compose(engine: &Engine, name: &str) -> Option<Program> {
-    Some(Program::find(name)?.environment("DOCKER_HOST", engine.host()))
+    // The first version gives up on a busy engine after a minute.
+    let compose = Program::find(name)?.environment("COMPOSE_HTTP_TIMEOUT", LONG_PATIENCE.as_secs());
+    Some(compose.environment("DOCKER_HOST", engine.host()))
 }
 
 const PLAIN: &[&str] = &["compose.yaml"];
@@ -260,15 +278,10 @@ async fn a_cluster_outlives_a_gateway_and_a_node_and_grows_and_changes_to_tls() 
     cluster.compose(&second, PLAIN, "up -d node4").await;
     let up = |said: &str| said.lines().filter(|line| line.contains(" up ")).count();
     cluster.status("node2", |said| up(said) == 4).await;
-    // On a busy machine, PostgreSQL may answer late now and then. A node notices with its next
-    // upload that it is back.
-    wait::until("the nodes reach PostgreSQL", async || {
-        for repository in &repositories {
-            cluster.push(repository).await;
-        }
-        cluster.reaches_sessions().await
-    })
-    .await;
+    for repository in &repositories {
+        cluster.push(repository).await;
+    }
+    cluster.until_sessions_are_reached().await;
     cluster.assert_everything_is_there().await;
 
     cluster.compose(&second, PLAIN, "--profile more down -t 5").await;
