@@ -33,6 +33,9 @@ const QUIET: [&str; 9] = [
     "--host-resolver-rules=MAP registry.test 127.0.0.1",
 ];
 
+/// The HTTP status with which the page came.
+const STATUS: &str = "performance.getEntriesByType('navigation')[0].responseStatus";
+
 /// A browser with one window. It ends when it is dropped.
 pub(crate) struct Chromium {
     driver: Client,
@@ -73,9 +76,10 @@ impl Chromium {
         if reply.status == 200 { Ok(value) } else { Err(format!("{command} {content}: {value}")) }
     }
 
-    /// Opens a page.
+    /// Opens a page, and waits until it is available.
     pub(crate) async fn open(&self, url: &str) {
         self.send_command("/url", &json!({ "url": url })).await.unwrap();
+        self.until("true").await;
     }
 
     /// Returns the value of a JavaScript expression on the page.
@@ -155,6 +159,16 @@ impl Chromium {
         .await;
     }
 
+    /// Clicks on an element in a part that the page refreshes by itself, and agrees to its question.
+    /// A refresh that replaces or moves the element swallows the click.
+    pub(crate) async fn confirm_in_live_part(&self, selector: &str) {
+        wait::until(&format!("{selector} asks"), async || {
+            self.click(selector).await;
+            self.send_command("/alert/accept", &json!({})).await.is_ok()
+        })
+        .await;
+    }
+
     /// Lets pages see a window of this size, which may be narrower than a real one.
     pub(crate) async fn emulate(&self, width: u32, height: u32) {
         let size =
@@ -165,8 +179,13 @@ impl Chromium {
 
     /// Saves a picture of the window in `target/pictures/`, for the documentation.
     pub(crate) async fn keep_picture(&self, name: &str) {
-        let reply =
-            self.driver.get(&format!("{}/screenshot", self.session)).await.expect(200).json();
+        let (path, mut reply) = (format!("{}/screenshot", self.session), Value::Null);
+        // The driver gives up if the browser takes more than 10 s to draw.
+        let is_taken = wait::within(wait::PATIENCE, async || {
+            reply = self.driver.get(&path).await.json();
+            reply["value"].is_string()
+        });
+        assert!(is_taken.await, "there is no picture: {reply}");
         let picture = STANDARD.decode(reply["value"].as_str().expect("a picture")).expect("base64");
         let pictures = build_directory().join("pictures");
         std::fs::create_dir_all(&pictures).unwrap();
@@ -174,14 +193,20 @@ impl Chromium {
     }
 
     /// Waits until an expression is true on a page that is fully loaded. The script may fail while
-    /// one page replaces another.
+    /// one page replaces another. A page that is unavailable is loaded again, as it asks users to:
+    /// the index was not ready in time, or a node stood still.
     pub(crate) async fn until(&self, expression: &str) {
-        let condition = format!("document.readyState == 'complete' && ({expression})");
+        let condition = format!(
+            "document.readyState == 'complete' && ({STATUS} == 503 ? 503 : ({expression}))"
+        );
         let mut last = Ok(Value::Null);
         let holds = wait::within(wait::PATIENCE, async || {
             last = self.evaluate(&condition).await;
             let has_alert = last.as_ref().is_err_and(|error| error.contains("unexpected alert"));
             assert!(!has_alert, "{last:?}");
+            if last.as_ref().is_ok_and(|value| value.as_u64() == Some(503)) {
+                self.send_command("/refresh", &json!({})).await.unwrap();
+            }
             matches!(last, Ok(Value::Bool(true)))
         });
         assert!(holds.await, "waited in vain until {expression}: {last:?}");

@@ -186,7 +186,6 @@ async fn an_administrator_accepts_an_image_that_waits() {
     there.client().push_image("app", "v1", &new).await;
     wait::until("the new image waits", async || pull().await.headers.contains_key("warning")).await;
     browser.open(&format!("{}/operations", cache.url())).await;
-    browser.click("[data-accept]").await;
-    browser.agree().await;
+    browser.confirm_in_live_part("[data-accept]").await;
     wait::until("clients get it", async || pull().await.body == new.manifest.bytes).await;
 }

@@ -122,10 +122,12 @@ in_both_shapes!(
         assert_eq!(mine().await.expect(200).json()["sessions"].as_array().unwrap().len(), 2);
         browser.open(&format!("{url}/user/apikey")).await;
         browser.until("document.querySelector('td[title^=Other]') != null").await;
+        browser.value("window.isOld = true").await;
         browser.click("[data-delete^='/zot/auth/sessions']").await;
         browser.agree().await;
         wait::until("the other session has ended", async || mine().await.status == 401).await;
-        browser.open(&format!("{url}/user/apikey")).await;
+        // The page reloads itself a second later, which would interrupt any other navigation.
+        browser.until("!window.isOld").await;
         browser.until("document.querySelector('.badge').textContent == 'current'").await;
         browser.click("[data-logout='']").await;
         browser.until("location.pathname == '/login'").await;

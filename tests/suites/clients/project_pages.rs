@@ -8,6 +8,11 @@ use zot_tests::{
 
 use crate::{chromium::Chromium, program::Program};
 
+/// Collects the texts of toasts from now on. Each is on the page for only four seconds.
+const RECORD_TOASTS: &str = "(window.toasts = [], new MutationObserver((changes) => {
+    for (const change of changes) for (const node of change.addedNodes) toasts.push(node.textContent);
+}).observe(document.querySelector('.toast'), { childList: true }), 0)";
+
 /// The story of one project. The browser uses the first gateway.
 struct Team<'t> {
     browser: &'t Chromium,
@@ -36,9 +41,9 @@ impl Team<'_> {
     /// Sends a form, and waits until the page has been refreshed and says `done`.
     async fn submit(&self, form: &str, done: &str) {
         self.browser.assert_fits().await;
-        self.browser.value("document.querySelector('.toast').replaceChildren()").await;
+        self.browser.value(RECORD_TOASTS).await;
         self.browser.click(&format!("#{form} button:not([type])")).await;
-        self.browser.shows(".toast", done).await;
+        self.browser.until(&format!("toasts.some((it) => it.includes({}))", json!(done))).await;
         self.browser.assert_fits().await;
     }
 
@@ -76,6 +81,12 @@ impl Team<'_> {
         [one.await.status.as_u16(), other.await.status.as_u16()]
     }
 
+    /// Reads from the gateway that the browser does not use. A patient client repeats only requests
+    /// below `/v2/` while a node stands still.
+    async fn read(&self, path: &str, user: &str) -> Reply {
+        self.gateways[1].retry(|client| client.get(path).basic(user, "secret")).await.reply
+    }
+
     /// Waits until a page has a text. A page leaves out what nodes do not report in time.
     async fn await_text(&self, path: &str, text: &str) {
         let mut page = String::new();
@@ -110,6 +121,7 @@ impl Team<'_> {
     async fn add_colleague(&self) {
         self.log_in("alice").await;
         self.browser.click(&format!(".tiles [href$='/{}']", self.project)).await;
+        self.browser.shows("h1", &self.project).await;
         self.tab("members").await;
         self.browser.click(".adding > summary").await;
         self.browser.write("#new-member [data-renamed]", "bob").await;
@@ -151,9 +163,9 @@ impl Team<'_> {
         assert!(refused.contains("immutable"), "{refused}");
         // Nor does a restore from the history move it, not even for an administrator.
         let (name, earlier) = (self.repository(), Image::small(0).digest());
-        let restore =
-            self.gateways[0].put(&format!("/v2/{name}/_zot/restored/v1?digest={earlier}"));
-        let refused = restore.basic("root", "secret").await.expect(403).text();
+        let path = format!("/v2/{name}/_zot/restored/v1?digest={earlier}");
+        let restore = self.gateways[0].retry(|client| client.put(&path).basic("root", "secret"));
+        let refused = restore.await.reply.expect(403).text();
         assert!(refused.contains("immutable"), "{refused}");
     }
 
@@ -197,7 +209,7 @@ impl Team<'_> {
         self.submit("general", "Saved").await;
         browser.shows(".heading", "payments of the web shop").await;
         let path = format!("/zot/api/v1/projects/{}", self.project);
-        let saved = self.gateways[1].get(&path).basic("alice", "secret").await.expect(200).json();
+        let saved = self.read(&path, "alice").await.expect(200).json();
         let rule = &saved["project"]["retention"][0]["keepTags"][0];
         assert_eq!(
             (&rule["patterns"], &rule["mostRecentlyPushedCount"]),
@@ -241,11 +253,8 @@ impl Team<'_> {
 
     async fn remove_colleague(&self) {
         assert_eq!(self.pulls("bob", "secret").await, [200; 2]);
-        let as_bob = |tab: &str| {
-            self.gateways[1]
-                .get(&format!("/projects/{}/{tab}", self.project))
-                .basic("bob", "secret")
-        };
+        let as_bob =
+            async |tab: &str| self.read(&format!("/projects/{}/{tab}", self.project), "bob").await;
         let policies = as_bob("policies").await.expect(200).text();
         assert!(
             policies.contains("^nightly$") && !policies.contains("data-api"),
@@ -277,7 +286,7 @@ impl Team<'_> {
         browser.write("#new-robot [name=claims]", "ref=a=b").await;
         self.submit("new-robot", "Robot created").await;
         let path = format!("/zot/api/v1/projects/{}/robots/release", self.project);
-        let saved = self.gateways[1].get(&path).basic("alice", "secret").await.expect(200).json();
+        let saved = self.read(&path, "alice").await.expect(200).json();
         let subject =
             json!({ "issuer": issuer, "subject": "repo:acme/app:*", "claims": { "ref": "a=b" } });
         assert_eq!(saved["robot"]["subjects"], json!([subject]));
