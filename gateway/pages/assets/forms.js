@@ -51,6 +51,8 @@ const idOf = (element) => element.getAttribute("id");
 async function refresh(sent, opens) {
   const response = await ask("GET", location.href);
   if (response.redirected) return location.reload();
+  // An error page has no place for a new secret. After a 404, the user has left the project.
+  if (!response.ok && response.status !== 404) throw new Error(`status ${response.status}`);
   const main = (await parsed(response)).querySelector("main");
   const edited = [...all("form[data-changed]")].filter((form) => form !== sent);
   const opened = [...all("details[open][id]")].map(idOf).concat(opens || []);

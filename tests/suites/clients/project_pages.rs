@@ -13,6 +13,10 @@ const RECORD_TOASTS: &str = "(window.toasts = [], new MutationObserver((changes)
     for (const change of changes) for (const node of change.addedNodes) toasts.push(node.textContent);
 }).observe(document.querySelector('.toast'), { childList: true }), 0)";
 
+/// Lets the page get an error page whenever it refreshes itself.
+const FAIL_REFRESHES: &str = "(window.realFetch = fetch.bind(window), window.fetch = async (url, options) =>
+    url == location.href ? new Response('<main>Unavailable</main>', { status: 503 }) : realFetch(url, options), 0)";
+
 /// The story of one project. The browser uses the first gateway.
 struct Team<'t> {
     browser: &'t Chromium,
@@ -138,7 +142,9 @@ impl Team<'_> {
         for action in ["create", "update"] {
             browser.click(&format!("#new-robot [value={action}]")).await;
         }
-        self.submit("new-robot", "Robot created").await;
+        // The secret is shown only once, so it must not depend on the refresh.
+        browser.value(FAIL_REFRESHES).await;
+        self.submit("new-robot", "Robot created. Reload the page").await;
         let command = browser.copy("[data-shows=command] button").await;
         let shell = Program::find("sh").expect("a shell");
         // Without an engine at this address, docker logs in by itself.
