@@ -29,6 +29,7 @@ mod untagged;
 mod untagged_copies;
 
 use std::{
+    collections::HashMap,
     sync::{Arc, OnceLock, atomic::AtomicBool, atomic::Ordering},
     time::Duration,
 };
@@ -36,6 +37,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use prost::Message;
+use zot_oci::Digest;
 
 use crate::{
     Result, WallClock,
@@ -47,7 +49,7 @@ use crate::{
         rows::{ProgressRow, SchemaRow},
     },
     projection::Projector,
-    quota::{OpenUploadLedger, QuotaCounters, WaitingBlobs},
+    quota::{OpenUploadLedger, QuotaCounters},
     replication::{ChangeSource, OwnSite},
     writers::WriterGuard,
 };
@@ -91,8 +93,8 @@ pub struct ContentStore {
     pub(crate) open_uploads: Arc<OnceLock<Mutex<OpenUploadLedger>>>,
     /// The space that copies of upstream images may use; any without it.
     pub(crate) copies: Arc<ArcSwapOption<QuotaCounters>>,
-    /// The copied blobs that do not count against that space yet.
-    pub(crate) waiting_blobs: Arc<Mutex<WaitingBlobs>>,
+    /// The sizes of the blobs that this process has copied, and that no manifest needs yet.
+    pub(crate) waiting_blobs: Arc<Mutex<HashMap<Digest, u64>>>,
     /// The rules for immutable tags; every tag may change without it.
     immutable_tags: Arc<OnceLock<Arc<dyn ImmutableTagRules>>>,
     /// The receivers of events; none without it.

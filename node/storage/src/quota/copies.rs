@@ -3,8 +3,6 @@
 //! A blob counts when its manifest is stored. Eviction replaces the count with what manifests need,
 //! so a blob that counted earlier would be forgotten while the rest of its image downloads.
 
-use std::collections::HashMap;
-
 use zot_oci::{Digest, Manifest};
 
 use super::space_change::SpaceChange;
@@ -12,9 +10,6 @@ use crate::ContentStore;
 
 /// The most blobs that wait for their manifest. That of a failed copy may never come.
 const WAITING_MAX: usize = 10_000;
-
-/// The sizes of the blobs that this process has copied, and that no manifest needs yet.
-pub(crate) type WaitingBlobs = HashMap<Digest, u64>;
 
 impl ContentStore {
     /// Whether copies of upstream images have a size.

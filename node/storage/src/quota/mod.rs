@@ -36,7 +36,6 @@ mod space_change;
 mod usage;
 
 pub(crate) use admission::UploadAdmission;
-pub(crate) use copies::WaitingBlobs;
 pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, OpenUploadLedger, QuotaScope};
 pub use recount::QuotaUsage;
 pub use repositories::RepositoryLimit;
