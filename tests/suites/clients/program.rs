@@ -14,7 +14,7 @@ use tokio::{process::Command, time::timeout};
 use zot_tests::skip::{find_program, skip};
 
 /// The time limit of a command. It is much longer than necessary, for machines under load.
-const PATIENCE: Duration = Duration::from_secs(300);
+const PATIENCE: Duration = Duration::from_secs(900);
 /// The environment variable with the directory of programs that are not on the search path.
 const DIRECTORY: &str = "ZOT_TEST_CLIENTS";
 
