@@ -92,6 +92,40 @@ async fn the_start_writes_a_deleted_directory_again() {
     assert!(layout.join("blobs").join(digest_of(&image(1).layers[0]).replace(':', "/")).exists());
 }
 
+#[tokio::test]
+async fn a_deleted_marker_file_is_written_again_so_that_a_rebuild_finds_the_repository() {
+    let mut sandbox = Sandbox::start().await;
+    sandbox.client().push_image("app", "v1", &image(1)).await;
+    assert!(sandbox.terminate().await.success());
+    let marker = sandbox.root().join("app/oci-layout");
+    fs::remove_file(&marker).unwrap();
+    sandbox.restart().await;
+    wait::until_logged(WARNING, || sandbox.logs()).await;
+    fs::remove_file(&marker).unwrap();
+    assert_eq!(sandbox.run("scrub").code, Some(0));
+    assert!(marker.exists());
+
+    assert!(sandbox.terminate().await.success());
+    assert_eq!(sandbox.run("rebuild").code, Some(0));
+    sandbox.restart().await;
+    assert_pulls(&sandbox.client(), "app", "v1", &image(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scrub_with_a_database_writes_a_deleted_marker_object_again() {
+    const TEST: &str = "a_scrub_with_a_database_writes_a_deleted_marker_object_again";
+    let Some(services) = services(TEST).await else { return };
+    let sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
+    sandbox.client().push_image("app", "v1", &image(1)).await;
+    let key = |name: &str| format!("{}/app/{name}", prefix(&sandbox));
+    let has = async |name: &str| services.s3.lock().await.has(BUCKET, &key(name));
+    wait::until("the layout is written", async || has("index.json").await).await;
+    services.s3.lock().await.delete(BUCKET, &key("oci-layout"));
+    assert!(!has("oci-layout").await);
+    assert_eq!(sandbox.run("scrub").code, Some(0));
+    assert!(has("oci-layout").await);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push() {
     if let Err(reason) = S3::available().and_then(|()| Postgres::available()) {

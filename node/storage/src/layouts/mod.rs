@@ -38,6 +38,17 @@ pub trait LayoutStore: Debug + Send + Sync {
     /// Replaces the `index.json` of a repository. Creates the layout if there is none.
     async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()>;
 
+    /// Whether a repository has its `oci-layout` file. [`Self::write_index`] writes it
+    /// first, so it is missing beside an index only if something else deleted it.
+    async fn has_marker(&self, _repository: &RepositoryName) -> Result<bool> {
+        Ok(true)
+    }
+
+    /// Writes the `oci-layout` file of a repository.
+    async fn write_marker(&self, _repository: &RepositoryName) -> Result<()> {
+        Ok(())
+    }
+
     /// Removes the layout of a repository that has no content any more. Files of other tools stay.
     async fn remove(&self, repository: &RepositoryName) -> Result<()>;
 

@@ -23,7 +23,8 @@ const PAGE: usize = 1000;
 const REFERENCES_MAX: usize = 16;
 
 impl Projector {
-    /// Writes the layouts again that have no index. Skips those that are `listed`, which have one.
+    /// Writes the layouts again that have no index or no `oci-layout` file. Skips those that are
+    /// `listed`, which a rebuild finds.
     pub(super) async fn repair_indexes(&self, listed: &[RepositoryName]) -> Result<()> {
         let listed: HashSet<&RepositoryName> = listed.iter().collect();
         for name in repository_names(self.metadata.as_ref()).await? {
@@ -67,7 +68,7 @@ impl Projector {
     /// Returns whether the index was missing.
     async fn repair_index(&self, name: &RepositoryName) -> Result<bool> {
         if self.has_index(name).await? {
-            return Ok(false);
+            return self.repair_marker(name).await.map(|()| false);
         }
         let projected = Vec::from_iter(self.changes.projected_manifests(name).await?);
         // The projector may have written the first index meanwhile.
@@ -75,6 +76,16 @@ impl Projector {
             return Ok(false);
         }
         self.project_again(name, &projected).await.map(|()| true)
+    }
+
+    /// Without its `oci-layout` file, other tools and a rebuild from a disk skip a layout.
+    async fn repair_marker(&self, name: &RepositoryName) -> Result<()> {
+        // The projector may have removed the layout meanwhile.
+        if !self.layouts.has_marker(name).await? && self.has_index(name).await? {
+            self.layouts.write_marker(name).await?;
+            warn_of_missing(name, 1);
+        }
+        Ok(())
     }
 
     async fn has_index(&self, name: &RepositoryName) -> Result<bool> {
@@ -111,13 +122,17 @@ impl Projector {
     async fn project_again(&self, name: &RepositoryName, missing: &[Digest]) -> Result<()> {
         if !missing.is_empty() {
             self.changes.mark(name, missing).await?;
-            tracing::warn!(
-                repository = %name,
-                missing = missing.len(),
-                "an image layout is missing or incomplete; writing it again from the metadata. Check what deletes files from the storage, such as a lifecycle rule"
-            );
+            warn_of_missing(name, missing.len());
             self.wake();
         }
         Ok(())
     }
+}
+
+fn warn_of_missing(name: &RepositoryName, missing: usize) {
+    tracing::warn!(
+        repository = %name,
+        missing,
+        "an image layout is missing or incomplete; writing it again from the metadata. Check what deletes files from the storage, such as a lifecycle rule"
+    );
 }

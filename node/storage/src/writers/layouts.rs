@@ -41,6 +41,15 @@ impl LayoutStore for GuardedLayouts {
         self.layouts.write_index(repository, index).await
     }
 
+    async fn has_marker(&self, repository: &RepositoryName) -> Result<bool> {
+        self.layouts.has_marker(repository).await
+    }
+
+    async fn write_marker(&self, repository: &RepositoryName) -> Result<()> {
+        self.guard.expect_sole_writer().await?;
+        self.layouts.write_marker(repository).await
+    }
+
     async fn remove(&self, repository: &RepositoryName) -> Result<()> {
         self.guard.expect_sole_writer().await?;
         self.layouts.remove(repository).await

@@ -72,7 +72,7 @@ impl BucketLayouts {
         if self.marked.lock().contains(repository) {
             return Ok(());
         }
-        self.put(&keys::marker(repository), Bytes::from_static(OCI_LAYOUT)).await?;
+        self.write_marker(repository).await?;
         let mut marked = self.marked.lock();
         if marked.len() >= MARKED_MAX {
             marked.clear();
@@ -203,6 +203,15 @@ impl LayoutStore for BucketLayouts {
         self.put(&keys::index(repository), index).await
     }
 
+    async fn has_marker(&self, repository: &RepositoryName) -> Result<bool> {
+        let key = self.store.keys.of(&keys::marker(repository));
+        Ok(self.store.bucket.size(&key).await?.is_some())
+    }
+
+    async fn write_marker(&self, repository: &RepositoryName) -> Result<()> {
+        self.put(&keys::marker(repository), Bytes::from_static(OCI_LAYOUT)).await
+    }
+
     async fn remove(&self, repository: &RepositoryName) -> Result<()> {
         self.marked.lock().remove(repository);
         for name in [keys::index(repository), keys::marker(repository)] {
@@ -237,8 +246,6 @@ impl LayoutStore for BucketLayouts {
     }
 
     async fn contents(&self, repository: &RepositoryName) -> Result<Vec<LayoutBlob>> {
-        // A repair of the layout may follow, which writes the marker file again too.
-        self.marked.lock().remove(repository);
         let contents = self.list(repository).await?;
         let modified = |shown: &BucketLayoutItem| shown.since.unwrap_or(SystemTime::UNIX_EPOCH);
         Ok(contents

@@ -56,6 +56,10 @@ impl FilesystemLayouts {
         self.layout.repository(name).join(INDEX_FILE)
     }
 
+    fn marker_path(&self, name: &RepositoryName) -> PathBuf {
+        self.layout.repository(name).join(OCI_LAYOUT_FILE)
+    }
+
     /// Runs blocking work on the layouts.
     async fn run<T: Send + 'static>(
         &self,
@@ -94,7 +98,7 @@ impl FilesystemLayouts {
 
     /// Turns the directory of a repository into a layout, if it is none.
     fn mark(&self, name: &RepositoryName) -> Result<()> {
-        let marker = self.layout.repository(name).join(OCI_LAYOUT_FILE);
+        let marker = self.marker_path(name);
         if holds(&marker, OCI_LAYOUT)? {
             return Ok(());
         }
@@ -178,6 +182,16 @@ impl LayoutStore for FilesystemLayouts {
             replace(&this.index_path(&name), &index)
         })
         .await
+    }
+
+    async fn has_marker(&self, repository: &RepositoryName) -> Result<bool> {
+        let path = self.marker_path(repository);
+        blocking(move || Ok(size(&path)?.is_some())).await
+    }
+
+    async fn write_marker(&self, repository: &RepositoryName) -> Result<()> {
+        let name = repository.clone();
+        self.run(move |this| this.mark(&name)).await
     }
 
     async fn remove(&self, repository: &RepositoryName) -> Result<()> {
