@@ -52,9 +52,16 @@ impl Job for MeasureStores {
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let disks = self.disks.clone();
         tokio::task::spawn_blocking(move || DiskSpace::show(&disks)).await??;
+        self.measure_repositories().await.map(|()| JobReport::nothing())
+    }
+}
+
+impl MeasureStores {
+    /// Measures the repositories, unless it is too early for that.
+    async fn measure_repositories(&self) -> Result<(), BoxError> {
         let begun = Instant::now();
         if begun < *self.next.lock() {
-            return Ok(JobReport::nothing());
+            return Ok(());
         }
         let mut sizes = Vec::new();
         for store in self.node.stores() {
@@ -66,6 +73,28 @@ impl Job for MeasureStores {
         if !sizes.is_empty() {
             *self.next.lock() = Instant::now() + begun.elapsed() * REST;
         }
-        Ok(JobReport::nothing())
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use zot_runtime::tasks::BackgroundTasks;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn measuring_an_empty_store_does_not_delay_the_next_measurement() {
+        let directory = tempfile::tempdir().unwrap();
+        let text = json!({"storage": {"rootDirectory": directory.path()}}).to_string();
+        let config = Config::parse("c.json".as_ref(), &text).unwrap().config;
+        let tasks = BackgroundTasks::new();
+        let node = Arc::new(StorageNode::open(&config, None, &|_, _| {}, &tasks).await.unwrap());
+        let due = Instant::now();
+        let job =
+            MeasureStores { node, disks: Vec::new(), repositories_max: 1, next: Mutex::new(due) };
+        job.measure_repositories().await.unwrap();
+        assert_eq!(*job.next.lock(), due);
     }
 }
