@@ -19,8 +19,9 @@ async fn a_disk_that_fails_under_load_makes_nothing_wrong_and_loses_nothing() {
     let rounds = Rounds::of("I/O errors under load", 6);
     let name = "a_disk_that_fails_under_load_makes_nothing_wrong_and_loses_nothing";
     let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
-    // The registry also logs this when it ends without its disk.
-    let mut sandbox = disk.sandbox().tolerate_errors("could not serve").start().await;
+    // The registry also logs these when it ends without its disk.
+    let sandbox = disk.sandbox().tolerate_errors("could not serve");
+    let mut sandbox = sandbox.tolerate_errors("could not shut down cleanly").start().await;
     let mut load = Load::new(&rounds.random);
     let model = load.model.clone();
     for round in 0..rounds.count {

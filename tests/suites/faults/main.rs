@@ -26,5 +26,10 @@ mod slow_clients;
 mod termination;
 
 /// The log lines of a node whose disk rejects its log. Raft logs its own error, and the node ends.
-const NODE_ENDS: [&str; 4] =
-    ["No space left", "takes no part in its cluster", "openraft", "could not serve"];
+const NODE_ENDS: [&str; 5] = [
+    "No space left",
+    "takes no part in its cluster",
+    "openraft",
+    "could not serve",
+    "could not shut down cleanly",
+];

@@ -1,9 +1,17 @@
-//! SIGTERM under load, and both signals while the registry adopts a directory.
+//! SIGTERM under load and during a database outage, and both signals while the registry adopts a directory.
 
 use std::{fs, path::Path};
 
 use serde_json::{Value as Json, json};
-use zot_tests::{Image, Sandbox, content::bytes, digest_of};
+use zot_services::{Postgres, S3};
+use zot_tests::{
+    Image, Sandbox,
+    cluster::{BUCKET, Endpoints},
+    content::bytes,
+    digest_of,
+    sandbox::OUTAGE,
+    skip::skip,
+};
 
 use crate::{
     layouts,
@@ -36,6 +44,32 @@ async fn sigterm_under_load_drains_and_loses_nothing() {
         layouts::catch_up(&load.model, sandbox.root()).await;
     }
     println!("{} terminations, {} acknowledged", rounds.count, load.model.acknowledged());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sigterm_during_a_database_outage_is_reported_as_a_failed_shutdown() {
+    const FAILURE: &str = "could not shut down cleanly";
+    if let Err(reason) = S3::available().and_then(|()| Postgres::available()) {
+        return skip("sigterm_during_a_database_outage_is_reported_as_a_failed_shutdown", &reason);
+    }
+    let (s3, mut database) = tokio::join!(S3::start(), Postgres::start());
+    s3.create_bucket(BUCKET);
+    let (dynamodb, redis) = (String::new(), String::new());
+    let postgresql = Some(database.url("postgres"));
+    let endpoints = Endpoints { s3: s3.endpoint(), dynamodb, redis, postgresql };
+    let mut sandbox = Sandbox::builder().shared(&endpoints).tolerate_errors(FAILURE).start().await;
+    OUTAGE.iter().for_each(|error| sandbox.tolerate_errors(error));
+    let image = Image::small(1);
+    sandbox.client().push_image("app", "v1", &image).await;
+
+    database.kill();
+    assert_eq!(sandbox.terminate().await.code(), Some(1));
+    assert_eq!(sandbox.logs().with_message(FAILURE).len(), 1);
+
+    database.restart().await;
+    sandbox.restart().await;
+    let found = sandbox.client().patient().get_manifest("app", "v1").await.expect(200);
+    assert_eq!(found.body, image.manifest.bytes);
 }
 
 /// Writes a repository as an OCI image layout, like another tool, and records it in the model.

@@ -1,7 +1,15 @@
 //! Runs a server process: reads the configuration, starts logging and threads, runs its part of the
 //! registry, and stops on a signal.
 
-use std::{path::Path, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    process::ExitCode,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use tempfile::TempDir;
@@ -47,6 +55,8 @@ pub struct ServerProcess {
     /// The time limit of the shutdown.
     pub ending: Arc<ShutdownDeadline>,
     signals: Mutex<ShutdownSignals>,
+    /// Whether the signal to stop has come.
+    is_signalled: AtomicBool,
     configurations: watch::Receiver<Arc<Config>>,
     /// The keys of the cluster's secrets; nothing without a cluster.
     claim_keys: Option<ClaimKeys>,
@@ -62,6 +72,7 @@ pub fn serve(
     let read = ConfigWatcher::state_of(path);
     let Some((mut loaded, logs)) = output::begin(path) else { return ExitCode::FAILURE };
     telemetry::log_panics();
+    let mut failure = "could not serve";
     let served = runtime().and_then(|runtime| {
         let temporary = provide_temporary_directory(&mut loaded.config)?;
         let reload =
@@ -73,6 +84,9 @@ pub fn serve(
             log_disks::measure(&process.config, &process.tasks);
             traces = TraceExporter::start(part, &process.config);
             let served = run(&process).await;
+            if process.is_signalled.load(Ordering::Relaxed) {
+                failure = "could not shut down cleanly";
+            }
             left = process.ending.left_for(ShutdownStep::Storage);
             served
         });
@@ -84,7 +98,7 @@ pub fn serve(
     });
     match served {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => output::fail(&logs, "could not serve", error.as_ref()),
+        Err(error) => output::fail(&logs, failure, error.as_ref()),
     }
 }
 
@@ -133,6 +147,7 @@ impl ServerProcess {
             descriptors_max,
             ending,
             signals,
+            is_signalled: AtomicBool::new(false),
             configurations,
             claim_keys,
         })
@@ -183,6 +198,7 @@ impl ServerProcess {
 
     async fn received(&self) -> ShutdownSignal {
         let signal = self.signals.lock().await.received().await;
+        self.is_signalled.store(true, Ordering::Relaxed);
         self.ending.begin();
         signal
     }
