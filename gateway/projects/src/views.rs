@@ -146,7 +146,7 @@ impl RobotView {
     pub(crate) fn new(entry: &RobotEntry, last_used: Option<UtcTime>) -> Self {
         let (mut robot, now) = (entry.robot.clone(), UtcTime::now());
         robot.secrets.retain(|secret| secret.is_valid_at(now));
-        robot.secrets.iter_mut().for_each(|secret| secret.hash.clear());
+        robot.secrets.iter_mut().for_each(|secret| secret.hash.fill(0));
         let (login, info) = (entry.login.to_string(), entry.info.clone());
         Self { robot, login, info, last_used, secret: None }
     }

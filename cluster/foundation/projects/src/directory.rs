@@ -136,12 +136,12 @@ impl ProjectDirectory {
         self.0.changes.subscribe()
     }
 
-    /// The snapshot for decisions about reads. It outlasts an outage of the database.
+    /// Lends the snapshot for a decision about a read. It outlasts an outage of the database.
     ///
     /// # Errors
     /// There is none yet, or it could not be refreshed for `projects.staleFor`.
-    pub fn usable(&self) -> Result<Arc<ProjectSnapshot>> {
-        let (age, snapshot) = (self.age(), self.current());
+    pub fn usable(&self) -> Result<impl Deref<Target = Arc<ProjectSnapshot>>> {
+        let (age, snapshot) = (self.age(), self.0.snapshot.load());
         match age {
             Some(age) if age <= snapshot.config().stale_for.max(FRESH_FOR) => Ok(snapshot),
             Some(_) => Err(unavailable("it could not be refreshed within `projects.staleFor`")),

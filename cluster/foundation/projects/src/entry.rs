@@ -1,19 +1,23 @@
 //! The entries of a snapshot: projects, roles and robots, prepared for decisions.
+//!
+//! With thousands of entries, each pointer that a decision follows misses the CPU's cache. So the
+//! names and short lists that every pull reads are stored inline.
 
 use std::sync::{Arc, atomic::AtomicU64};
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use smol_str::SmolStr;
 use zot_config::{
     ByteSize,
     http::pull_rules::PullRules,
-    projects::{
-        Project, ProjectMember, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig,
-    },
+    projects::{Project, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig},
 };
 
 use crate::{
     action_set::ProjectActions,
     immutable_tags::ImmutableTagMatcher,
+    members::MemberIndex,
     patterns::RelativePatterns,
     robot::{RobotAccount, robot_login},
     time::UtcTime,
@@ -64,8 +68,8 @@ pub struct ProjectEntry {
     pub quota: Option<ByteSize>,
     /// Its immutable tag rules, for the part of a name below the project.
     pub immutable_tags: ImmutableTagMatcher,
-    /// The patterns of each of `project.members`.
-    member_patterns: Vec<RelativePatterns>,
+    name: SmolStr,
+    pub(crate) members: MemberIndex,
     pull_policies: Vec<(RelativePatterns, Arc<PullRules>)>,
     /// The patterns of each of `project.webhooks`.
     webhook_patterns: Vec<RelativePatterns>,
@@ -97,14 +101,14 @@ pub struct RoleEntry {
 #[derive(Debug)]
 pub struct RobotEntry {
     /// The name of its project.
-    pub project: String,
+    pub project: SmolStr,
     /// The name with which it logs in.
     pub login: Arc<str>,
     /// The robot as it was written.
     pub robot: RobotAccount,
     /// Its origin.
     pub info: RecordInfo,
-    scopes: Vec<(ProjectActions, RelativePatterns)>,
+    scopes: SmallVec<[(ProjectActions, RelativePatterns); 1]>,
     /// The last use that this process has noted, in seconds since the Unix epoch.
     pub(crate) use_noted: AtomicU64,
 }
@@ -136,15 +140,13 @@ impl ProjectEntry {
             RecordSource::BuiltIn | RecordSource::File => project.visibility,
         };
         let personal = config.personal.quota.filter(|_| project.personal_of.is_some());
-        let members = project.members.iter();
         let policies = project.pull_policies.iter();
         Self {
             visibility,
             quota: project.quota.or(personal).or(config.default_quota),
             immutable_tags: ImmutableTagMatcher::new(&project.immutable_tags),
-            member_patterns: members
-                .map(|member| RelativePatterns::new(&member.repositories))
-                .collect(),
+            name: SmolStr::new(&project.name),
+            members: MemberIndex::new(&project.members),
             pull_policies: policies
                 .map(|policy| {
                     (RelativePatterns::new(&policy.repositories), Arc::new(policy.rules()))
@@ -175,12 +177,7 @@ impl ProjectEntry {
 
     /// The name of the project.
     pub fn name(&self) -> &str {
-        &self.project.name
-    }
-
-    /// The members, each with its patterns.
-    pub fn members(&self) -> impl Iterator<Item = (&ProjectMember, &RelativePatterns)> {
-        self.project.members.iter().zip(&self.member_patterns)
+        &self.name
     }
 
     /// The rules of the first pull policy that matches the part of a name below the project, unless
@@ -210,7 +207,7 @@ impl RobotEntry {
             (actions, RelativePatterns::new(&scope.repositories))
         });
         Self {
-            project: project.to_owned(),
+            project: project.into(),
             login: robot_login(project, &robot.name).into(),
             scopes: scopes.collect(),
             use_noted: AtomicU64::new(0),

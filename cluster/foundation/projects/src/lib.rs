@@ -13,6 +13,7 @@ mod follow;
 mod immutable_tags;
 mod layout;
 mod load;
+mod members;
 mod metrics;
 mod name_map;
 mod patterns;

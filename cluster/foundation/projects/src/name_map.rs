@@ -6,12 +6,15 @@ use std::{
     sync::Arc,
 };
 
+use foldhash::fast::RandomState;
+use smol_str::SmolStr;
+
 /// Entries by name. Every pull looks some of them up, and a search among thousands of sorted names
 /// misses the CPU's cache at each comparison, so they have a hash table too.
 #[derive(Debug)]
 pub(crate) struct NameMap<T> {
     sorted: BTreeMap<Arc<str>, Arc<T>>,
-    hashed: HashMap<Arc<str>, Arc<T>>,
+    hashed: HashMap<SmolStr, Arc<T>, RandomState>,
 }
 
 impl<T> NameMap<T> {
@@ -33,7 +36,7 @@ impl<T> NameMap<T> {
     pub(crate) fn insert(&mut self, name: Arc<str>, entry: T) {
         let entry = Arc::new(entry);
         self.sorted.insert(Arc::clone(&name), Arc::clone(&entry));
-        self.hashed.insert(name, entry);
+        self.hashed.insert(name.into(), entry);
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
@@ -44,7 +47,7 @@ impl<T> NameMap<T> {
 
 impl<T> Default for NameMap<T> {
     fn default() -> Self {
-        Self { sorted: BTreeMap::new(), hashed: HashMap::new() }
+        Self { sorted: BTreeMap::new(), hashed: HashMap::default() }
     }
 }
 

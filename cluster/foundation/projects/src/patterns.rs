@@ -9,14 +9,14 @@ use zot_config::RepositoryPatternList;
 /// They are compiled at their first use: most of 10,000 robots never log in at a given gateway.
 #[derive(Debug)]
 pub struct RelativePatterns {
-    texts: Vec<String>,
+    texts: Box<[String]>,
     compiled: OnceLock<Option<RepositoryPatternList>>,
 }
 
 impl RelativePatterns {
     /// Keeps the patterns. A list with a malformed one matches nothing.
     pub fn new(texts: &[String]) -> Self {
-        Self { texts: texts.to_vec(), compiled: OnceLock::new() }
+        Self { texts: texts.into(), compiled: OnceLock::new() }
     }
 
     /// The patterns as they were written.

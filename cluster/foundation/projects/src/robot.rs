@@ -75,8 +75,9 @@ pub struct RobotSubject {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RobotSecret {
-    /// The SHA-256 of the secret, in hexadecimal.
-    pub hash: String,
+    /// The SHA-256 of the secret.
+    #[serde(with = "hex")]
+    pub hash: [u8; 32],
     /// The time of its creation.
     pub created_at: UtcTime,
     /// The end of its validity after a rotation; that of the robot if absent.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use zot_config::projects::{
-    PROJECT_COMPONENTS_MAX, ProjectMember, ProjectRole, ProjectVisibility, ProjectsConfig,
+    PROJECT_COMPONENTS_MAX, ProjectRole, ProjectVisibility, ProjectsConfig,
 };
 
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     entry::{ProjectEntry, ProjectGrant, RecordInfo, RecordSource, RobotEntry, RoleEntry},
     layout::JournalPosition,
     name_map::NameMap,
-    robot::{robot_login, split_robot_login},
+    robot::robot_login,
 };
 
 /// A map that snapshots share until one of them changes it.
@@ -195,12 +195,9 @@ impl ProjectSnapshot {
         user: &'a str,
         is_in_group: &'a dyn Fn(&str) -> bool,
     ) -> impl Iterator<Item = ProjectGrant<'a>> {
-        let is_member = move |member: &ProjectMember| {
-            member.user.as_deref() == Some(user) || member.group.as_deref().is_some_and(is_in_group)
-        };
-        project.members().filter(move |(member, _)| is_member(member)).map(|(member, patterns)| {
-            let actions = self.role(&member.role).map_or(ProjectActions::NONE, |role| role.actions);
-            ProjectGrant::new(actions, patterns)
+        project.members.roles_of(user, is_in_group).map(|held| {
+            let actions = self.role(&held.name).map_or(ProjectActions::NONE, |role| role.actions);
+            ProjectGrant::new(actions, &held.repositories)
         })
     }
 
@@ -222,7 +219,7 @@ impl ProjectSnapshot {
     /// Whether a robot's project exists, and is no later one of the same name. So deleting a
     /// project revokes all its robots at once, although their rows need several transactions.
     fn has_project_of(&self, robot: &RobotEntry) -> bool {
-        let project = split_robot_login(&robot.login).and_then(|(name, _)| self.project(name));
+        let project = self.project(&robot.project);
         project.is_some_and(|it| it.info.created_revision <= robot.info.created_revision)
     }
 
@@ -236,7 +233,7 @@ impl ProjectSnapshot {
         let robots = projects.into_iter().flat_map(|project| self.robot_rows_of(project));
         let orphans = robots.filter(|robot| !self.has_project_of(robot)).take(most);
         let deletion = |robot: &Arc<RobotEntry>| ProjectChange::DeleteRobot {
-            project: robot.project.clone(),
+            project: robot.project.to_string(),
             name: robot.robot.name.clone(),
         };
         orphans.map(deletion).collect()

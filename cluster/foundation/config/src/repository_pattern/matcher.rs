@@ -4,6 +4,7 @@
 //! are globs of their own, and a placeholder is compared with one component of the name.
 
 use globset::{GlobBuilder, GlobSet};
+use smol_str::SmolStr;
 
 use super::{InvalidRepositoryPattern, Placeholder, placeholder, translation};
 
@@ -27,9 +28,9 @@ enum GlobPart {
     Anything,
     /// A name without wildcards. This and the next are most patterns, and thousands of robots have
     /// their own, so they get no automaton.
-    Name(Box<str>),
+    Name(SmolStr),
     /// A name without wildcards and `/**`: that name, and all below it.
-    Tree(Box<str>),
+    Tree(SmolStr),
     /// At least one component.
     Globs(GlobSet),
 }

@@ -58,7 +58,7 @@ impl Eq for RepositoryPattern {}
 
 /// Several patterns. A name matches if it matches one of them.
 #[derive(Debug, Clone)]
-pub struct RepositoryPatternList(Vec<RepositoryPattern>);
+pub struct RepositoryPatternList(Box<[NameMatcher]>);
 
 /// A pattern is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -193,17 +193,17 @@ impl RepositoryPatternList {
     /// # Errors
     /// A pattern is malformed.
     pub fn new(patterns: &[String]) -> Result<Self, InvalidRepositoryPattern> {
-        patterns
-            .iter()
-            .map(|pattern| RepositoryPattern::new(pattern, PatternUse::List))
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let mut matchers = Vec::new();
+        for pattern in patterns {
+            matchers.extend(RepositoryPattern::new(pattern, PatternUse::List)?.matchers);
+        }
+        Ok(Self(matchers.into()))
     }
 
     /// Whether one of the patterns matches a name.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        self.0.iter().any(|pattern| pattern.matches(name))
+        self.0.iter().any(|matcher| matcher.matches(name, &|_, _| false).is_some())
     }
 }
 

@@ -135,7 +135,7 @@ fn role(name: &str) -> ProjectChange {
 
 fn robot(project: &str, name: &str) -> ProjectChange {
     let spec = json!({"name": name, "scopes": [{"actions": ["read"]}]});
-    let secret = RobotSecret { hash: "ab".into(), created_at: UtcTime::now(), expires_at: None };
+    let secret = RobotSecret { hash: [0xab; 32], created_at: UtcTime::now(), expires_at: None };
     let robot = RobotAccount { secrets: vec![secret], ..serde_json::from_value(spec).unwrap() };
     ProjectChange::PutRobot { project: project.to_owned(), robot }
 }

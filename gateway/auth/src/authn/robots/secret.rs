@@ -1,8 +1,10 @@
 //! The secret of a robot: `zrs_` and 64 hexadecimal digits. It is shown once, and stored as a hash.
 //! With 256 random bits it cannot be guessed, so a slow hash would only slow down pulls.
 
-use sha2::{Digest as _, Sha256};
-use subtle::ConstantTimeEq as _;
+use aws_lc_rs::{
+    constant_time::verify_slices_are_equal,
+    digest::{SHA256, digest},
+};
 use zot_config::Secret;
 use zot_projects::{RobotSecret, UtcTime};
 
@@ -24,9 +26,28 @@ pub(super) fn has_secret_format(password: &Secret) -> bool {
 /// The stored secret that a password is. The time does not depend on how much of a hash matches.
 pub(super) fn find<'a>(stored: &'a [RobotSecret], password: &Secret) -> Option<&'a RobotSecret> {
     let hash = hash(password);
-    stored.iter().find(|secret| bool::from(secret.hash.as_bytes().ct_eq(hash.as_bytes())))
+    stored.iter().find(|secret| verify_slices_are_equal(&secret.hash, &hash).is_ok())
 }
 
-fn hash(secret: &Secret) -> String {
-    hex::encode(Sha256::digest(secret.reveal()))
+fn hash(secret: &Secret) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest(&SHA256, secret.reveal().as_bytes()).as_ref());
+    hash
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_secret_is_stored_as_its_sha256_in_hexadecimal() {
+        let hash = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        let row = json!([{"hash": hash, "createdAt": "2026-01-01T00:00:00Z", "expiresAt": null}]);
+        let stored: Vec<RobotSecret> = serde_json::from_value(row.clone()).unwrap();
+        assert!(find(&stored, &Secret::new("abc".to_owned())).is_some());
+        assert!(find(&stored, &Secret::new("abd".to_owned())).is_none());
+        assert_eq!(json!(stored), row);
+    }
 }
