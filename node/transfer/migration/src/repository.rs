@@ -9,7 +9,10 @@ use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use zot_archive::ArchiveProgress;
 use zot_contract::TagRule;
-use zot_graph::{FindingKind, GraphManifest, GraphOptions, MigrationReport, RootWrite, copy_graph};
+use zot_graph::{
+    FindingKind, GraphManifest, GraphOptions, MigrationReport, OmissionReason, RootWrite,
+    copy_graph,
+};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_sync::{PeerError, SourceManifest};
 
@@ -24,7 +27,7 @@ const ATTEMPTS_MAX: usize = 3;
 /// The units of progress for one repository.
 const STEPS: u64 = 1000;
 
-const ABSENT: &str = "the source does not serve it to this account: it is damaged or deleted there, or a policy blocks the pull";
+const ABSENT: &str = "the source does not have it: it is damaged or deleted there";
 
 /// The reason why a repository is part of a migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -250,11 +253,12 @@ impl<'a> RepositoryMigration<'a> {
         let copied = copy_graph(&transfer, &transfer, &root, options).await?;
         report.added_tags = u64::from(pinned.is_none() && options.root != RootWrite::ByCaller);
         for omitted in copied.omitted {
-            report.note(
-                FindingKind::Omitted,
-                self.describe(reference),
-                format!("did not copy the {omitted}"),
-            );
+            let kind = match omitted.reason {
+                // The source has these, so the copy is incomplete.
+                OmissionReason::TooManyAttachments => FindingKind::Failed,
+                _ => FindingKind::Omitted,
+            };
+            report.note(kind, self.describe(reference), format!("did not copy the {omitted}"));
         }
         Ok(None)
     }

@@ -12,6 +12,7 @@ mod full_disk;
 mod hostile;
 mod issued_passwords;
 mod limited_upstreams;
+mod migration_source;
 mod origins;
 mod proxied;
 mod pulls;

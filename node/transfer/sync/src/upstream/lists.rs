@@ -82,7 +82,7 @@ impl UpstreamRegistry {
             let last = entries.last().cloned();
             // Registries that ignore the query send the same page again.
             if last.is_some() && last.as_ref() == all.last() {
-                break;
+                return Ok(all);
             }
             let is_full = entries.len() >= ENTRIES;
             all.extend(entries);
@@ -92,10 +92,10 @@ impl UpstreamRegistry {
                 (None, Some(last)) if is_full => {
                     format!("n={ENTRIES}&last={}", utf8_percent_encode(&last, NON_ALPHANUMERIC))
                 }
-                _ => break,
+                _ => return Ok(all),
             };
         }
-        Ok(all)
+        Err(too_many_pages())
     }
 }
 
@@ -108,6 +108,11 @@ impl UpstreamRepository {
             .await?;
         Ok(tags.iter().filter_map(|tag| tag.parse().ok()).collect())
     }
+}
+
+/// The error for a list that has not ended after [`PAGES_MAX`] result pages.
+pub(super) fn too_many_pages() -> UpstreamFailure {
+    UpstreamFailure::unavailable(format!("the list has more than {PAGES_MAX} result pages"))
 }
 
 /// Returns the query of the next result page: `</v2/…?QUERY>; rel="next"` (RFC 8288). There may be

@@ -11,13 +11,16 @@ use zot_contract::StoredManifest;
 use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
 use super::{
-    UpstreamDeadlines, UpstreamRepository, client::read_body, lists::next_page,
-    repository::MANIFEST_BYTES_MAX, request::UpstreamRequestKind,
+    UpstreamDeadlines, UpstreamRepository,
+    client::read_body,
+    lists::{PAGES_MAX, next_page, too_many_pages},
+    repository::MANIFEST_BYTES_MAX,
+    request::UpstreamRequestKind,
 };
 use crate::failure::UpstreamFailure;
 
-/// The most result pages that are read of one list.
-const PAGES_MAX: usize = 16;
+/// The most bytes of all result pages of a list, which are in memory together.
+const LIST_BYTES_MAX: usize = 16 * MANIFEST_BYTES_MAX;
 
 /// The most manifests that are fetched for the incomplete entries of one list, and at a time.
 const FETCHED_MAX: usize = 100;
@@ -149,37 +152,43 @@ impl UpstreamRepository {
         Ok(Some(entry))
     }
 
-    async fn listed_referrers(
+    /// Returns the referrers as the upstream lists them, without reading their manifests.
+    pub(super) async fn listed_referrers(
         &self,
         subject: &Digest,
         patience: UpstreamDeadlines,
     ) -> Result<Vec<Descriptor>, UpstreamFailure> {
-        let mut referrers = Vec::new();
+        let (mut referrers, mut left) = (Vec::new(), LIST_BYTES_MAX);
         let mut what = format!("referrers/{subject}");
-        for _ in 0..PAGES_MAX {
-            let question = self.question(UpstreamRequestKind::Referrers, what, patience);
+        for page in 0..PAGES_MAX {
+            let question = self.question(UpstreamRequestKind::Referrers, what.clone(), patience);
             let response = match self.upstream.request(&question).await {
                 Ok((response, _)) => response,
                 // Registries older than version 1.1 of the specification have no such list. Clients
                 // may have put one under a tag.
-                Err(UpstreamFailure::Absent) => {
+                Err(UpstreamFailure::Absent) if page == 0 => {
                     return self.tagged_referrers(subject, patience).await;
+                }
+                Err(UpstreamFailure::Absent) => {
+                    return Err(UpstreamFailure::unavailable(format!(
+                        "{what} is refused or missing"
+                    )));
                 }
                 Err(failure) => return Err(failure),
             };
             let next = next_page(response.headers());
-            let read =
-                timeout_at(self.trail.deadline(patience), read_body(response, MANIFEST_BYTES_MAX))
-                    .await;
-            let list: UpstreamReferrersIndex =
-                parse(&read.map_err(UpstreamFailure::unavailable)??)?;
+            let body = read_body(response, MANIFEST_BYTES_MAX.min(left));
+            let read = timeout_at(self.trail.deadline(patience), body).await;
+            let read = read.map_err(UpstreamFailure::unavailable)??;
+            left -= read.len();
+            let list: UpstreamReferrersIndex = parse(&read)?;
             referrers.extend(list.manifests.unwrap_or_default());
-            match next {
-                Some(query) => what = format!("referrers/{subject}?{query}"),
-                None => return Ok(referrers),
+            match next.map(|query| format!("referrers/{subject}?{query}")) {
+                Some(next) if next != what => what = next,
+                _ => return Ok(referrers),
             }
         }
-        Ok(referrers)
+        Err(too_many_pages())
     }
 
     /// Returns the list that clients keep under a tag if the registry has none (distribution-spec,

@@ -4,7 +4,10 @@ use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use http::{Method, StatusCode, header::CONTENT_TYPE};
+use http::{
+    Method, StatusCode,
+    header::{ACCEPT, CONTENT_TYPE},
+};
 use tokio::time::timeout_at;
 use zot_config::extensions::SyncRegistry;
 use zot_contract::{BoxError, StoredManifest};
@@ -17,7 +20,7 @@ use crate::{
         CacheChain, InvalidUpstreamRegistry, UpstreamDeadlines, UpstreamRegistry,
         UpstreamRepository,
         repository::{SCHEMA_1, read_manifest},
-        request::UpstreamRequestKind,
+        request::{MANIFESTS, UpstreamRequestKind},
     },
 };
 
@@ -28,7 +31,7 @@ pub enum SourceManifest {
     Found(Box<StoredManifest>),
     /// It has Docker's schema 1.
     Schema1,
-    /// The registry does not have it, or does not let this account have it.
+    /// The registry does not have it.
     Absent,
 }
 
@@ -84,17 +87,23 @@ impl SourceClient {
             Err(UpstreamFailure::Absent) => {}
             listed => return Ok(listed?),
         }
-        // A refusal must not pass for a repository without tags.
-        let url = self.requests.url(name, "tags/list")?;
+        self.confirm_absence(name, "tags/list", "application/json").await?;
+        Err(PeerError::Absent)
+    }
+
+    /// Fails unless the response for a path is 404. The client of the pull-through cache takes
+    /// refusals for absence too, and a migration would then lose what the source withholds.
+    async fn confirm_absence(&self, name: &str, path: &str, accept: &str) -> Result<(), PeerError> {
+        let url = self.requests.url(name, path)?;
         let response =
-            self.requests.send((Method::GET, &url), name, std::convert::identity).await?;
-        Err(match response.status() {
-            StatusCode::NOT_FOUND => PeerError::Absent,
-            status => PeerError::Denied(format!(
-                "{} does not list the tags ({status}): check the account in `--credentials`, and its permissions",
+            self.requests.send((Method::GET, &url), name, |it| it.header(ACCEPT, accept));
+        match response.await?.status() {
+            StatusCode::NOT_FOUND => Ok(()),
+            status => Err(PeerError::Denied(format!(
+                "{} does not serve {name}/{path} ({status}): check the account in `--credentials`, its permissions, and the source's pull policies",
                 self.host()
-            )),
-        })
+            ))),
+        }
     }
 
     /// Returns the digest of a manifest, if the registry says it without sending the manifest.
@@ -116,7 +125,10 @@ impl SourceClient {
         let question =
             source.question(UpstreamRequestKind::Manifest, path, UpstreamDeadlines::scheduled());
         let response = match self.upstream.request(&question).await {
-            Err(UpstreamFailure::Absent) => return Ok(SourceManifest::Absent),
+            Err(UpstreamFailure::Absent) => {
+                self.confirm_absence(source.name.as_str(), &question.what, MANIFESTS).await?;
+                return Ok(SourceManifest::Absent);
+            }
             response => response?.0,
         };
         let media_type = response.headers().get(CONTENT_TYPE);
@@ -134,10 +146,7 @@ impl SourceClient {
         name: &RepositoryName,
         subject: &Digest,
     ) -> Result<Vec<Descriptor>, PeerError> {
-        match self.source(name)?.referrers(subject, UpstreamDeadlines::scheduled()).await {
-            Err(UpstreamFailure::Absent) => Ok(Vec::new()),
-            listed => Ok(listed?),
-        }
+        Ok(self.source(name)?.listed_referrers(subject, UpstreamDeadlines::scheduled()).await?)
     }
 
     /// Starts to download a blob, if the registry has it.
