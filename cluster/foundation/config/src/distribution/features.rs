@@ -18,7 +18,7 @@ const UNSUPPORTED: [(&str, &str); 8] = [
     ("policy", "remove it; all repositories accept all kinds of artifacts"),
     ("proxy.exec", "set `proxy.username` and `proxy.password`"),
     ("validation.manifests.urls.deny", "remove it; URLs of foreign layers are not checked"),
-    ("validation.manifests.indexes.platformlist", "remove it; an index needs all its images"),
+    ("validation.manifests.indexes.platformlist", "remove it; sparse indexes are accepted"),
 ];
 
 /// Patterns of `validation.manifests.urls.allow` that allow every URL.
@@ -69,8 +69,8 @@ fn refuse_unsupported(settings: &mut SettingsTranslator<'_>) {
             .refuse(path, "is not supported: remove it; URLs of foreign layers are not checked");
     }
     let path = "validation.manifests.indexes.platforms";
-    if settings.text(path).is_some_and(|platforms| !platforms.eq_ignore_ascii_case("all")) {
-        settings.refuse(path, "only `all` is supported: an index needs all its images");
+    if settings.text(path).is_some_and(|platforms| !platforms.eq_ignore_ascii_case("none")) {
+        settings.refuse(path, "only `none` is supported: remove it; sparse indexes are accepted");
     }
     if settings.flag("compatibility.schema1.enabled") {
         let message = "is not supported: remove it; images of Docker schema 1 are not served";

@@ -171,6 +171,7 @@ fn what_cannot_be_honoured_is_refused_by_name() {
         ("MIDDLEWARE_STORAGE_0_NAME=cloudfront", "middleware.storage.0"),
         ("HEALTH_FILECHECKERS_0_FILE=/drain", "health.file"),
         ("VALIDATION_MANIFESTS_URLS_DENY=[.*]", "validation.manifests.urls.deny"),
+        ("VALIDATION_MANIFESTS_INDEXES_PLATFORMS=all", "validation.manifests.indexes.platforms"),
         ("COMPATIBILITY_SCHEMA1_ENABLED=true", "compatibility.schema1.enabled"),
         ("DATABASE_ENABLED=true", "database.enabled"),
         ("NOTIFICATIONS_ENDPOINTS_1_URL=http://h", "REGISTRY_NOTIFICATIONS_ENDPOINTS_1_URL"),
@@ -180,6 +181,11 @@ fn what_cannot_be_honoured_is_refused_by_name() {
         let name = variable.split('=').next().unwrap();
         assert!(error.to_string().contains(&format!("REGISTRY_{name}")), "{error}");
     }
+}
+
+#[test]
+fn allowing_sparse_indexes_changes_nothing() {
+    assert_eq!(file(&["VALIDATION_MANIFESTS_INDEXES_PLATFORMS=none"]), file(&[]));
 }
 
 #[test]
