@@ -152,7 +152,7 @@ impl ContentStore {
     pub(crate) fn quota_scopes(&self, repository: &RepositoryName) -> Vec<QuotaScope> {
         let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
         let limited = quotas.of(repository).into_iter().filter(|(_, it)| it.is_limited());
-        let groups = limited.map(|(number, _)| QuotaScope::Group(number));
+        let groups = limited.map(|(_, counter)| QuotaScope::Group(counter.key.clone()));
         let own =
             quotas.repository_sizes.as_ref().map(|_| QuotaScope::Repository(repository.clone()));
         groups.chain(own).collect()
@@ -163,14 +163,15 @@ impl ContentStore {
     async fn budgets(&self, repository: &RepositoryName, wanted: u64) -> Result<Vec<QuotaBudget>> {
         let Some(quotas) = self.quotas.load_full() else { return Ok(Vec::new()) };
         let mut budgets = Vec::new();
-        for (number, counter) in quotas.of(repository) {
+        for (_, counter) in quotas.of(repository) {
             if !counter.is_limited() {
                 continue;
             }
             let used = quotas.used(counter, self.metadata.as_ref()).await;
             let Some(used) = used.or_else(|| counter.used_by_new_project()) else { continue };
             let (name, limit) = (counter.quota.name.clone(), counter.quota.limit);
-            budgets.push(QuotaBudget { scope: QuotaScope::Group(number), name, limit, used });
+            let scope = QuotaScope::Group(counter.key.clone());
+            budgets.push(QuotaBudget { scope, name, limit, used });
         }
         if let Some(sizes) = &quotas.repository_sizes {
             let used = sizes.used(self.metadata.as_ref(), repository, wanted).await?;
@@ -197,8 +198,8 @@ impl ContentStore {
         if let Some(row) = self.metadata.get(&key).await? {
             return Ok(Some(row.read::<LinkRow>(&key)?.size));
         }
-        let QuotaScope::Group(number) = scope else { return Ok(None) };
-        if !self.dedupe || !self.is_in_quota(*number, digest, None).await? {
+        let QuotaScope::Group(counter) = scope else { return Ok(None) };
+        if !self.dedupe || !self.is_in_quota(counter, digest, None).await? {
             return Ok(None);
         }
         let key = RowKey::Blob(*digest);

@@ -77,9 +77,9 @@ impl ContentStore {
             sizes.change(repository, change);
         }
         let is_shared = link.location() != BytesLocation::Own;
-        for (number, counter) in quotas.of(repository) {
+        for (_, counter) in quotas.of(repository) {
             match if is_shared {
-                self.is_in_quota(number, digest, Some(repository)).await
+                self.is_in_quota(&counter.key, digest, Some(repository)).await
             } else {
                 Ok(false)
             } {
@@ -99,7 +99,7 @@ impl ContentStore {
     /// Whether a repository of a quota has a shared blob, not counting the repository `besides`.
     pub(super) async fn is_in_quota(
         &self,
-        number: usize,
+        counter: &RowKey,
         digest: &Digest,
         besides: Option<&RepositoryName>,
     ) -> Result<bool> {
@@ -110,7 +110,7 @@ impl ContentStore {
             let is_full = page.len() == PAGE;
             for key in page {
                 let RowKey::Holder(_, name) = key else { continue };
-                if besides != Some(&name) && quotas.counts(number, &name) {
+                if besides != Some(&name) && quotas.counts(counter, &name) {
                     return Ok(true);
                 }
                 after = Some(name);

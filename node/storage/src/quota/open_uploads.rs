@@ -12,14 +12,17 @@ use tokio::time::Instant;
 use zot_contract::UploadId;
 use zot_oci::RepositoryName;
 
+use crate::metadata::RowKey;
+
 /// How long an upload must be idle before it is ended to make room for another one.
 pub(crate) const ABANDONED_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// The repositories that share a limit.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum QuotaScope {
-    /// The project or the entry of `storage.quotas` whose counter has this number.
-    Group(usize),
+    /// The project or the entry of `storage.quotas` whose counter has this key. Its number would
+    /// change when an older project is deleted.
+    Group(RowKey),
     /// One repository, under `storage.maxRepoBytes`.
     Repository(RepositoryName),
 }
@@ -168,7 +171,7 @@ impl OpenUploadLedger {
 mod tests {
     use super::*;
 
-    const SCOPE: QuotaScope = QuotaScope::Group(0);
+    const SCOPE: QuotaScope = QuotaScope::Group(RowKey::Usage(String::new()));
 
     fn idle(bytes: u64) -> HeldBytes {
         let abandoned_at = Some(Instant::now() + ABANDONED_AFTER);

@@ -52,15 +52,14 @@ impl ContentStore {
     #[boxed]
     pub async fn count_new_projects(&self) -> Result<()> {
         let Some(quotas) = self.quotas.load_full() else { return Ok(()) };
-        let projects: Vec<_> =
-            quotas.counters.iter().enumerate().filter(|(_, it)| it.project.is_some()).collect();
+        let projects: Vec<_> = quotas.counters.iter().filter(|it| it.project.is_some()).collect();
         let mut new = Vec::new();
         for some in projects.chunks(PAGE) {
-            let keys: Vec<RowKey> = some.iter().map(|(_, counter)| counter.key.clone()).collect();
-            for (&(number, counter), row) in some.iter().zip(self.metadata.get_many(&keys).await?) {
+            let keys: Vec<RowKey> = some.iter().map(|counter| counter.key.clone()).collect();
+            for (&counter, row) in some.iter().zip(self.metadata.get_many(&keys).await?) {
                 let usage: Option<UsageRow> = row.map(|row| row.read(&counter.key)).transpose()?;
                 if usage.is_none_or(|usage| usage.counted_unix_ms == 0) {
-                    new.push((number, counter));
+                    new.push(counter);
                 }
             }
         }
@@ -71,11 +70,11 @@ impl ContentStore {
         sleep(GATHERED_FOR).await;
         self.save_usage().await?;
         let mut counts = Vec::with_capacity(new.len());
-        for (number, counter) in new {
+        for counter in new {
             let before = counter.stored(self.metadata.as_ref()).await?.0;
             let name = counter.project.as_deref().unwrap_or_default();
             // The count misses repositories that have blobs and no manifest yet.
-            let counted = self.count_project(&quotas, number, name).await?.max(before.used());
+            let counted = self.count_project(&quotas, &counter.key, name).await?.max(before.used());
             counts.push((counter, before, counted));
         }
         // By then, all processes have stored what they gathered during the count.
@@ -87,16 +86,16 @@ impl ContentStore {
         Ok(())
     }
 
-    /// Sums the blobs of the project `name`, whose counter has this number.
+    /// Sums the blobs of the project `name`, whose counter has this key.
     async fn count_project(
         &self,
         quotas: &QuotaCounters,
-        number: usize,
+        counter: &RowKey,
         name: &str,
     ) -> Result<u64> {
         let mut repositories = self.repositories_below(name).await?;
         repositories.extend(name.parse::<RepositoryName>().ok());
-        repositories.retain(|repository| quotas.counts(number, repository));
+        repositories.retain(|repository| quotas.counts(counter, repository));
         let (mut shared, mut bytes) = (HashSet::new(), 0_u64);
         for repository in repositories {
             let mut links = self.metadata.scan_all(RowRange::Links(repository, None), PAGE);

@@ -176,9 +176,9 @@ impl QuotaCounters {
         numbers.filter_map(|number| Some((number, self.counters.get(number)?))).collect()
     }
 
-    /// Whether the counter with this number counts a repository.
-    pub(super) fn counts(&self, number: usize, repository: &RepositoryName) -> bool {
-        (self.project_of)(repository) == Some(number) || (self.of)(repository) == Some(number)
+    /// Whether the counter with this key counts a repository.
+    pub(super) fn counts(&self, key: &RowKey, repository: &RepositoryName) -> bool {
+        self.of(repository).iter().any(|(_, counter)| counter.key == *key)
     }
 
     /// Returns the used bytes of one quota; nothing as long as they have never been counted.

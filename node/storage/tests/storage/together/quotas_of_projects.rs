@@ -73,6 +73,23 @@ async fn a_project_counts_what_it_adopts_and_both_limits_apply() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_open_upload_stays_with_its_project_when_an_older_one_is_deleted() {
+    let quotas = |names: &'static [&str]| {
+        let project =
+            |name: &&str| ProjectQuota { name: (*name).to_owned(), id: 1, limit: Some(1000) };
+        let of = move |name: &RepositoryName| names.iter().position(|it| *it == name.as_str());
+        QuotaCounters::with_projects(None, names.iter().map(project).collect(), of)
+    };
+    let engine = counted(true).await.engine().with_quotas(quotas(&["a", "b", "c"]));
+    let (uploading, other) = (client(&engine, "b"), client(&engine, "c"));
+    uploading.append(uploading.open().await, UploadChunk::of(blob_of(1, 900))).await.unwrap();
+
+    engine.content.replace_limits(quotas(&["b", "c"]), None).await;
+    other.push_blob(blob_of(2, 900)).await;
+    assert_eq!(refusing(&uploading, 900).await, "project b");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_report_has_the_fullest_projects_that_have_a_limit() {
     let stores = counted(true).await;
     for repository in ["0/app", "7/app", "29/app"] {
