@@ -39,6 +39,8 @@ pub struct RepositoryPage<'a> {
     pub wanted: &'a BrowseQuery,
     /// The earlier values of its tags.
     pub history: TagHistory,
+    /// Whether a pull policy refuses the main image, whose pull command is shown.
+    pub main_verdict: Option<PullVerdict>,
     /// A description in Markdown, if one is attached to the main image. Otherwise its annotation
     /// is shown.
     pub readme: Option<String>,
@@ -57,17 +59,12 @@ pub fn repository(frame: &PageFrame, page: &RepositoryPage<'_>) -> String {
     let RepositoryPage { found, wanted, history, readme, policies, quotas, .. } = page;
     let view = &found.repository;
     let (name, path) = (view.name.as_str(), link::repository(view.name.as_str()));
-    let main = found
-        .images
-        .entries
-        .iter()
-        .find(|image| view.main.iter().any(|main| image.tags.contains(main)));
     let content = html! {
         (just_deleted(name, history))
         (link::parts_of(name, frame.project.as_deref()))
         div.heading { div { (head(frame, view)) } @for quota in quotas { (usage(quota)) } }
         @if let Some(tag) = &view.main {
-            @if let Some(PullVerdict::Blocked(reason)) = main.map(|main| &main.verdict) { (blocked_banner(tag, std::slice::from_ref(reason))) }
+            @if let Some(PullVerdict::Blocked(reason)) = &page.main_verdict { (blocked_banner(tag, std::slice::from_ref(reason))) }
             (commands(frame, name, tag, view.kind))
         }
         @if let Some(text) = readme.as_ref().or(Some(&view.description).filter(|text| is_longer(text))) {

@@ -183,8 +183,12 @@ impl ImageSearch {
     }
 
     /// Whether a repository is known.
-    pub fn has(&self, name: &RepositoryName) -> bool {
-        self.index.read().repositories.contains_key(name)
+    ///
+    /// # Errors
+    /// The process is shutting down.
+    pub async fn has(self: &Arc<Self>, name: &RepositoryName) -> zot_contract::Result<bool> {
+        let name = name.clone();
+        self.look_up(move |index| index.repositories.contains_key(&name)).await
     }
 
     /// Returns the context for reading a repository. The caller has checked that the reader may see

@@ -91,7 +91,7 @@ in_both_shapes!(
         push(&client, "alice", "team/api", "v1", &image).await;
         let star = "/v2/_zot/ext/userprefs?action=toggleStar&repo=team/api";
         client.put(star).basic("bob", "secret").await.expect(200);
-        for path in ["/image/team/api", "/image/team/api/tag/v1"] {
+        for path in ["/image/team/api", "/image/team/api?search=other", "/image/team/api/tag/v1"] {
             wait::until(path, async || page(path).await.contains("Pulls of v1 are blocked")).await;
         }
         let search = format!("/explore?search=api@{}", image.digest());

@@ -67,8 +67,8 @@ impl ImageSearch {
     /// # Errors
     /// The registry cannot be asked at the moment.
     #[boxed]
-    pub async fn exists(&self, repository: &RepositoryName) -> Result<bool> {
-        if self.has(repository) {
+    pub async fn exists(self: &Arc<Self>, repository: &RepositoryName) -> Result<bool> {
+        if self.has(repository).await? {
             return Ok(true);
         }
         let (cx, page) = (self.reading(repository), PageRequest::first(1));
@@ -163,6 +163,7 @@ impl ReaderIndex<'_> {
             repository: self.repository_view(&RepositoryMatch::of(name, repository)),
             releases,
             builds,
+            main_digest: repository.main_image().map(|(_, main)| main.digest),
             readme: readme(repository),
         })
     }

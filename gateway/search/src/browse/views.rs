@@ -131,6 +131,8 @@ pub struct RepositoryTags {
     pub releases: usize,
     /// The number of the others.
     pub builds: usize,
+    /// The manifest of the repository's main tag, which need not be among `images`.
+    pub main_digest: Option<Digest>,
     /// The manifest that may have a description in Markdown.
     pub readme: Option<Digest>,
 }

@@ -123,6 +123,7 @@ async fn users_do_not_wait_while_the_index_changes() {
     thread::spawn(move || {
         let _entered = runtime.enter();
         searched.note_user(&"alice".parse().unwrap(), &UserRecord::default());
+        assert!(searched.has(&"app".parse().unwrap()).now_or_never().is_none(), "it yields");
         answer.send(searched.complete().now_or_never()).unwrap();
     });
     let answered = answers.recv_timeout(Duration::from_secs(10));

@@ -37,6 +37,15 @@ impl BrowserRequest<'_> {
         }
     }
 
+    /// Whether a pull policy refuses the main image of a repository, if it has one.
+    pub(super) async fn judge_main(
+        &self,
+        name: &RepositoryName,
+        digest: Option<Digest>,
+    ) -> Option<PullVerdict> {
+        Some(self.judge_image(name, digest?, Instant::now() + POLICIES_WITHIN).await)
+    }
+
     #[boxed]
     async fn judge_image(
         &self,

@@ -35,7 +35,7 @@ impl BrowserRequest<'_> {
         let Some(name) = name else { return };
         if search.exists(&name).await.unwrap_or_default() {
             for _ in 0..INDEX_POLLS {
-                if search.has(&name) {
+                if search.has(&name).await.unwrap_or_default() {
                     return;
                 }
                 tokio::time::sleep(INDEX_POLL_PAUSE).await;
@@ -71,8 +71,11 @@ impl BrowserRequest<'_> {
         };
         let frame = PageFrame { search: String::new(), ..self.frame() };
         let protected = self.protected_tags(&repository, &found.images.entries).await;
-        let ((), mut quotas) =
-            tokio::join!(self.judge_images(&mut found.images.entries), self.quotas(&repository));
+        let ((), main_verdict, mut quotas) = tokio::join!(
+            self.judge_images(&mut found.images.entries),
+            self.judge_main(&repository, found.main_digest),
+            self.quotas(&repository)
+        );
         quotas.retain(|quota| quota.limit_bytes.is_some());
         let (tags, mut offers_retention) = (found.repository.tags, self.sees_limits());
         let mut retention = None;
@@ -96,6 +99,7 @@ impl BrowserRequest<'_> {
             found: &found,
             wanted: &wanted,
             history,
+            main_verdict,
             readme,
             policies: TagPolicies { protected, retention },
             offers_retention,
@@ -200,6 +204,7 @@ fn hide_deleted(found: &mut RepositoryTags, deleted: &[PastTag]) {
     found.images.entries.retain(|image| !image.tags.is_empty());
     found.images.total -= all - found.images.entries.len();
     if found.repository.main.as_ref().is_some_and(is_deleted) {
-        found.repository.main = found.images.entries.first().map(|image| image.tag.clone());
+        let first = found.images.entries.first().map(|image| (image.tag.clone(), image.digest));
+        (found.repository.main, found.main_digest) = first.unzip();
     }
 }
