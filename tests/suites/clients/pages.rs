@@ -100,6 +100,15 @@ in_both_shapes!(
         browser.shows(".secret", &format!("docker login {} -u alice", registry.address())).await;
         browser.open(&format!("{url}/user/apikey")).await;
         browser.until("document.querySelector('form[data-key]').parentElement.textContent.includes('<b>ci</b>')").await;
+        browser.write("form[data-key] [name=label]", "push").await;
+        browser.click("form[data-key] [name=access] option:nth-child(2)").await;
+        browser.click("form[data-key] button").await;
+        browser.shows(".secret code", "zak_").await;
+        let key = browser.value("document.querySelector('.secret code').textContent").await;
+        for seed in [1, 2] {
+            let push = client.put_manifest("team/app", "latest", &Image::small(seed).manifest);
+            push.basic("alice", key.as_str().unwrap()).await.expect(201);
+        }
 
         // A session elsewhere can be ended from here, and nobody else's.
         let elsewhere = client

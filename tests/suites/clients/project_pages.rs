@@ -299,6 +299,28 @@ impl Team<'_> {
         assert_eq!(saved["secrets"], json!([]));
     }
 
+    async fn require_signatures(&self) {
+        self.tab("policies").await;
+        self.browser.click("[data-add=pullPolicies]").await;
+        self.browser.click("#pullPolicies [name=requireSignature]").await;
+        self.submit("pullPolicies", "Saved").await;
+        let is_refused = async || self.pulls("alice", "secret").await == [403; 2];
+        wait::until("the unsigned image is refused", is_refused).await;
+    }
+
+    async fn define_role(&self) {
+        self.log_in("root").await;
+        self.open("/roles").await;
+        self.browser.click(".adding > summary").await;
+        self.browser.write("#new-role [name=name]", "recruiter").await;
+        for action in ["read", "manageMembers"] {
+            self.browser.click(&format!("#new-role [value={action}]")).await;
+        }
+        self.submit("new-role", "Role created").await;
+        let saved = self.read("/zot/api/v1/roles/recruiter", "root").await.expect(200).json();
+        assert_eq!(saved["role"]["actions"], json!(["read", "manageMembers"]), "{saved}");
+    }
+
     /// An administrator adds more members than a result page of the audit log has entries.
     async fn edit_at_the_same_time(&self) {
         let browser = self.browser;
@@ -340,9 +362,11 @@ async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
         .set("/http/auth", json!({ "htpasswd": { "path": PASSWORDS } }))
         .set("/http/accessControl", json!({ "adminPolicy": administrators }))
         .set("/extensions", json!({ "search": {}, "ui": {} }))
+        .set("/extensions/trust", json!({ "enable": true, "cosign": true }))
         // Otherwise retention may remove a tag before the page has announced it.
         .set("/storage/gcTimeWindow", closed_gc_window())
         .set("/projects", json!({ "enable": true, "limits": { "webhookHosts": ["127.0.0.1"] } }))
+        .set("/projects/static", json!([{ "name": "infra" }]))
         .set("/projects/robotIssuers", json!([{ "issuer": issuer, "audiences": ["registry"] }]))
         .start()
         .await;
@@ -361,6 +385,10 @@ async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
         if width == 390 {
             team.trust_identity_token(&issuer).await;
             team.edit_at_the_same_time().await;
+            team.require_signatures().await;
+            team.define_role().await;
+            let fixed = team.read("/projects/infra/policies", "root").await.expect(200).text();
+            assert!(fixed.contains("are read-only") && !fixed.contains("data-api"), "{fixed}");
         }
     }
     let operations = cluster.gateways()[0].client();

@@ -196,6 +196,7 @@ macro_rules! taking_turns {
 
 taking_turns! {
     release_2_in_a_directory: V2, false;
+    release_2_in_a_bucket: V2, true;
     release_3_in_a_directory: V3, false;
     release_3_in_a_bucket: V3, true;
 }

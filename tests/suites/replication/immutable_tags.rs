@@ -10,6 +10,8 @@ async fn each_site_keeps_its_immutable_tag_and_shows_the_conflict() {
     let mut west = TestSite::prepare("west", Shape::AllInOne).await;
     let mut east = TestSite::prepare("east", Shape::AllInOne).await;
     west.set("/storage/immutableTags", json!([{"tags": ["v*", "west"]}]));
+    west.set("/extensions/search", json!({}));
+    west.set("/extensions/ui", json!({}));
     east.set("/storage/immutableTags", json!([{"tags": ["v*"]}]));
     pair(&mut west, &mut east, json!({"pullAtOnce": "always"})).await;
     let (at_west, at_east, [earlier, later]) =
@@ -31,6 +33,8 @@ async fn each_site_keeps_its_immutable_tag_and_shows_the_conflict() {
         wait::until("the site logs the conflict", async || site.logs().contains(&conflict)).await;
         assert_eq!(digest(&site.client(), "app", "v1").await, here, "in conflict with {other}");
     }
+    let page = async || at_west.get("/image/app").await.text();
+    wait::until("the web UI shows it", async || page().await.contains("differs at east")).await;
     wait::until("the other tag follows", async || west.logs().contains("two sites changed")).await;
     assert_eq!(digest(&at_west, "app", "latest").await, later.digest());
 
