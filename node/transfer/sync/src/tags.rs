@@ -47,6 +47,14 @@ pub(crate) struct TagCacheTtl {
 struct CachedTagLookup {
     digest: Option<Digest>,
     at: Instant,
+    /// Whether the configuration of its registries is unchanged since.
+    is_valid: bool,
+}
+
+impl CachedTagLookup {
+    fn now(digest: Option<Digest>) -> Self {
+        Self { digest, at: Instant::now(), is_valid: true }
+    }
 }
 
 impl Default for UpstreamTagCache {
@@ -72,18 +80,14 @@ impl RegistryHosts {
 impl UpstreamTagCache {
     /// Notes what a tag points to, or that no registry has it.
     pub(crate) fn note(&self, looked_up: &LookedUp, digest: Option<Digest>) {
-        self.0.lock().put(looked_up.clone(), CachedTagLookup { digest, at: Instant::now() });
+        self.0.lock().put(looked_up.clone(), CachedTagLookup::now(digest));
     }
 
-    /// Forgets the tags that were looked up in a registry: other rules apply to it now.
-    pub(crate) fn forget(&self, registry: &str) {
-        let mut tags = self.0.lock();
-        let is_there =
-            |looked_up: &&LookedUp| looked_up.registries.0.iter().any(|it| it == registry);
-        let stale: Vec<LookedUp> =
-            tags.iter().map(|(key, _)| key).filter(is_there).cloned().collect();
-        for looked_up in &stale {
-            tags.pop(looked_up);
+    /// Stops believing the lookups in a registry: other rules apply to it now. Images that are being
+    /// downloaded still get their tags.
+    pub(crate) fn invalidate(&self, registry: &str) {
+        for (looked_up, cached) in self.0.lock().iter_mut() {
+            cached.is_valid &= looked_up.registries.0.iter().all(|host| host != registry);
         }
     }
 
@@ -99,7 +103,7 @@ impl UpstreamTagCache {
         for (looked_up, cached) in self.0.lock().iter_mut() {
             let is_there = || looked_up.registries.0.iter().any(|host| host == registry);
             if looked_up.tag == *tag && looked_up.repository == *repository && is_there() {
-                *cached = CachedTagLookup { digest: Some(digest), at: Instant::now() };
+                *cached = CachedTagLookup::now(Some(digest));
             }
         }
     }
@@ -113,7 +117,7 @@ impl UpstreamTagCache {
     ) -> Option<Option<Digest>> {
         let cached = *self.0.lock().get(looked_up)?;
         let limit = if cached.digest.is_some() { present } else { absent };
-        (cached.at.elapsed() < limit).then_some(cached.digest)
+        (cached.is_valid && cached.at.elapsed() < limit).then_some(cached.digest)
     }
 
     /// Returns the tags that pointed to a manifest at their last lookup.
@@ -142,7 +146,10 @@ impl UpstreamTagCache {
         let has_it = |(other, cached): &(&LookedUp, &CachedTagLookup)| {
             let is_same_tag =
                 || other.tag == looked_up.tag && other.repository == looked_up.repository;
-            cached.digest == Some(*digest) && other.registries.0.len() == 1 && is_same_tag()
+            cached.is_valid
+                && cached.digest == Some(*digest)
+                && other.registries.0.len() == 1
+                && is_same_tag()
         };
         let mut found = tags
             .iter()
@@ -182,6 +189,17 @@ mod tests {
         tags.note(&tag, None);
         assert_eq!(tags.believed(&tag, TagCacheTtl { present: zero, absent: MINUTE }), Some(None));
         assert_eq!(tags.believed(&tag, TagCacheTtl { present: MINUTE, absent: zero }), None);
+    }
+
+    #[test]
+    fn a_reload_invalidates_a_lookup_but_its_image_is_still_stored_under_the_tag() {
+        let (tags, image) = (UpstreamTagCache::default(), Digest::sha256(b"image"));
+        let [changed, other] = [["changed"], ["other"]].map(|hosts| looked_up(&hosts));
+        tags.note(&changed, Some(image));
+        tags.invalidate("changed");
+        assert_eq!(tags.believed(&changed, TagCacheTtl { present: MINUTE, absent: MINUTE }), None);
+        assert!(!tags.is_of_others(&other, &image));
+        assert_eq!(tags.of(&changed.repository, &image), [changed.tag]);
     }
 
     #[test]

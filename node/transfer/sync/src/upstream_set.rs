@@ -166,7 +166,7 @@ impl UpstreamSet {
         for old in self.all() {
             if !kept.iter().any(|kept| Arc::ptr_eq(kept, &old)) {
                 old.retire();
-                images.tags.forget(old.upstream());
+                images.tags.invalidate(old.upstream());
             }
         }
     }
