@@ -201,7 +201,7 @@ impl ControlExecutor {
         for image in images {
             let (repository, reference) = (&image.repository.0, &image.reference.0);
             let copies = &self.node.pull_through().copies_of(repository);
-            let accepted = accept(copies, repository, reference).await?;
+            let accepted = self.node.pull_through().accept(repository, reference).await?;
             let AcceptedImage { digest, mut tags } = accepted
                 .ok_or_else(|| format!("no upstream in `extensions.sync` has {repository}"))?;
             responses.remark(format!("{digest} of {repository} is released from cooldown")).await?;
@@ -233,21 +233,6 @@ impl ControlExecutor {
         }
         Ok(upstreams.copies())
     }
-}
-
-/// Lets an image in, at the first registry that has the repository.
-async fn accept(
-    copies: &[std::sync::Arc<RegistryCopier>],
-    repository: &RepositoryName,
-    reference: &ManifestReference,
-) -> Result<Option<AcceptedImage>, RegistryError> {
-    for copying in copies {
-        match copying.accept(repository, reference).await {
-            None | Some(Err(RegistryError::ManifestUnknown { .. })) => {}
-            Some(accepted) => return accepted.map(Some),
-        }
-    }
-    Ok(None)
 }
 
 fn waiting(HeldTag { repository, tag, digest, until_unix_ms, is_frozen }: HeldTag) -> WaitingTag {

@@ -69,7 +69,7 @@ impl UpstreamImages {
         patience: UpstreamDeadlines,
     ) -> Result<RepositoryCooldowns, RegistryError> {
         let records = self.cooldowns.read_all(repository).await?;
-        let run_out = records.run_out(rule, self.cooldowns.records.now_unix_ms());
+        let run_out = records.run_out(source, rule, self.cooldowns.records.now_unix_ms());
         if run_out.is_empty() {
             return Ok(records);
         }
@@ -93,11 +93,12 @@ pub(super) fn too_new(repository: &RepositoryName, digest: &Digest, until: u64) 
 }
 
 impl RepositoryCooldowns {
-    /// Returns the tags whose image is old enough only by the time since their last check.
-    fn run_out(&self, rule: &CooldownRule, now: u64) -> Vec<Tag> {
+    /// Returns the tags of `source` whose image is old enough only by the time since their last check.
+    fn run_out(&self, source: &UpstreamRepository, rule: &CooldownRule, now: u64) -> Vec<Tag> {
         let mut tags = Vec::new();
         for (tag, state) in &self.tags {
             if let Some(image) = state.current()
+                && state.is_of(source.name())
                 && rule.left_ms(image, image.known_ms) > 0
                 && rule.left_by_digest_ms(state, image, now) == 0
             {
@@ -166,7 +167,8 @@ impl HeldBackImages {
         manifest: &Digest,
         patience: UpstreamDeadlines,
     ) -> Result<Arc<ManifestParts>, UpstreamFailure> {
-        if let Some(known) = self.parts.lock().get(manifest) {
+        let key = (source.name().clone(), *manifest);
+        if let Some(known) = self.parts.lock().get(&key) {
             return Ok(Arc::clone(known));
         }
         let digests = |parts: &[Descriptor]| parts.iter().map(|part| part.digest).collect();
@@ -182,7 +184,7 @@ impl HeldBackImages {
             Err(failure) => return Err(failure),
         };
         let parts = Arc::new(parts);
-        self.parts.lock().put(*manifest, Arc::clone(&parts));
+        self.parts.lock().put(key, Arc::clone(&parts));
         Ok(parts)
     }
 }

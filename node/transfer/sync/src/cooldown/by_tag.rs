@@ -1,6 +1,6 @@
 //! Decides whether a local tag follows the upstream to a new image.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use zot_contract::{CallContext, RegistryError, StoredManifest};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
@@ -209,10 +209,17 @@ impl HeldBackImages {
         let mut has_changed = former.is_some_and(|former| state.note_served(&former));
         let is_new = state.see(digest, now, rule.cooldown);
         has_changed |= state.trust(is_trusted);
+        has_changed |= state.set_upstream(source.name());
         let until = rule.until_unix_ms(state, now, has_former);
         let is_admitted =
             until.is_some_and(|until| until <= now) || self.is_accepted(repository, digest).await?;
-        let aged = rule.newest_aged(state, has_former).filter(|aged| former != Some(*aged));
+        let withdrawn = if rule.serves_replaced {
+            self.read_all(repository).await?.withdrawn()
+        } else {
+            HashSet::new()
+        };
+        let aged =
+            rule.newest_aged(state, has_former, &withdrawn).filter(|aged| former != Some(*aged));
         if is_admitted {
             state.end_hold();
         } else if let Some(aged) = &aged {
@@ -263,6 +270,11 @@ impl HeldBackImages {
         let Some(rule) = rule.filter(|rule| !rule.excepts_tag(source, repository, tag)) else {
             return;
         };
+        // After a failed read, the next check notices the same.
+        let read = self.read(repository, &tag.clone().into()).await;
+        if !read.is_ok_and(|read| read.state.is_of(source.name())) {
+            return;
+        }
         self.notices.lock().pop(&(repository.clone(), tag.clone()));
         let leave = |state: &mut CooldownState, now| state.leave(None, now, rule.cooldown);
         self.change(rule, repository, tag, leave).await;

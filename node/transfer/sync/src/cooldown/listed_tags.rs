@@ -1,10 +1,10 @@
 //! Keeps tags that a cooldown would refuse out of tag lists, and starts their cooldown: no client
 //! pulls a tag that it does not see.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 
 use zot_contract::{CallContext, RegistryError};
-use zot_oci::{ManifestReference, RepositoryName, Tag};
+use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
 use super::{RepositoryCooldowns, rule::CooldownRule};
 use crate::{images::UpstreamImages, tags::LookedUp, upstream::UpstreamRepository};
@@ -24,6 +24,7 @@ pub(crate) struct TagAdmission<'a> {
     /// Without a rule, all can be pulled.
     rule: Option<&'a CooldownRule>,
     records: RepositoryCooldowns,
+    withdrawn: HashSet<Digest>,
     now_unix_ms: u64,
 }
 
@@ -39,7 +40,7 @@ impl TagAdmission<'_> {
                 let mut state = state.clone();
                 state.see(&digest, now, rule.cooldown);
                 rule.until_unix_ms(&state, now, false).is_some_and(|until| until <= now)
-                    || rule.newest_aged(&state, false).is_some()
+                    || rule.newest_aged(&state, false, &self.withdrawn).is_some()
                     || self.records.accepted.contains(&digest)
             }
         };
@@ -69,8 +70,8 @@ impl UpstreamImages {
             Some(_) => self.cooldowns.read_all(repository).await?,
             None => RepositoryCooldowns::default(),
         };
-        let now_unix_ms = self.cooldowns.records.now_unix_ms();
-        Ok(TagAdmission { images: self, source, repository, rule, records, now_unix_ms })
+        let (withdrawn, now_unix_ms) = (records.withdrawn(), self.cooldowns.records.now_unix_ms());
+        Ok(TagAdmission { images: self, source, repository, rule, records, withdrawn, now_unix_ms })
     }
 
     /// Starts the cooldown of the newest `listed` tags that would be refused. Both lists are sorted.

@@ -101,8 +101,8 @@ pub struct HeldBackImages {
     signatures: OnceLock<NewImageVerifier>,
     /// The tags whose former image clients get, with the time until which they do.
     notices: Mutex<LruCache<(RepositoryName, Tag), TagNotice>>,
-    /// The parts of the manifests of waiting images.
-    parts: Mutex<LruCache<Digest, Arc<ManifestParts>>>,
+    /// The parts of the manifests of waiting images, by upstream repository: another may lack them.
+    parts: Mutex<LruCache<(RepositoryName, Digest), Arc<ManifestParts>>>,
 }
 
 /// The manifests that a manifest lists, and its blobs.

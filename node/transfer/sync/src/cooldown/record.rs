@@ -3,7 +3,7 @@
 use std::{fmt::Display, mem, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-use zot_oci::Digest;
+use zot_oci::{Digest, RepositoryName};
 use zot_timing::milliseconds;
 
 /// The most images of a tag that are remembered. One that was forgotten begins to wait anew.
@@ -42,6 +42,9 @@ pub(crate) struct CooldownState {
     held_images: u32,
     /// The last images that clients got under the tag, as far as others waited meanwhile.
     served: Vec<String>,
+    /// The upstream name of the repository. An upstream without a `destination` covers the local
+    /// names of all others too, and lacks their tags. Earlier releases did not record it.
+    upstream_name: Option<String>,
 }
 
 /// A new image of a tag.
@@ -60,12 +63,25 @@ pub(crate) struct WaitingImage {
     /// Whether the tag moved back or was deleted during its cooldown. Time no longer admits it.
     #[serde(default)]
     pub(crate) is_withdrawn: bool,
+    /// Whether it was withdrawn before the tag returned to it.
+    #[serde(default)]
+    was_withdrawn: bool,
     /// Whether the tag here must not move to it any more, however old it is.
     #[serde(default)]
     pub(crate) is_outdated: bool,
 }
 
 impl CooldownState {
+    /// Whether the record is about the upstream repository of this name.
+    pub(crate) fn is_of(&self, name: &RepositoryName) -> bool {
+        self.upstream_name.as_ref().is_none_or(|own| own == name.as_str())
+    }
+
+    /// Notes the upstream repository that has the image. Returns whether that is news.
+    pub(crate) fn set_upstream(&mut self, name: &RepositoryName) -> bool {
+        self.upstream_name.replace(name.to_string()).is_none_or(|old| old != name.as_str())
+    }
+
     /// The image to which the tag points there, if it waits or has waited.
     pub(crate) fn current(&self) -> Option<&WaitingImage> {
         self.images.last().filter(|_| self.is_there)
@@ -82,6 +98,11 @@ impl CooldownState {
         let known = self.place_of(digest);
         if let Some(known) = known {
             self.withdraw(known + 1, now_unix_ms, cooldown);
+        } else if self
+            .current()
+            .is_some_and(|image| image.was_withdrawn && image.stood_ms < milliseconds(cooldown))
+        {
+            self.withdraw(self.images.len() - 1, now_unix_ms, cooldown);
         }
         self.pass(now_unix_ms, cooldown);
         if self.current().is_none_or(|image| image.stood_ms >= milliseconds(cooldown)) {
@@ -97,6 +118,7 @@ impl CooldownState {
                 .map_or(0, |it| if it.is_withdrawn { it.stood_ms } else { it.known_ms }),
             is_trusted: before.is_some_and(|it| it.is_trusted),
             is_withdrawn: false,
+            was_withdrawn: before.is_some_and(|it| it.is_withdrawn),
             is_outdated: false,
         });
         if self.images.len() > IMAGES_MAX {
@@ -195,7 +217,8 @@ impl CooldownState {
         image.known_ms + self.step(now_unix_ms, cooldown)
     }
 
-    fn pass(&mut self, now_unix_ms: u64, cooldown: Duration) -> u64 {
+    /// Adds the time since the last check to all images, and returns it.
+    pub(super) fn pass(&mut self, now_unix_ms: u64, cooldown: Duration) -> u64 {
         let step = self.step(now_unix_ms, cooldown);
         self.images.iter_mut().for_each(|image| image.known_ms += step);
         self.held_ms += step;

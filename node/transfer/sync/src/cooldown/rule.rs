@@ -1,6 +1,6 @@
 //! Which images wait, and for how long (`content[].cooldown`).
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use zot_config::{
     InvalidRepositoryPattern,
@@ -32,7 +32,7 @@ pub(crate) struct CooldownRule {
     pub(super) exceptions: Vec<CooldownException>,
     pub(crate) is_dry_run: bool,
     /// Whether a tag moves to the newest image that is old enough, though others have replaced it.
-    serves_replaced: bool,
+    pub(super) serves_replaced: bool,
     pub(super) trusted: Option<TrustedImageRule>,
 }
 
@@ -105,14 +105,28 @@ impl CooldownRule {
     }
 
     /// Returns the newest image that is old enough although the tag has moved on, if the rule serves
-    /// such images.
-    pub(super) fn newest_aged(&self, state: &CooldownState, has_former: bool) -> Option<Digest> {
+    /// such images. `withdrawn` has the withdrawn images of all tags of the repository.
+    pub(super) fn newest_aged(
+        &self,
+        state: &CooldownState,
+        has_former: bool,
+        withdrawn: &HashSet<Digest>,
+    ) -> Option<Digest> {
         let is_served =
             self.serves_replaced && (has_former || self.new_tags != CooldownNewTags::Refuse);
         let (_, replaced) = state.images.split_last().filter(|_| is_served)?;
-        let is_aged =
-            |image: &&WaitingImage| !image.is_outdated && self.left_ms(image, image.known_ms) == 0;
+        let is_aged = |image: &&WaitingImage| {
+            let waited_ms =
+                if withdrawn.contains(&image.digest) { image.stood_ms } else { image.known_ms };
+            !image.is_outdated && self.left_ms(image, waited_ms) == 0
+        };
         replaced.iter().rev().find(is_aged).map(|image| image.digest)
+    }
+
+    /// Whether an image that a newer one has replaced is still refused by its digest.
+    pub(super) fn holds_replaced(&self, state: &CooldownState) -> bool {
+        let mut replaced = state.images.iter().rev().skip(1);
+        replaced.any(|image| !image.is_withdrawn && self.left_ms(image, image.known_ms) > 0)
     }
 
     /// Whether it is time to look a tag up that nobody wanted.

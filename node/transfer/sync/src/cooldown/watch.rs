@@ -86,6 +86,28 @@ impl PullThrough {
         metrics::waiting(&waiting);
         Ok(())
     }
+
+    /// Releases an image from its cooldown. Returns nothing if no upstream has it.
+    ///
+    /// # Errors
+    /// The upstream or the store fails.
+    #[boxed]
+    pub async fn accept(
+        &self,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+    ) -> Result<Option<AcceptedImage>, RegistryError> {
+        let mut copiers = self.copies_of(repository);
+        // One without a cooldown would accept any digest, and record nothing.
+        copiers.sort_by_key(|copier| !copier.has_cooldown_for(repository));
+        for copier in copiers {
+            match copier.accept(repository, reference).await {
+                None | Some(Err(RegistryError::ManifestUnknown { .. })) => {}
+                Some(accepted) => return accepted.map(Some),
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl UpstreamImages {
@@ -122,7 +144,10 @@ impl UpstreamImages {
         reference: &ManifestReference,
     ) -> Result<bool, RegistryError> {
         let cooldowns = &self.cooldowns;
-        let read = cooldowns.read(repository, reference).await?;
+        let mut read = cooldowns.read(repository, reference).await?;
+        if !read.state.is_of(source.name()) {
+            return Ok(false);
+        }
         let (rule, now) = (source.cooldown(repository), cooldowns.records.now_unix_ms());
         let state = &read.state;
         let is_wanted = is_within(state.wanted_unix_ms, WANTED_FOR, now);
@@ -137,10 +162,17 @@ impl UpstreamImages {
             return Ok(false);
         };
         let ManifestReference::Tag(tag) = reference else { return Ok(false) };
-        if !state.is_there || !is_wanted || !rule.is_lookup_due(state, now) {
+        if !is_wanted || !rule.is_lookup_due(state, now) {
             return Ok(state.is_there && is_wanted);
         }
-        self.look_up_held(source, rule, repository, tag, read).await
+        if state.is_there {
+            return self.look_up_held(source, rule, repository, tag, read).await;
+        }
+        if rule.holds_replaced(state) {
+            read.state.pass(now, rule.cooldown);
+            cooldowns.write(repository, reference, &read, rule, None).await?;
+        }
+        Ok(false)
     }
 
     /// Looks up a tag whose image waits, and updates its record. Returns whether one still waits.
@@ -170,7 +202,7 @@ impl UpstreamImages {
         let Some(new) = there.filter(|there| here != Some(*there)) else {
             let has_arrived =
                 here.is_some() && here == read.state.current().map(|image| image.digest);
-            if has_arrived && !read.state.has_withdrawn() {
+            if has_arrived && !read.state.has_withdrawn() && !rule.holds_replaced(&read.state) {
                 cooldowns.records.write(repository, reference, None, read.version, None).await?;
             } else {
                 read.state.leave(here.as_ref(), now, rule.cooldown);
@@ -227,7 +259,8 @@ impl UpstreamImages {
         let (mut held, now) = (Vec::new(), self.cooldowns.records.now_unix_ms());
         for (repository, reference, record) in self.cooldowns.records.list(None).await? {
             let ManifestReference::Tag(tag) = &reference else { continue };
-            let (state, source) = (decode(&record)?, source_of(&repository));
+            let state = decode(&record)?;
+            let source = source_of(&repository).filter(|source| state.is_of(source.name()));
             let rule = source.as_ref().and_then(|source| source.cooldown(&repository));
             let Some((rule, image)) = rule.zip(state.current()) else { continue };
             if self.cooldowns.is_accepted(&repository, &image.digest).await? {
@@ -274,7 +307,7 @@ impl UpstreamImages {
             }
         };
         if let Some(rule) = source.cooldown(repository) {
-            self.note_accepted(rule, repository, &digest).await?;
+            self.note_accepted(source, rule, repository, &digest).await?;
         }
         let mut tags = Vec::new();
         for (_, reference, record) in self.cooldowns.records.list(Some(repository)).await? {
@@ -289,6 +322,7 @@ impl UpstreamImages {
 
     async fn note_accepted(
         &self,
+        source: &UpstreamRepository,
         rule: &CooldownRule,
         repository: &RepositoryName,
         digest: &Digest,
@@ -298,6 +332,7 @@ impl UpstreamImages {
             let ReadState { mut state, version } =
                 self.cooldowns.read(repository, &reference).await?;
             state.accepted_unix_ms = self.cooldowns.records.now_unix_ms().max(1);
+            state.set_upstream(source.name());
             let accepted = ReadState { state, version };
             if self.cooldowns.write(repository, &reference, &accepted, rule, None).await? {
                 let until = date(accepted.state.accepted_unix_ms + milliseconds(ACCEPTED_FOR));

@@ -16,6 +16,12 @@ impl RegistryCopier {
         self.upstream.cooldowns.are_any()
     }
 
+    /// Whether new images of this repository wait.
+    pub(crate) fn has_cooldown_for(&self, repository: &RepositoryName) -> bool {
+        let source = self.upstream.source(repository, &self.trail);
+        source.is_some_and(|source| source.cooldown(repository).is_some())
+    }
+
     /// Looks up tags whose new images wait, so that their time counts also while no client wants
     /// them. Returns how many there are.
     ///
@@ -45,7 +51,7 @@ impl RegistryCopier {
     /// Lets an image in that waits, under all its tags. Returns nothing if the registry does not
     /// have the repository.
     #[boxed]
-    pub async fn accept(
+    pub(crate) async fn accept(
         &self,
         repository: &RepositoryName,
         reference: &ManifestReference,

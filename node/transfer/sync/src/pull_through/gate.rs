@@ -162,12 +162,10 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<()> {
-        for copying in self.copies_of(repository) {
-            if let Some(accepted) = copying.accept(repository, &(*digest).into()).await {
-                return accepted.map(drop);
-            }
+        match self.accept(repository, &(*digest).into()).await? {
+            Some(_) => Ok(()),
+            None => self.registry.accept_image(cx, repository, digest).await,
         }
-        self.registry.accept_image(cx, repository, digest).await
     }
 
     /// Lists the referrers here and upstream. An upstream registry that fails is left out, unless

@@ -146,7 +146,16 @@ impl Here {
 
     /// Waits until a manifest is stored under a reference.
     pub(super) async fn keeps(&self, reference: &ManifestReference, digest: Digest) {
-        let stat = async || self.memory.stat_manifest(&cx(), &app(), reference).await;
+        self.keeps_in(&app(), reference, digest).await;
+    }
+
+    pub(super) async fn keeps_in(
+        &self,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+        digest: Digest,
+    ) {
+        let stat = async || self.memory.stat_manifest(&cx(), repository, reference).await;
         while !matches!(stat().await, Ok(info) if info.digest == digest) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }

@@ -2,6 +2,7 @@
 //! that they must not get.
 
 mod bundles;
+mod catch_all;
 mod contract;
 mod cooldown;
 mod copied_parts;

@@ -33,6 +33,14 @@ impl Cooling {
         }
     }
 
+    /// Moves a tag upstream, and pulls it. Returns the upstream's image and the one that is served.
+    async fn publish(&self, tag: &str, layer: &'static [u8]) -> (Digest, Digest) {
+        let (image, tag) = (self.there.image("app", Some(tag), layer), tag.parse().unwrap());
+        let served = self.here.pull(&tag).await.unwrap().info.digest;
+        self.here.keeps(&tag, served).await;
+        (image, served)
+    }
+
     async fn is_refused(&self, reference: ManifestReference) -> bool {
         matches!(self.here.pull(&reference).await, Err(RegistryError::ImageTooNew { .. }))
     }
@@ -74,6 +82,47 @@ async fn a_withdrawn_image_stays_refused_with_its_platforms_and_layers() {
     assert!(cooling.is_refused("again".parse().unwrap()).await, "a new tag does not admit it");
     cooling.pass_hours(75).await;
     assert!(!cooling.is_refused(bad.into()).await, "unless it points to it for a whole cooldown");
+}
+
+#[tokio::test]
+async fn accepting_a_fix_does_not_release_the_image_that_it_replaced() {
+    let cooling = Cooling::start(|_| {}).await;
+    cooling.publish("v1", b"former").await;
+    let (bad, _) = cooling.publish("v1", b"bad").await;
+    let (fix, _) = cooling.publish("v1", b"fix").await;
+    cooling.here.copying().accept(&app(), &v1()).await.unwrap().unwrap();
+    assert_eq!(cooling.publish("v1", b"fix").await.1, fix);
+    cooling.pass_hours(70).await;
+    assert!(cooling.is_refused(bad.into()).await && cooling.is_layer_refused(b"bad").await);
+    cooling.pass_hours(5).await;
+    assert!(!cooling.is_refused(bad.into()).await, "it was replaced, not withdrawn");
+}
+
+#[tokio::test]
+async fn a_withdrawn_image_that_returns_briefly_stays_withdrawn() {
+    let cooling = Cooling::start(|_| {}).await;
+    for layer in [b"former".as_slice(), b"bad", b"former"] {
+        cooling.publish("v1", layer).await;
+    }
+    let (bad, _) = cooling.publish("v1", b"bad").await;
+    let (next, _) = cooling.publish("v1", b"next").await;
+    cooling.pass_hours(100).await;
+    assert!(cooling.is_refused(bad.into()).await && !cooling.is_refused(next.into()).await);
+}
+
+#[tokio::test]
+async fn a_replaced_image_is_not_served_if_another_tag_has_withdrawn_it() {
+    let cooling = Cooling::start(|content| content.cooldown_serve_replaced = true).await;
+    cooling.publish("latest", b"release").await;
+    let (former, _) = cooling.publish("nightly", b"former").await;
+    for tag in ["latest", "nightly"] {
+        cooling.publish(tag, b"bad").await;
+    }
+    cooling.publish("latest", b"release").await;
+    cooling.pass_hours(24).await;
+    cooling.publish("nightly", b"next").await;
+    cooling.pass_hours(55).await;
+    assert_eq!(cooling.publish("nightly", b"next").await.1, former);
 }
 
 #[tokio::test]
