@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{DOCKER_HUB, InvalidPrefix, RepositoryNames, SyncConfig, SyncContent};
+use super::{DOCKER_HUB, HostPattern, InvalidPrefix, RepositoryNames, SyncConfig, SyncContent};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 
@@ -30,12 +30,26 @@ pub struct PrivateUpstreams {
 struct NamedUpstream {
     content: Vec<SyncContent>,
     names: RepositoryNames,
+    /// If there is one, `names` are those below each host that matches it.
+    wildcard: Option<HostPattern>,
     private: Option<PrivateUpstream>,
+}
+
+impl NamedUpstream {
+    /// Returns the destination under which it has a local repository.
+    fn destination_of<'a>(&'a self, repository: &'a str) -> Option<&'a str> {
+        let Some(wildcard) = &self.wildcard else { return self.names.destination_of(repository) };
+        let (destination, below) = repository.split_once('/')?;
+        self.names.destination_of(below)?;
+        wildcard.matches(&HostPattern::host_of(repository)?).then_some(destination)
+    }
 }
 
 impl PartialEq for NamedUpstream {
     fn eq(&self, other: &Self) -> bool {
-        self.content == other.content && self.private == other.private
+        self.content == other.content
+            && self.wildcard == other.wildcard
+            && self.private == other.private
     }
 }
 
@@ -60,7 +74,13 @@ impl PrivateUpstreams {
                     cached_for: registry.client_credentials_cache,
                 });
                 let names = RepositoryNames::new(&registry.content)?;
-                upstreams.push(NamedUpstream { content: registry.content, names, private });
+                let content = registry.content;
+                upstreams.push(NamedUpstream { content, names, wildcard: None, private });
+            }
+            for (_, pattern, registry) in sync.wildcards() {
+                let (content, wildcard) = (registry.content.clone(), Some(pattern));
+                let names = RepositoryNames::new(&content)?;
+                upstreams.push(NamedUpstream { content, names, wildcard, private: None });
             }
         }
         Ok(Self { versions: (!upstreams.is_empty()).then_some(upstreams).into_iter().collect() })
@@ -102,7 +122,7 @@ impl PrivateUpstreams {
 /// first private upstream.
 fn guard<'a>(upstreams: &'a [NamedUpstream], repository: &str) -> Option<&'a PrivateUpstream> {
     let covering = upstreams.iter().rev().filter_map(|upstream| {
-        Some((upstream.names.destination_of(repository)?.len(), upstream.private.as_ref()))
+        Some((upstream.destination_of(repository)?.len(), upstream.private.as_ref()))
     });
     covering.max_by_key(|(length, private)| (*length, private.is_some()))?.1
 }
@@ -180,12 +200,17 @@ mod tests {
             upstream("https://index.docker.io", "**", "/", true),
             upstream("https://ghcr.io", "**", "/ghcr.io", false),
             upstream("https://ghcr.io", "acme/**", "/ghcr.io", true),
+            json!({"hosts": ["*.gcr.io"], "onDemand": true}),
+            upstream("https://us.gcr.io", "**", "/us.gcr.io", true),
         ])
         .unwrap();
         let guard = |name| private.of(name).map(|upstream| upstream.namespace.as_str());
         assert_eq!(guard("acme/app"), Some("docker.io"));
         assert_eq!(guard("ghcr.io/acme/app"), Some("ghcr.io"));
         assert_eq!(guard("ghcr.io/other/app"), None);
+        assert_eq!(guard("eu.gcr.io/team/app"), None);
+        assert_eq!(guard("us.gcr.io/team/app"), Some("us.gcr.io"));
+        assert_eq!(guard("gcr.io/app"), Some("docker.io"));
         let hub = private.of("acme/app").unwrap();
         assert!(hub.is_named("Registry-1.docker.io") && !hub.is_named("quay.io"));
         assert!(parse(&[upstream("https://ghcr.io", "**", "/", false)]).unwrap().is_empty());
