@@ -27,6 +27,11 @@ pub enum WriterConflict {
     /// It has the store for itself.
     #[error("`zot rebuild` or `zot pair` is working on this store: {0}. Wait until it has ended")]
     Exclusive(ProcessAddress),
+    /// It had the store for itself, and has left incomplete rows.
+    #[error(
+        "`zot rebuild` has ended before the metadata was complete: {0}. Stop this process, and run the command again"
+    )]
+    Unfinished(ProcessAddress),
     /// It runs, and this process needs the store for itself.
     #[error(
         "a registry is running on this store: {0}. Stop every `zot` and `zot-node` that uses its bucket or its database, and run this command \

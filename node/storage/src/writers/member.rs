@@ -169,6 +169,9 @@ impl StoreWriter {
     /// Decides what the verdict of an observation that began at `observed` means for this process.
     async fn judge(&mut self, verdict: &WriterVerdict, observed: Instant) -> WriterStanding {
         let has_joined = self.stage == JoinStage::Joined;
+        if has_joined && let Some(command) = self.unfinished_rebuild(verdict).await {
+            return WriterStanding::Suspended(WriterConflict::Unfinished(command));
+        }
         match verdict {
             WriterVerdict::Consistent if has_joined => self.confirm(observed),
             WriterVerdict::Consistent | WriterVerdict::Undecided(_) => WriterStanding::Unconfirmed,
@@ -186,6 +189,20 @@ impl StoreWriter {
             }
             WriterVerdict::Conflict(conflict) => WriterStanding::Refused(conflict.clone()),
         }
+    }
+
+    /// Returns the command that has suspended this process, if it has ended and left incomplete rows.
+    async fn unfinished_rebuild(&self, verdict: &WriterVerdict) -> Option<ProcessAddress> {
+        use WriterConflict::{Exclusive, Unfinished};
+        let command = match (&self.status.borrow().standing, verdict) {
+            (_, WriterVerdict::Conflict(Exclusive(_))) => return None,
+            (WriterStanding::Suspended(Exclusive(command) | Unfinished(command)), _) => {
+                command.clone()
+            }
+            _ => return None,
+        };
+        let is_complete = in_time(self.stores.has_complete_rows()).await.unwrap_or(false);
+        (!is_complete).then_some(command)
     }
 
     /// Allows deletion after an observation that found no conflict, unless that proves nothing.

@@ -108,6 +108,12 @@ impl TestSite {
         guard
     }
 
+    async fn complete_rows(&self) {
+        let mut complete = Transaction::new();
+        complete.put(RowKey::Schema, RowCondition::Anything, Bytes::new());
+        self.database.commit(complete).await.unwrap();
+    }
+
     fn writes(&self) -> usize {
         self.link.writes.load(Ordering::Relaxed)
     }
@@ -253,6 +259,24 @@ async fn an_idle_process_makes_two_requests_to_the_bucket_in_a_period_however_ma
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rebuild_that_fails_leaves_a_returning_process_suspended_until_the_rows_are_complete() {
+    let site = TestSite::new();
+    let running = site.run().await;
+    site.link.set_down(true);
+    let access = ExclusiveAccess::take("store", site.peer().stores()).await.unwrap();
+    site.link.set_down(false);
+    sleep(SILENCE).await;
+    access.release().await;
+    sleep(SILENCE * 4).await;
+    let refused = running.expect_serving().unwrap_err().to_string();
+    assert!(refused.contains("before the metadata was complete"), "{refused}");
+    assert!(is_contested(&running).await);
+    site.complete_rows().await;
+    sleep(PERIOD * 2).await;
+    running.expect_sole_writer().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn exclusive_access_needs_silence_in_both_stores_and_keeps_others_waiting() {
     let site = TestSite::new();
     let running = site.run().await;
@@ -269,9 +293,7 @@ async fn exclusive_access_needs_silence_in_both_stores_and_keeps_others_waiting(
     sleep(SILENCE * 4).await;
     assert!(running.expect_serving().is_err() && !starting.is_finished());
     // With complete rows, the command works on another database.
-    let mut complete = Transaction::new();
-    complete.put(RowKey::Schema, RowCondition::Anything, Bytes::new());
-    site.database.commit(complete).await.unwrap();
+    site.complete_rows().await;
     sleep(PERIOD * 2).await;
     assert!(running.expect_serving().is_ok() && is_contested(&running).await);
     access.release().await;
