@@ -221,11 +221,16 @@ impl PgBouncer {
 
     /// Starts one in front of a server.
     pub async fn start(server: &Postgres) -> Self {
+        Self::start_with(server, "").await
+    }
+
+    /// The same, with further lines for the section `[pgbouncer]`.
+    pub async fn start_with(server: &Postgres, more: &str) -> Self {
         let (directory, port) = (own_directory(), port::free());
         let settings = [
             "[databases]".to_owned(),
             format!("* = host=127.0.0.1 port={}", server.port),
-            "[pgbouncer]".to_owned(),
+            format!("[pgbouncer]\n{more}"),
             format!("listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir ="),
             "pool_mode = transaction\nauth_type = trust".to_owned(),
             format!("auth_file = {}", directory.path().join("users").display()),

@@ -66,6 +66,22 @@ async fn calls_share_the_open_connections_if_the_server_takes_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn calls_share_the_open_connections_if_the_pooler_takes_no_more() {
+    let test = "connections::calls_share_the_open_connections_if_the_pooler_takes_no_more";
+    if let Err(reason) = PgBouncer::available() {
+        return skip(&format!("zot-postgresql::{test}"), &reason);
+    }
+    let Some(server) = server(test).await else { return };
+    let bouncer = PgBouncer::start_with(server, "max_client_conn = 2").await;
+    let store = open(&schema(&bouncer.url("postgres"))).await;
+    let writes =
+        (0..40).map(|number| put(&store, tag(&format!("v{number}")), RowCondition::Absent, "x"));
+    for written in join_all(writes).await {
+        written.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_password_file_is_read_for_each_connection() {
     let test = "connections::the_password_file_is_read_for_each_connection";
     let Some(()) = available(test) else { return };
