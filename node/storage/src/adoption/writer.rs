@@ -176,9 +176,13 @@ impl AdoptionWriter<'_> {
             let mut tags = Vec::new();
             for tag in &image.wanted.tags {
                 let current = rows.next().flatten();
-                let changes = self.tag_changes(image, tag, current, &mut untagged)?;
-                if changes.is_some() && !self.is_immutable(image, &tag.tag, report).await? {
-                    tags.extend(changes);
+                let moves = current.is_some();
+                let Some(changes) = self.tag_changes(image, tag, current, &mut untagged)? else {
+                    continue;
+                };
+                self.content.refresh_tag_rules(moves).await?;
+                if !self.is_immutable(image, &tag.tag, report).await? {
+                    tags.push(changes);
                 }
             }
             // The image layout needs the blobs that an incomplete image has got since.

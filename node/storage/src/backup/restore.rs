@@ -248,12 +248,12 @@ impl RepositoryRestore<'_> {
             let Some(tag) = tag_of(entry) else { continue };
             let (content, next) = (&self.engine.content, Some(manifest.digest));
             let current = content.tagged_digest(self.name, &tag).await?;
-            let is_free = match current {
-                Some(digest) if digest == manifest.digest => continue,
-                _ if content.forbids_tag_change(self.name, &tag, current, next).await? => false,
-                Some(_) => self.options.replaces_tags,
-                None => true,
-            };
+            if current == next {
+                continue;
+            }
+            content.refresh_tag_rules(false).await?;
+            let is_free = (current.is_none() || self.options.replaces_tags)
+                && !content.forbids_tag_change(self.name, &tag, current, next).await?;
             let is_restored = is_free
                 && (self.options.is_dry_run || self.push(manifest, entry, Some(&tag)).await?);
             if is_restored { &mut restored.tags } else { &mut restored.kept }.push(tag);

@@ -1,6 +1,14 @@
 //! Immutable tags, also while other processes change them.
 
-use std::{fs, path::Path, sync::Arc, time::SystemTime};
+use std::{
+    fs,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::SystemTime,
+};
 
 use futures::FutureExt;
 use zot_contract::{
@@ -38,6 +46,27 @@ impl ImmutableTagRules for ByPrefix {
             _ => (false, false),
         };
         Ok(TagProtection { prevents_move, prevents_delete })
+    }
+}
+
+/// The same rules in a command, where no job keeps them current.
+#[derive(Debug, Default)]
+struct StaleRules {
+    is_refreshed: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl ImmutableTagRules for StaleRules {
+    async fn refresh(&self, _: bool) -> Result<()> {
+        self.is_refreshed.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn protection(&self, repository: &RepositoryName, tag: &Tag) -> Result<TagProtection> {
+        if !self.is_refreshed.load(Ordering::Relaxed) {
+            return Err(Error::remote("read the rules", "they are too old"));
+        }
+        ByPrefix.protection(repository, tag)
     }
 }
 
@@ -236,7 +265,8 @@ async fn adoption_neither_moves_nor_deletes_an_immutable_tag() {
     let root = directory.path();
     let options = LocalOptions { root: root.to_owned(), durable: false, dedupe: true };
     let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
-    let engine = enforcing(local.engine.clone());
+    let engine = local.engine.clone();
+    engine.content.enforce_immutable_tags(Arc::<StaleRules>::default());
     let client = client(&engine);
     let name = &client.repository;
     let tree = Arc::new(DistributionDirectory::new(root.to_owned(), root.to_owned()));
