@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_of_the_same_name_are_told_apart_by_their_addresses() {
+    fn members_with_the_same_name_are_distinguished_by_address() {
         let member = |id, name: &str| Member {
             id: NodeId(id),
             name: name.to_owned(),

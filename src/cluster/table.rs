@@ -108,7 +108,7 @@ mod tests {
     use crate::cluster::example;
 
     #[test]
-    fn members_and_jobs_are_told_in_columns() {
+    fn members_and_jobs_are_printed_in_columns() {
         let (status, now) = (example::status(), UNIX_EPOCH + Duration::from_secs(1_125));
         let details = example::details();
         let drawn = draw(&status, &details, now);

@@ -280,7 +280,7 @@ mod tests {
     };
 
     #[test]
-    fn numbers_are_told_in_the_unit_that_fits() {
+    fn numbers_are_formatted_in_a_suitable_unit() {
         let times = [0.000_012, 0.0015, 1.5, f64::NAN];
         let times = times.map(|value| Figure::time("", "", value).shown());
         assert_eq!(times, ["12us", "1.50ms", "1.50s", "-"]);

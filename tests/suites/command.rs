@@ -58,8 +58,8 @@ pub(crate) fn seen_on_a_terminal(test: &str, arguments: &[&str]) -> Option<Strin
 }
 
 #[test]
-fn on_a_terminal_everything_is_told_once_and_as_text() {
-    const TEST: &str = "command::on_a_terminal_everything_is_told_once_and_as_text";
+fn terminal_output_is_printed_once_as_plain_text() {
+    const TEST: &str = "command::terminal_output_is_printed_once_as_plain_text";
     let (_directory, mut config) = right();
     let (_right, path) = file("right.json", &config.to_string());
     let Some(seen) = seen_on_a_terminal(TEST, &["verify", path.to_str().unwrap()]) else { return };
@@ -170,7 +170,7 @@ fn a_valid_file_is_said_to_be_valid_and_nothing_is_touched() {
 }
 
 #[test]
-fn everything_wrong_is_told_at_once_and_by_its_path() {
+fn verify_reports_all_config_errors_with_their_paths() {
     let (_directory, mut config) = right();
     config["http"]["port"] = "65536".into();
     config["http"]["url"] = "x".into();

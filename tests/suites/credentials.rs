@@ -65,8 +65,9 @@ async fn keys_come_from_the_profile_that_the_environment_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_profile_with_a_wrong_secret_is_told_as_denied() {
-    let Some(builder) = without_keys("a_profile_with_a_wrong_secret_is_told_as_denied").await
+async fn a_profile_with_a_wrong_secret_is_logged_as_access_denied() {
+    let Some(builder) =
+        without_keys("a_profile_with_a_wrong_secret_is_logged_as_access_denied").await
     else {
         return;
     };

@@ -177,7 +177,7 @@ async fn the_next_owner_sends_the_events_of_a_node_that_died() {
 }
 
 #[tokio::test]
-async fn a_copy_from_another_registry_is_told_without_a_user() {
+async fn a_copy_from_upstream_emits_events_without_an_actor() {
     let there = Sandbox::start().await;
     push(&there.client(), "app", "v1", 1).await;
     let hook = Webhook::start(port::free());
@@ -219,7 +219,7 @@ async fn a_sink_that_does_not_answer_is_a_warning_and_unusable_settings_are_an_e
     );
 }
 
-async fn garbage_collection_tells_of_what_it_removes(shape: Shape) {
+async fn garbage_collection_emits_deletion_events(shape: Shape) {
     let hook = Webhook::start(port::free());
     let policies = json!([{"repositories": ["**"], "keepTags": [{"mostRecentlyPushedCount": 1}]}]);
     let settings = settings(webhook(hook.port()))
@@ -245,7 +245,7 @@ async fn garbage_collection_tells_of_what_it_removes(shape: Shape) {
     );
 }
 
-in_each_shape!(garbage_collection, garbage_collection_tells_of_what_it_removes);
+in_each_shape!(garbage_collection, garbage_collection_emits_deletion_events);
 
 /// The types and data of messages on a subject, each once: after a timeout, one is sent again.
 fn messages(subscription: &Subscription, subject: &str) -> Vec<(String, Value)> {

@@ -130,7 +130,7 @@ in_both_shapes!(
 );
 
 #[tokio::test]
-async fn other_systems_are_told_of_a_refused_image() {
+async fn a_rejected_image_emits_a_lint_failed_event() {
     let hook = Webhook::start(port::free());
     let sinks =
         json!([{ "type": "http", "address": format!("http://127.0.0.1:{}/", hook.port()) }]);

@@ -199,7 +199,7 @@ async fn vulnerabilities_are_found(shape: Shape) {
 in_each_shape!(vulnerabilities_are_found_once_and_shown_everywhere, vulnerabilities_are_found);
 
 #[tokio::test]
-async fn a_scan_can_be_asked_for_and_others_are_told_of_it() {
+async fn a_scan_can_be_requested_and_emits_an_event() {
     let (trivy, hook) = (Trivy::install(), Webhook::start(port::free()));
     let mut sandbox =
         Sandbox::builder().set("/extensions", trivy.extensions_with_events(&hook)).start().await;

@@ -109,7 +109,7 @@ async fn a_gateway_without_nodes_says_which_ones_it_waits_for() {
 }
 
 #[tokio::test]
-async fn a_port_of_the_systems_choice_is_told() {
+async fn a_kernel_assigned_port_is_logged() {
     let mut sandbox = Sandbox::builder().prepare();
     sandbox.set("/http/port", "0");
     sandbox.spawn();
@@ -242,7 +242,7 @@ async fn reads_layouts(sandbox: &Sandbox) {
 }
 
 #[tokio::test]
-async fn a_start_that_takes_long_is_told_and_not_taken_for_a_death() {
+async fn a_slow_startup_reports_not_ready_and_passes_the_liveness_probe() {
     let mut sandbox = Sandbox::builder().prepare();
     let image = Image::small(1);
     let manifest = adopted_slowly(sandbox.root(), &image);
@@ -304,7 +304,7 @@ async fn a_start_that_takes_long_can_be_ended_and_begun_again() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_told_before_anything_is_opened() {
+async fn a_port_in_use_fails_startup_before_storage_is_opened() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut sandbox = Sandbox::builder().tolerate_errors("could not serve").prepare();
     sandbox.set("/http/port", taken.local_addr().unwrap().port().to_string());

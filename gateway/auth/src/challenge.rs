@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_that_is_offered_is_told() {
+    fn each_enabled_auth_scheme_has_a_challenge() {
         let bearer = BearerChallenge {
             realm: "https://auth/token".to_owned(),
             service: Some("zot".to_owned()),

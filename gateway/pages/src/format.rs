@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_told_by_their_distance() {
+    fn times_are_formatted_relative_to_now() {
         let spans = [-5, 59, 60, 7200, 2 * DAY, 70 * DAY, 800 * DAY].map(span);
         assert_eq!(
             spans,

@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_badge_tells_unscanned_from_clean_and_names_its_platforms() {
+    fn a_badge_distinguishes_unscanned_from_clean_and_lists_its_platforms() {
         let shown = |are_scanned, counts: Option<[usize; 5]>| {
             let image = ImageView {
                 repository: "app".parse().unwrap(),

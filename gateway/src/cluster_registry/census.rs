@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn who_tells_first_of_all_is_kept_only_if_no_other_cluster_has_most_of_the_configured_nodes() {
+    fn the_first_cluster_seen_is_kept_unless_another_has_most_configured_nodes() {
         let reported = |reported: &[(&str, &str)]| {
             let census = reported
                 .iter()

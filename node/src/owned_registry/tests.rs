@@ -105,7 +105,7 @@ async fn a_body_is_taken_by_whoever_it_was_sent_to_if_all_reach_the_same_stores(
 }
 
 #[tokio::test]
-async fn what_is_on_another_disk_is_never_told_as_absent() {
+async fn content_on_another_node_is_never_reported_as_not_found() {
     let (owned, _sender) = owned(placement(5, MemberStorage::Local, &[1, 2]));
     let theirs = repository(false);
     for cx in [routed(4, false), routed(6, false), routed(6, true)] {

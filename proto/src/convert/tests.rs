@@ -118,7 +118,7 @@ fn what_is_absent_is_named() {
 }
 
 #[test]
-fn what_a_later_release_finds_ambiguous_is_told_in_words() {
+fn an_ambiguous_field_from_a_newer_release_is_named_in_the_error() {
     let reason = v1::manifest_invalid::Reason::Ambiguous("blobs".to_owned());
     let told = InvalidManifest::try_from(v1::ManifestInvalid { reason: Some(reason) }).unwrap();
     assert!(told.to_string().contains("`blobs`"), "{told}");

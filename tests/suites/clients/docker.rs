@@ -117,7 +117,7 @@ async fn docker_pushes_and_pulls() {
 }
 
 #[tokio::test]
-async fn docker_is_told_why_schema_2_is_refused_and_pulls_oci_images_all_the_same() {
+async fn docker_shows_why_schema_2_is_rejected_and_still_pulls_oci_images() {
     let Some(engine) = Engine::start().await else { return };
     let Some(skopeo) = Program::find("skopeo") else { return };
     let registry = Sandbox::builder().set("/http/compat", serde_json::json!([])).start().await;

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_is_told_from_others() {
+    fn loopback_urls_are_distinguished_from_remote_urls() {
         for (url, expected) in [
             ("http://localhost:8080/x", true),
             ("https://127.0.0.1/", true),

@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_changed_file_is_told_and_a_broken_one_is_not() {
+    async fn a_changed_config_is_published_and_an_invalid_one_is_not() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("config.json");
         let write = |realm: &str| {

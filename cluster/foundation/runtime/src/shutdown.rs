@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_shutdown_signal_is_told_apart_and_a_second_is_seen() {
+    async fn consecutive_shutdown_signals_are_received_and_distinguished() {
         let mut signals = ShutdownSignals::listen().unwrap();
         raise(Signal::TERM);
         assert_eq!(signals.received().await.to_string(), "SIGTERM");

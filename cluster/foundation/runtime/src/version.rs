@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_tells_the_commit_that_its_main_names() {
+    fn the_version_includes_the_first_registered_commit() {
         assert_eq!((commit(), full()), (UNKNOWN, VERSION.to_owned()));
         built_from("88302612ae39");
         built_from("another");

@@ -197,7 +197,7 @@ fn with_error(code: Code, value: Vec<u8>) -> Status {
 }
 
 #[test]
-fn what_a_later_release_says_is_told_as_its_sender_marked_it() {
+fn an_unknown_error_from_a_newer_release_keeps_its_retry_hint() {
     let marked = v1::Error { kind: None, retry_after_milliseconds: Some(2000) }.encode_to_vec();
     assert_eq!(
         retry_after(&error(&with_error(Code::Internal, marked))),
@@ -227,7 +227,7 @@ fn details_that_say_nothing_true_are_internal_errors() {
 }
 
 #[test]
-fn a_status_without_details_is_never_told_as_not_found() {
+fn a_status_without_details_never_maps_to_not_found() {
     for code in (0..=16).map(Code::from_i32) {
         let told = error(&Status::new(code, "from elsewhere"));
         assert!(

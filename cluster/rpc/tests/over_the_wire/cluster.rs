@@ -231,7 +231,7 @@ async fn views_are_followed_and_repeated_until_the_node_stops() {
 }
 
 #[tokio::test]
-async fn what_a_node_is_told_and_why_it_refuses_arrives() {
+async fn admin_requests_and_rejection_reasons_round_trip() {
     let server = Server::of_cluster(Echo::new()).await;
     let client = ClusterClient::dial(&NodeDialer::plain(), &server.address).unwrap();
     assert_eq!(client.status().await.unwrap().term, 7);
@@ -266,7 +266,7 @@ async fn what_a_node_is_told_and_why_it_refuses_arrives() {
 }
 
 #[tokio::test]
-async fn peers_that_answer_and_those_that_do_not_are_told_apart() {
+async fn peer_errors_are_distinguished_from_unreachable_peers() {
     let server = Server::of_cluster(Echo::new()).await;
     let transport = PeerTransport::new(NodeDialer::plain());
     let large = Bytes::from(vec![7; 10_000_000]);
@@ -364,7 +364,7 @@ async fn a_process_that_knows_one_more_secret_is_admitted() {
 }
 
 #[tokio::test]
-async fn a_process_with_another_secret_is_refused_and_told_why_even_where_proofs_are_optional() {
+async fn a_wrong_secret_is_rejected_with_a_reason_even_when_proofs_are_optional() {
     let stranger = proving(b"another secret");
     for echo in [Echo::new(), Echo::strict()] {
         let server = Server::of_cluster(echo).await;

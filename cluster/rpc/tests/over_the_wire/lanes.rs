@@ -158,7 +158,7 @@ async fn a_node_that_waits_for_its_disk_is_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_goes_wrong_after_the_last_byte_is_told() {
+async fn an_error_after_the_last_byte_is_returned() {
     let wrong = stream::once(async {
         sleep(Duration::from_secs(2)).await;
         Err(RegistryError::internal("the bytes are others"))

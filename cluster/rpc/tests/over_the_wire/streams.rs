@@ -140,7 +140,7 @@ async fn the_caller_gets_back_why_its_body_broke_off() {
 }
 
 #[tokio::test]
-async fn the_place_and_the_length_of_a_chunk_are_told() {
+async fn chunk_offset_and_length_are_transmitted() {
     let scripted = Arc::new(Scripted::default());
     let wire = Wire::to(scripted.clone()).await;
     let (cx, repository, upload) =

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn more_than_may_wait_are_told_so() {
+    async fn password_checks_are_rejected_when_the_queue_is_full() {
         let turns = PasswordCheckLimit::new(1, 1);
         let first = turns.take().await.unwrap();
         let mut second = Box::pin(turns.take());

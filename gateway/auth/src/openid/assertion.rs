@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_told() {
+    fn a_missing_or_invalid_private_key_is_reported() {
         let room = tempfile::tempdir().unwrap();
         let file = room.path().join("key.pem");
         assert!(matches!(PrivateKey::load(&file), Err(PrivateKeyError::Read { .. })));

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_that_is_gone_is_told_apart_from_an_absent_value() {
+    async fn create_fails_when_the_session_directory_is_missing() {
         let room = tempfile::tempdir().unwrap();
         let directory = room.path().join("sessions");
         let store = DirectoryStore::open(directory.clone(), &BackgroundTasks::new()).unwrap();

@@ -24,7 +24,7 @@ fn fresh() -> StoreKey {
 /// Runs all tests.
 pub(super) async fn suite(store: Arc<dyn SessionStore>) {
     what_is_created_is_found_until_it_is_removed(&*store).await;
-    keys_are_told_apart(&*store).await;
+    different_keys_hold_independent_values(&*store).await;
     one_of_many_removes(&store).await;
     what_has_lived_is_gone(&*store).await;
 }
@@ -43,7 +43,7 @@ async fn what_is_created_is_found_until_it_is_removed(store: &dyn SessionStore) 
     assert_eq!(store.remove(&key).await.unwrap(), None);
 }
 
-async fn keys_are_told_apart(store: &dyn SessionStore) {
+async fn different_keys_hold_independent_values(store: &dyn SessionStore) {
     let (one, other) = (fresh(), fresh());
     store.create(&one, b"one", LIFE).await.unwrap();
     store.create(&other, b"other", LIFE).await.unwrap();

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chart_tells_its_version_and_what_it_needs() {
+    fn chart_facts_include_version_and_dependencies() {
         let config = json!({
             "version": "1.2.3", "appVersion": "7", "keywords": ["a", "b"], "home": 7,
             "dependencies": [{ "name": "common", "version": "2.x", "repository": "oci://r.example/charts" }],

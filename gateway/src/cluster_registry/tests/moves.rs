@@ -20,7 +20,7 @@ use zot_services::stall::unless_stalled;
 use super::{STALL, cluster::Cluster, until};
 
 #[tokio::test]
-async fn a_move_is_followed_once_the_new_view_is_told() {
+async fn a_move_is_followed_once_the_new_view_is_published() {
     unless_stalled(STALL, async || {
         let cluster = Cluster::start(MemberStorage::Local).await;
         let (before, after) = (cluster.view(1, &[]), cluster.view(2, &[2]));
@@ -61,7 +61,7 @@ async fn an_owner_that_does_not_know_it_yet_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_move_to_nobody_knows_where_is_told_as_unavailable() {
+async fn a_move_to_an_unknown_owner_returns_unavailable() {
     let cluster = Cluster::start(MemberStorage::Local).await;
     let registry: Arc<dyn Registry> = Arc::new(cluster.registry().await);
     let (before, after) = (cluster.view(1, &[]), cluster.view(9, &[2]));
@@ -74,7 +74,7 @@ async fn a_move_to_nobody_knows_where_is_told_as_unavailable() {
 }
 
 #[tokio::test]
-async fn views_never_go_back_whoever_tells_them() {
+async fn an_older_view_never_replaces_a_newer_one() {
     let cluster = Cluster::start(MemberStorage::Shared).await;
     cluster.nodes[0].publish_view(&cluster.view(5, &[]), cluster.key());
     let registry = cluster.registry_of(vec![cluster.nodes[0].member.address.clone()]).await;

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn beyond_so_many_refusals_are_told_at_once() {
+    async fn denials_beyond_the_concurrency_limit_are_returned_without_delay() {
         let (delay, health) = (FailDelay(Semaphore::new(1)), Health::new());
         let mut held = Box::pin(delay.hold(DELAY, &health));
         assert!(held.as_mut().now_or_never().is_none());

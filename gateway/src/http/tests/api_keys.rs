@@ -99,7 +99,7 @@ async fn listed(sandbox: &GatewaySandbox, user: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_key_is_told_once_used_and_revoked() {
+async fn an_api_key_is_returned_once_and_works_until_revoked() {
     let sandbox = sandbox().await;
     let reply = send_key_request(
         &sandbox,

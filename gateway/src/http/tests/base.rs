@@ -106,7 +106,7 @@ async fn what_does_not_exist_is_said_in_json() {
 }
 
 #[tokio::test]
-async fn other_methods_are_told_which_there_are() {
+async fn unsupported_methods_return_405_with_an_allow_header() {
     let sandbox = GatewaySandbox::start().await;
     for (method, path, allow) in [
         ("POST", "/v2/", "GET, HEAD, OPTIONS"),
@@ -209,7 +209,7 @@ async fn head_has_the_headers_of_get() {
 }
 
 #[tokio::test]
-async fn faults_are_told_without_their_text() {
+async fn server_errors_are_returned_without_internal_details() {
     for (fault, status, code) in [
         (RegistryFault::Internal, 500, "UNKNOWN"),
         (RegistryFault::Panic, 500, "UNKNOWN"),

@@ -232,7 +232,7 @@ async fn early_requests_for_extensions_wait_for_the_process() {
 }
 
 #[test]
-fn the_ways_to_log_in_are_told_without_their_settings() {
+fn login_methods_are_listed_without_sensitive_settings() {
     let config = json!({ "storage": { "rootDirectory": "/r" }, "http": { "auth": {
         "htpasswd": { "path": "/secret" },
         "bearer": { "realm": "https://a.example/token", "service": "zot", "cert": "/secret" },

@@ -262,7 +262,7 @@ async fn blobs_of_other_repositories_can_be_mounted() {
 }
 
 #[tokio::test]
-async fn the_second_of_two_writers_is_told_so() {
+async fn a_second_concurrent_writer_to_an_upload_gets_409() {
     let sandbox = GatewaySandbox::start().await;
     let upload = sandbox.open_upload("a/b").await;
     let mut first = RawHttpConnection::connect(sandbox.address).await;

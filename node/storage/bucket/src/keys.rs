@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_tell_their_upload() {
+    fn the_upload_id_is_parsed_from_its_object_keys() {
         let (keys, upload) = (BucketKeys::new("r/".to_owned()), UploadId::random());
         for name in [place(upload), tail(upload)] {
             assert_eq!(keys.upload(&keys.of(&name)), Some(upload));
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn names_in_a_layout_tell_what_they_are() {
+    fn repository_and_digest_are_parsed_from_layout_object_names() {
         let (repository, digest) =
             ("a/blobs/b".parse().unwrap(), Digest::of(DigestAlgorithm::Sha512, b"x"));
         assert_eq!(repository_of_index(&index(&repository)), Some(repository.clone()));
@@ -320,7 +320,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_a_name_was_made_of_is_what_it_tells(repository in REPOSITORY, digest in any_digest(), size: u64, root in "/?(z(/y)?)?/?") {
+        fn object_names_round_trip_repository_digest_and_size(repository in REPOSITORY, digest in any_digest(), size: u64, root in "/?(z(/y)?)?/?") {
             let (keys, repository) = (BucketKeys::new(prefix_of(&root)), repository.parse().unwrap());
             let names = [index(&repository), content(&repository, &digest), pointer(&repository, &digest, size)];
             for name in &names {

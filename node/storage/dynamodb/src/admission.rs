@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_is_not_let_in_in_time_is_told() {
+    async fn admission_times_out_when_no_permit_is_available() {
         let admission = CallAdmission::new(SOON);
         let permits = enter_all(&admission, LIMIT_FIRST as usize).await;
         assert!(admission.enter(CallPriority::Change, Instant::now() + SOON).await.is_none());

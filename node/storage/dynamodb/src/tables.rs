@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn every_missing_name_is_told() {
+    fn every_missing_table_name_is_reported() {
         let error = DynamoTableNames::of(&DynamoDb {
             version_table: None,
             cache_table: Some(String::new()),

@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_told_apart() {
+    fn requests_are_classified_by_method_and_query() {
         for (method, uri, expected) in [
             (Method::PUT, "/b/k?x-id=PutObject", RequestKind::Put),
             (Method::PUT, "/b/k?x-id=UploadPart&partNumber=3&uploadId=u", RequestKind::UploadPart),

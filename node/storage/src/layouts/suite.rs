@@ -29,7 +29,7 @@ pub async fn layouts_suite(layouts: &dyn LayoutStore, blobs: &dyn BlobStore) {
     a_repository_is_listed_once_it_has_an_index(layouts).await;
     small_content_is_shown_until_it_is_removed(layouts).await;
     stored_content_is_shown_and_kept(layouts, blobs).await;
-    content_that_is_not_what_its_name_says_is_told(layouts).await;
+    content_that_does_not_match_its_digest_is_detected(layouts).await;
     an_index_is_kept_beside_what_replaces_it(layouts).await;
     a_removed_layout_is_gone_and_those_below_it_stay(layouts).await;
 }
@@ -106,7 +106,7 @@ async fn stored_content_is_shown_and_kept(layouts: &dyn LayoutStore, blobs: &dyn
     assert!(read.concat() == bytes);
 }
 
-async fn content_that_is_not_what_its_name_says_is_told(layouts: &dyn LayoutStore) {
+async fn content_that_does_not_match_its_digest_is_detected(layouts: &dyn LayoutStore) {
     let (name, cut) = (name("cut"), Digest::sha256(b"whole"));
     let whole = inline("another");
     let contents =

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn registries_with_the_same_names_are_told_apart() {
+    fn identical_tag_names_are_cached_separately_per_upstream() {
         let (tags, [one, other, both]) = (
             UpstreamTagCache::default(),
             [&["one"][..], &["other"], &["one", "other"]].map(looked_up),

@@ -71,7 +71,7 @@ pub(super) async fn only_what_a_repository_has_is_fetched(registry: Arc<dyn Regi
     assert!(one.fetch(&digest).await.is_err());
 }
 
-pub(super) async fn an_unknown_blob_and_an_unknown_repository_are_told_apart(
+pub(super) async fn an_unknown_blob_is_distinguished_from_an_unknown_repository(
     registry: Arc<dyn Registry>,
 ) {
     let client = SuiteClient::new(&registry, "a");

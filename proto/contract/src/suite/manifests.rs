@@ -54,7 +54,7 @@ pub(super) async fn every_algorithm_identifies_a_manifest(registry: Arc<dyn Regi
     }
 }
 
-pub(super) async fn an_unknown_manifest_and_an_unknown_repository_are_told_apart(
+pub(super) async fn an_unknown_manifest_is_distinguished_from_an_unknown_repository(
     registry: Arc<dyn Registry>,
 ) {
     let client = SuiteClient::new(&registry, "a");

@@ -47,7 +47,7 @@ async fn the_check_misses_no_tag_manifest_blob_or_byte() {
 }
 
 #[tokio::test]
-async fn the_check_tells_a_tag_that_went_back_from_one_that_may_have_moved() {
+async fn the_check_distinguishes_a_reverted_tag_from_an_unacknowledged_update() {
     let sandbox = Sandbox::start().await;
     let client = sandbox.client();
     let (old, new) = (Image::small(1), Image::small(2));

@@ -32,7 +32,7 @@ fn a_fresh_machine_has_all_that_the_defaults_need_and_nothing_is_left_on_it() {
 }
 
 #[test]
-fn everything_that_is_missing_is_told_at_once() {
+fn all_environment_problems_are_reported_together() {
     let room = tempfile::tempdir().unwrap();
     let mut config = config(room.path());
     let [cert, key] = ["cert", "key"].map(|name| room.path().join(name));

@@ -123,7 +123,7 @@ fn stores_beside_the_default_one_share_nothing_unless_they_say_so() {
 }
 
 #[test]
-fn all_problems_are_told_at_once_each_with_its_path() {
+fn all_problems_are_reported_together_with_their_paths() {
     let text = r#"{"storage": {"rootDirectory": "/d", "gcDlay": "1h", "gcInterval": "5 minutes"},
                    "http": {"url": "x", "port": "65536", "tls": {"cert": "/c"}}, "log": {"level": "invalid"}}"#;
     let said = parse("config.json", text).unwrap_err();
@@ -182,7 +182,7 @@ fn keys_that_differ_only_in_case_are_refused() {
 }
 
 #[test]
-fn a_syntax_error_is_told_with_its_line_and_column() {
+fn a_syntax_error_is_reported_with_its_line_and_column() {
     let at = |name: &str, text: &str| match Config::parse(Path::new(name), text) {
         Err(ConfigError::Syntax { position, .. }) => position.map(|(line, _)| line),
         other => panic!("{other:?}"),

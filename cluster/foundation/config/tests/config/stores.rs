@@ -307,7 +307,7 @@ fn metadata_of_a_bucket_may_be_in_redis() {
 }
 
 #[test]
-fn several_nodes_are_told_how_to_use_the_tables_that_they_have() {
+fn a_cluster_with_unused_dynamodb_tables_gets_a_hint_to_enable_remote_cache() {
     let cluster = r#", "cluster": {"nodes": ["a:1", "b:1"], "hashKey": "0123456789abcdef"}"#;
     for off in [r#", "dedupe": false"#, r#", "remoteCache": false"#] {
         let text = remote("", &format!(r#", "rootDirectory": "/d"{off}{}"#, tables("a")), cluster);

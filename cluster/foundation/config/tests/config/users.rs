@@ -147,7 +147,7 @@ fn certificates_of_users_need_an_authority() {
 }
 
 #[test]
-fn rules_about_users_need_a_way_to_tell_users_apart() {
+fn user_access_policies_require_authentication() {
     let access = |section: &str| http(&format!(r#"{{"accessControl": {section}}}"#));
     let needed =
         "access control config requires one of htpasswd, ldap, openid or mTLS authentication";

@@ -91,7 +91,7 @@ async fn concurrent_writers_lose_no_change() {
 }
 
 #[tokio::test]
-async fn a_lost_response_is_told_from_a_failure() {
+async fn a_lost_response_is_distinguished_from_a_failed_write() {
     let database = Arc::<TestDatabase>::default();
     let directory = database.directory(json!({}));
     database.loses_responses.store(true, Relaxed);

@@ -34,7 +34,7 @@ impl WatchedFile {
 }
 
 #[test]
-fn a_change_is_told_once_when_it_has_settled() {
+fn a_change_is_reported_once_after_it_settles() {
     let checked = WatchedFile::new();
     let seen = checked.check(&checked.tried());
     checked.write("three");
@@ -48,7 +48,7 @@ fn a_change_is_told_once_when_it_has_settled() {
 }
 
 #[test]
-fn what_was_read_on_request_is_not_told_again() {
+fn a_change_read_on_request_is_not_reported_again() {
     let checked = WatchedFile::new();
     checked.write("three");
     checked.watch.trying();

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cause_is_told_once() {
+    fn each_error_cause_is_rendered_once() {
         assert_eq!(rendered(&["open blob", "permission denied"]), "open blob: permission denied");
         assert_eq!(rendered(&["ask a: refused", "refused", "refused"]), "ask a: refused");
         assert_eq!(

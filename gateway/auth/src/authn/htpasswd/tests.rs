@@ -122,7 +122,7 @@ async fn a_last_line_that_is_unusable_hides_the_others_of_its_name() {
 }
 
 #[test]
-fn no_complaint_tells_a_hash() {
+fn warnings_and_debug_output_never_reveal_a_hash() {
     let wrong = [
         "$2y$99$abcdefghijklmnopqrstuv",
         "$apr1$canary",

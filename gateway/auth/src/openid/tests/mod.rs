@@ -339,7 +339,7 @@ async fn what_is_away_is_no_wrong_login() {
 }
 
 #[tokio::test]
-async fn logging_out_leads_on_and_pages_of_other_origins_are_told_apart() {
+async fn logout_redirects_to_the_provider_and_foreign_origins_are_detected() {
     let logins = Shared::new().gateway();
     let (state, headers) = begin(&logins).await;
     let (session, _) =

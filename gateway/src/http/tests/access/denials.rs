@@ -37,7 +37,7 @@ async fn who_has_yet_to_say_who_they_are_is_asked() {
 }
 
 #[tokio::test]
-async fn a_token_service_is_told_what_for() {
+async fn a_bearer_challenge_includes_the_required_scope() {
     let bearer =
         BearerChallenge { realm: "https://auth/token".to_owned(), service: Some("zot".to_owned()) };
     let sandbox = sandbox(&rules()).await;

@@ -80,7 +80,7 @@ async fn a_mount_needs_to_read_the_source() {
 }
 
 #[tokio::test]
-async fn a_mount_does_not_tell_what_is_in_the_target_either() {
+async fn a_mount_does_not_reveal_blobs_in_the_target_repository() {
     let (sandbox, digest) = filled().await;
     sandbox.push_blob_as(OWNER, "alice/a", SECRET).await;
     let mount = async |from: &str| {

@@ -109,7 +109,7 @@ async fn a_token_opens_what_its_words_say_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn whoever_has_no_good_token_is_told_where_to_get_one() {
+async fn a_missing_or_invalid_token_returns_a_bearer_challenge() {
     let guarded = Guarded::start().await;
     let expired = guarded
         .issuer

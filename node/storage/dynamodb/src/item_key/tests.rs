@@ -158,13 +158,13 @@ fn holds(range: &DynamoScanRange, place: &DynamoItemKey) -> bool {
 
 proptest! {
     #[test]
-    fn every_place_tells_its_key(key in keys()) {
+    fn every_row_key_round_trips_through_its_item_key(key in keys()) {
         let place = DynamoItemKey::of(&key);
         prop_assert_eq!(super::key(&place.partition, &place.sort), Some(key));
     }
 
     #[test]
-    fn a_partition_tells_the_kind_of_its_rows(key in keys()) {
+    fn a_partition_key_identifies_its_row_kind(key in keys()) {
         for kind in RowKind::ALL {
             prop_assert_eq!(is_of(kind, &DynamoItemKey::of(&key).partition), kind.has(&key));
         }
@@ -203,7 +203,7 @@ proptest! {
 }
 
 #[test]
-fn the_place_of_a_blake3_digest_tells_its_key() {
+fn a_row_key_with_a_blake3_digest_round_trips() {
     let (name, digest) = ("app".parse().unwrap(), Digest::of(DigestAlgorithm::Blake3, b"x"));
     for key in [RowKey::Blob(digest), RowKey::Referrer(name, digest, digest)] {
         let place = DynamoItemKey::of(&key);

@@ -126,8 +126,9 @@ async fn a_write_of_a_version_whose_answer_was_lost_is_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outcome_that_nobody_can_tell_is_neither_of_both() {
-    let Some(server) = server("faults::an_outcome_that_nobody_can_tell_is_neither_of_both").await
+async fn an_ambiguous_write_is_reported_as_neither_success_nor_conflict() {
+    let Some(server) =
+        server("faults::an_ambiguous_write_is_reported_as_neither_success_nor_conflict").await
     else {
         return;
     };
@@ -242,9 +243,9 @@ async fn rows_that_a_batch_leaves_unread_are_not_taken_for_absent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn throttling_that_lasts_is_told_in_time_and_not_made_worse() {
+async fn sustained_throttling_returns_unavailable_within_the_retry_budget() {
     let Some(server) =
-        server("faults::throttling_that_lasts_is_told_in_time_and_not_made_worse").await
+        server("faults::sustained_throttling_returns_unavailable_within_the_retry_budget").await
     else {
         return;
     };

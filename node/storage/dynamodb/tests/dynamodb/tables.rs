@@ -91,7 +91,7 @@ async fn whoever_may_not_look_at_tables_may_still_use_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_that_are_missing_are_told_before_anything_is_created() {
+async fn missing_table_names_are_reported_before_any_table_is_created() {
     let config =
         Config { version_table: None, repository_table: None, ..tables("http://127.0.0.1:1") };
     let error = error_chain(&DynamoMetadata::open(&config, options()).await.unwrap_err());

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_in_a_batch_that_panicked_is_told_and_the_thread_goes_on() {
+    async fn a_panic_fails_its_batch_and_the_hashing_thread_continues() {
         let threads = threads(1, |works| {
             assert!(
                 works.iter().all(|work| work.batch.pieces[0].len() == BATCH.len()),

@@ -118,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn a_scan_goes_on_after_what_it_is_told(after in digests(), next in digests()) {
+    fn a_scan_resumes_after_its_cursor(after in digests(), next in digests()) {
         let range = RowRange::Manifests(name("a"), Some(after)).range();
         let (after, next) = (RowKey::Manifest(name("a"), after).encode(), RowKey::Manifest(name("a"), next).encode());
         prop_assert_eq!(range.contains(&next), next > after);

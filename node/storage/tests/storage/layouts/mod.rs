@@ -252,7 +252,7 @@ async fn an_index_that_is_not_all_of_use_is_kept_as_it_was_found() {
 }
 
 #[tokio::test]
-async fn a_second_process_is_told_that_the_directory_is_in_use() {
+async fn a_second_process_gets_a_directory_in_use_error() {
     let root = tempfile::tempdir().unwrap();
     let _store = open(root.path(), true).await;
     let error = LocalEngine::open(&options(root.path(), true), &|_, _| {}).await.unwrap_err();

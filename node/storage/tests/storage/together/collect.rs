@@ -263,7 +263,7 @@ async fn what_an_index_lists_stays_with_it() {
 }
 
 #[tokio::test]
-async fn a_client_that_was_told_that_a_blob_is_there_can_use_it() {
+async fn a_blob_just_reported_as_present_survives_garbage_collection() {
     let scene = CollectionFixture::new(usize::MAX).await;
     let client = scene.client("a");
     let (config, layer) = (blob_of(1, 100), blob_of(2, LARGE));

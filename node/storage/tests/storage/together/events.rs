@@ -64,7 +64,7 @@ async fn queued_for(engine: &Engine, sink: u64) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn each_change_is_told_once_to_each_sink() {
+async fn each_change_queues_one_event_per_sink() {
     let stores = Stores::new();
     let engine = stores.engine().with_events(SINKS.to_vec());
     let app = client(&engine, "app");
@@ -150,7 +150,7 @@ async fn changes_that_follow_each_other_keep_their_order_whatever_the_clocks_say
 }
 
 #[tokio::test]
-async fn a_push_with_more_tags_than_a_transaction_has_room_for_tells_of_each_tag() {
+async fn a_push_exceeding_the_transaction_limit_emits_an_event_for_each_tag() {
     let stores = Stores::limited(8 + 2 * SINKS.len());
     let engine = stores.engine().with_events(SINKS.to_vec());
     let tags: Vec<String> = (10..40).map(|number| format!("t{number}")).collect();
@@ -253,7 +253,7 @@ fn change(number: usize, engine: Engine) -> BoxFuture<'static, ()> {
 }
 
 #[tokio::test]
-async fn two_changes_at_the_same_time_are_told_in_the_order_in_which_they_were_made() {
+async fn concurrent_changes_emit_events_in_commit_order() {
     for (first, second, before) in (0..6).flat_map(|first| {
         (0..6).flat_map(move |second| (0..3).map(move |before| (first, second, before)))
     }) {

@@ -56,7 +56,7 @@ async fn a_manifest_of_many_layers_keeps_them_all_until_it_is_deleted() {
 }
 
 #[tokio::test]
-async fn who_is_always_too_late_is_told_to_try_again_later() {
+async fn a_push_under_persistent_contention_returns_unavailable() {
     let stores = Stores::new();
     let (push, _) = image(&stores.client("a"), 1, &["v1"]).await;
     let metadata = Arc::new(EventfulMetadata::contended(&stores.metadata));

@@ -147,7 +147,7 @@ async fn a_push_that_succeeds_between_the_steps_keeps_its_bytes() {
 }
 
 #[tokio::test]
-async fn a_push_that_is_under_way_is_never_deprived_before_it_was_told() {
+async fn an_in_flight_push_fails_once_its_data_is_marked_for_deletion() {
     let (stores, collector, client) = scene().await;
     let stopped = Stopped::push(&stores, 4).await;
     // Condemned only: its bytes are there, and it fails all the same, because the next step may

@@ -257,7 +257,7 @@ async fn no_platform_of_an_image_is_here_before_all_layers_are() {
 }
 
 #[tokio::test]
-async fn what_a_client_pushed_here_stays_and_the_client_is_told() {
+async fn a_local_push_overrides_the_upstream_tag_and_returns_a_warning() {
     let there = There::default();
     there.image("app", Some("v1"), b"theirs");
     let registry = there.start().await;

@@ -409,7 +409,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_tells_its_repository() {
+    fn the_repository_is_parsed_from_a_url() {
         let repository = |url: &str| repository_at(&url.parse().unwrap()).map(str::to_owned);
         assert_eq!(
             repository("https://ghcr.io/v2/linkerd/proxy/manifests/v1").as_deref(),

@@ -203,8 +203,9 @@ async fn connections_are_encrypted_in_either_way() {
 }
 
 #[tokio::test]
-async fn a_directory_that_cannot_prove_who_it_is_is_told_no_password() {
-    let Some(server) = server("a_directory_that_cannot_prove_who_it_is_is_told_no_password").await
+async fn no_password_is_sent_to_an_ldap_server_with_an_untrusted_certificate() {
+    let Some(server) =
+        server("no_password_is_sent_to_an_ldap_server_with_an_untrusted_certificate").await
     else {
         return;
     };

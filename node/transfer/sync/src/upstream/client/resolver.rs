@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_inside_are_told_from_those_outside() {
+    fn internal_addresses_are_distinguished_from_public_addresses() {
         for inside in [
             "127.0.0.1",
             "10.1.2.3",
