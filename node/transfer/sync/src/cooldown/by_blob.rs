@@ -29,7 +29,7 @@ impl UpstreamImages {
         blob: &Digest,
     ) -> Result<(), UpstreamFailure> {
         for source in sources.iter() {
-            self.admit_blob_of(source, repository, blob).await?;
+            self.admit_blob_of(source, sources, repository, blob).await?;
         }
         Ok(())
     }
@@ -37,6 +37,7 @@ impl UpstreamImages {
     async fn admit_blob_of(
         &self,
         source: &UpstreamRepository,
+        all: &Sources,
         repository: &RepositoryName,
         blob: &Digest,
     ) -> Result<(), UpstreamFailure> {
@@ -49,7 +50,11 @@ impl UpstreamImages {
         }
         let (cooldowns, patience) = (&self.cooldowns, UpstreamDeadlines::new(PATIENCE, true));
         let records = self.confirmed_records(source, rule, repository, patience).await;
-        let records = records.map_err(UpstreamFailure::unavailable)?;
+        let mut records = records.map_err(UpstreamFailure::unavailable)?;
+        // The other upstreams are asked for their own images.
+        records.tags.retain(|_, state| {
+            state.is_of(source.name()) || !all.iter().any(|other| state.is_of(other.name()))
+        });
         let mut refused_until = None;
         let mut waiting = records.waiting(rule, cooldowns.records.now_unix_ms());
         waiting.retain(|(image, _)| !rule.excepts(source, repository, None, image));

@@ -145,19 +145,20 @@ impl UpstreamImages {
     ) -> Result<bool, RegistryError> {
         let cooldowns = &self.cooldowns;
         let mut read = cooldowns.read(repository, reference).await?;
-        if !read.state.is_of(source.name()) {
-            return Ok(false);
-        }
         let (rule, now) = (source.cooldown(repository), cooldowns.records.now_unix_ms());
         let state = &read.state;
         let is_wanted = is_within(state.wanted_unix_ms, WANTED_FOR, now);
         let refuses =
             state.has_withdrawn() && is_within(state.withdrawn_unix_ms, WITHDRAWN_FOR, now);
-        let is_needed = |rule: &&CooldownRule| match reference {
+        let is_needed = match reference {
             ManifestReference::Digest(_) => is_within(state.accepted_unix_ms, ACCEPTED_FOR, now),
-            ManifestReference::Tag(_) => !rule.is_dry_run && (is_wanted || refuses),
+            ManifestReference::Tag(_) => is_wanted || refuses,
         };
-        let Some(rule) = rule.filter(is_needed) else {
+        if is_needed && !state.is_of(source.name()) {
+            return Ok(false);
+        }
+        let is_tag = matches!(reference, ManifestReference::Tag(_));
+        let Some(rule) = rule.filter(|rule| is_needed && !(is_tag && rule.is_dry_run)) else {
             cooldowns.records.write(repository, reference, None, read.version, None).await?;
             return Ok(false);
         };
@@ -210,6 +211,7 @@ impl UpstreamImages {
             }
             return Ok(false);
         };
+        read.state.set_upstream(source.name());
         let is_new = read.state.see(&new, now, rule.cooldown);
         let news = is_new.then(|| HeldTag {
             repository: repository.clone(),
