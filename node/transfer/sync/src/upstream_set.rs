@@ -12,7 +12,7 @@ use std::{
 use lru::LruCache;
 use parking_lot::Mutex;
 use psl::Type;
-use zot_config::extensions::{HostPattern, SyncConfig, SyncRegistry};
+use zot_config::extensions::{HostPattern, PrivateUpstreams, SyncConfig, SyncRegistry};
 use zot_oci::RepositoryName;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
@@ -157,6 +157,8 @@ impl UpstreamSet {
                 matched.put(host, copier);
             }
         }
+        // The validation refuses invalid patterns. The default would let no private image in.
+        images.private.store(Arc::new(PrivateUpstreams::new(section).unwrap_or_default()));
         Ok(Self { matched: Some(Mutex::new(matched)), factory: Some(factory), ..next })
     }
 

@@ -395,7 +395,8 @@ impl RegistryCopier {
         tag: Option<&Tag>,
         on_progress: OnCopyProgress<'_>,
     ) -> Option<CopyOutcome> {
-        let source = self.upstream.source(repository, &self.trail)?;
+        let source = self.upstream.source(repository, &self.trail);
+        let source = source.filter(|source| !self.images.would_expose(source, repository))?;
         Some(
             self.copy_repository(repository, source, TagSelection::Requested(tag), on_progress)
                 .await,

@@ -44,6 +44,11 @@ impl RegistryCopier {
     ) -> CopyOutcome {
         let begun = SystemTime::now();
         let listed = match wanted {
+            _ if self.images.would_expose(&source, repository) => {
+                Err(UpstreamFailure::unavailable(
+                    "its images would not be private below the `destination` of another upstream: give this one a `destination` too",
+                ))
+            }
             _ if !self.images.flights.room.is_there() => {
                 Err(UpstreamFailure::unavailable("images cannot be stored at the moment"))
             }

@@ -6,7 +6,9 @@ mod storing;
 
 use std::{sync::Arc, time::Duration};
 
+use arc_swap::ArcSwap;
 use tokio::time::timeout;
+use zot_config::extensions::PrivateUpstreams;
 use zot_contract::{CallContext, Registry, StoredManifest};
 use zot_oci::{Digest, ManifestKind, ManifestReference, RepositoryName, Tag};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
@@ -45,6 +47,7 @@ pub(crate) struct UpstreamImages {
     questions: DeduplicatedTasks<Question, Result<StoredManifest, UpstreamFailure>>,
     copies: DeduplicatedTasks<Key, ()>,
     pub(crate) covered: SignedIndexManifests,
+    pub(crate) private: ArcSwap<PrivateUpstreams>,
 }
 
 impl UpstreamImages {
@@ -68,6 +71,21 @@ impl UpstreamImages {
             questions: DeduplicatedTasks::new("ask-registry", tasks.clone()),
             copies: DeduplicatedTasks::new("copy-image", tasks.clone()),
             covered: SignedIndexManifests::default(),
+            private: ArcSwap::default(),
+        }
+    }
+
+    /// Whether `source` is private, but does not decide who may read a repository, because that is
+    /// below the `destination` of another upstream.
+    pub(crate) fn would_expose(
+        &self,
+        source: &UpstreamRepository,
+        repository: &RepositoryName,
+    ) -> bool {
+        source.upstream.is_private && {
+            let private = self.private.load();
+            let guard = private.of(repository.as_str());
+            !guard.is_some_and(|guard| source.upstream.is_wanted(Some(&guard.namespace)))
         }
     }
 

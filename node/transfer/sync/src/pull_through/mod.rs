@@ -169,6 +169,7 @@ impl PullThrough {
             .filter(|upstream| upstream.is_wanted(cx.origin.as_deref()));
         let sources: Sources = wanted
             .filter_map(|upstream| upstream.source(repository, &trail)?.for_call(cx))
+            .filter(|source| !self.images.would_expose(source, repository))
             .collect();
         (!sources.is_empty()).then_some(sources)
     }

@@ -1,4 +1,4 @@
-//! The cooldown of an upstream with a `destination`, behind one without, as dockerd needs Docker Hub.
+//! An upstream with a `destination`, behind one without, as dockerd needs Docker Hub.
 
 use zot_contract::{Manifests as _, RegistryAdministration as _, StoredManifest};
 
@@ -71,4 +71,25 @@ async fn an_image_is_accepted_although_the_first_upstream_has_no_cooldown_for_it
     through.accept_image(&cx(), &repository(), &cache.new).await.unwrap();
     through.watch_held_tags(&|_| true).await.unwrap();
     assert_eq!(cache.pull(v1()).await.unwrap().info.digest, cache.new);
+}
+
+#[tokio::test]
+async fn a_private_upstream_stores_nothing_below_the_destination_of_another() {
+    let there = There::default();
+    for name in ["app", "other/app"] {
+        there.image(name, Some("v1"), b"private");
+    }
+    let (private, public) = (there.start().await, There::default().start().await);
+    let mut section = waiting(&private, |content| content.cooldown = None);
+    section.registries[0].client_credentials = true;
+    section.registries[0].poll_interval = Some(std::time::Duration::from_secs(3600));
+    let below = waiting(&public, |content| content.destination = Some("/other".to_owned()));
+    section.registries.extend(below.registries);
+    let here = Here::before(&section);
+
+    let (copied, failures) = here.copy().await;
+    assert_eq!((copied.images, failures.len()), (1, 1), "{failures:?}");
+    assert!(here.copying().copy_now(&repository(), None, &|_| {}).await.is_none());
+    here.through.get_manifest(&CallContext::internal(), &repository(), &v1()).await.unwrap_err();
+    assert!(here.tagged("other/app", "v1").await.is_none());
 }
