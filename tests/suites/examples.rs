@@ -72,6 +72,10 @@ impl Served {
         if config.pointer("/storage/rootDirectory").is_some() {
             builder = builder.root(&directory.join("root"));
         }
+        if config.pointer("/storage/blobCache").is_some() {
+            builder = builder
+                .set("/storage/blobCache", json!({"directory": file("cache"), "size": "64MiB"}));
+        }
         if config.pointer("/http/tls").is_some() {
             let authority = tls::authority();
             builder = with_certificates(builder, &authority).https(tls::trust(&authority));
