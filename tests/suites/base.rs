@@ -15,7 +15,7 @@ in_both_shapes!(the_base_of_the_api_says_that_this_is_a_registry, |registry| asy
     assert_eq!(extensions.json()["extensions"].as_array().unwrap().len(), 0);
 });
 
-in_both_shapes!(health_is_told_without_any_rights, |registry| async move {
+in_both_shapes!(health_checks_need_no_permissions, |registry| async move {
     for path in ["/livez", "/readyz", "/startupz"] {
         let reply = registry.client().get(path).await.expect(200);
         assert_eq!(reply.text(), "ok", "{path}");
@@ -108,7 +108,7 @@ in_both_shapes!(requests_on_one_connection_are_answered_in_their_order, |registr
     assert!(answers.ends_with("\r\n\r\nok"), "{answers}");
 });
 
-in_both_shapes!(every_request_has_an_id_that_the_answer_tells, |registry| async move {
+in_both_shapes!(every_request_has_an_id_in_its_response, |registry| async move {
     let client = registry.client();
     let (one, two) = (client.get("/v2/").await, client.get("/v2/").await);
     assert_ne!(one.header("x-request-id"), "");

@@ -69,7 +69,7 @@ in_both_shapes!(writers_of_one_digest_all_succeed_and_it_is_kept_once, |registry
 });
 
 in_both_shapes!(
-    of_the_writers_of_one_upload_one_wins_and_the_others_are_told,
+    of_the_writers_of_one_upload_one_wins_and_the_others_are_refused,
     |registry| async move {
         let client = registry.client();
         let upload = client.start_upload("a").await;

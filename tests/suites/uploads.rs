@@ -149,7 +149,7 @@ in_both_shapes!(a_digest_that_is_none_is_refused, |registry| async move {
         .expect_error(400, "DIGEST_INVALID");
 });
 
-in_both_shapes!(the_algorithm_can_be_told_beforehand, |registry| async move {
+in_both_shapes!(the_algorithm_can_be_announced, |registry| async move {
     let client = registry.client();
     let bytes = content::bytes(1, 5000);
     for (algorithm, digest) in [

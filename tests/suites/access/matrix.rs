@@ -184,7 +184,7 @@ in_both_shapes!(of_many_who_may_only_make_a_tag_one_does, settings, |registry| a
 });
 
 in_both_shapes!(
-    what_is_elsewhere_is_told_to_nobody_who_may_not_read_it,
+    content_of_other_repositories_is_revealed_only_to_their_readers,
     settings,
     |registry| async move {
         let client = registry.client();

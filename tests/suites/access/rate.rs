@@ -5,7 +5,7 @@ use serde_json::json;
 use zot_tests::in_both_shapes;
 
 in_both_shapes!(
-    a_client_that_sends_too_many_requests_is_told_when_to_come_again,
+    a_client_that_sends_too_many_requests_gets_retry_after,
     |settings| settings.set("/http/ratelimit", json!({"methods": [{"method": "get", "rate": 2}]})),
     |registry| async move {
         let client = registry.client();
@@ -31,7 +31,7 @@ in_both_shapes!(
 );
 
 in_both_shapes!(
-    clients_behind_a_trusted_proxy_are_told_apart,
+    clients_behind_a_trusted_proxy_are_limited_separately,
     |settings| settings.set("/http/ratelimit/rate", 3).set("/http/trustedProxies", "127.0.0.0/8"),
     |registry| async move {
         let client = registry.client();
