@@ -59,8 +59,11 @@ async fn an_upload_counts_once_while_it_becomes_a_blob() {
         let engine = engine(&Stores { metadata: metadata.clone(), ..stores });
         let (x, y) = (client(&engine, "a/x"), client(&engine, "a/y"));
         let meanwhile = async {
+            // The paused clock would skip a sleep while another thread hashes the blob.
+            while !metadata.happened() {
+                tokio::task::yield_now().await;
+            }
             sleep(Duration::from_secs(1)).await;
-            assert!(metadata.happened());
             hold(&y, bytes).await
         };
         let (_, held) = tokio::join!(x.push_blob(blob_of(1, 600_000)), meanwhile);
