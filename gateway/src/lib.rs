@@ -1,5 +1,19 @@
 //! Serves clients: HTTP, TLS and the OCI distribution API over any `dyn Registry`. Nothing here
 //! knows how content is stored, and a cluster is one registry among others.
+//!
+//! | file | has |
+//! |---|---|
+//! | `server/` | accepts connections |
+//! | `http/route/`, `http/access/` | parse paths, and check permissions |
+//! | `http/oci/`, `http/auth/` | the handlers, with one file per resource |
+//! | `http/context/` | the context that every handler receives |
+//! | `http/request/`, `http/response/` | helpers that handlers share |
+//! | `http/error/` | maps errors to statuses |
+//! | `pull_rules/` | enforces pull policies |
+//! | `cluster_registry/` | presents a cluster as one registry; start with its `routing.rs` |
+//! | `cluster_registry/segments/` | reads large blobs from all nodes |
+//! | `response_cache/` | the gateway's part of the metadata cache |
+//! | `audit_reports.rs` | reports clients' changes to the nodes, for the web UI of every gateway |
 
 mod announcement;
 mod audit_reports;

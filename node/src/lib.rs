@@ -1,5 +1,19 @@
 //! The storage node: opens the stores that a configuration names, puts routing and caches around
 //! them, and runs their jobs.
+//!
+//! | file | has |
+//! |---|---|
+//! | `assembly.rs` | builds a node from its configuration; start here |
+//! | `stores/`, `routed_registry/` | open the configured stores, and route `subPaths` to them |
+//! | `control/` | executes commands such as `zot gc` |
+//! | `plane/` | cluster membership |
+//! | `owned_registry/` | rejects calls for the repositories of other members |
+//! | `guarded_registry.rs` | rejects calls during a rebuild or for a disputed route |
+//! | `reload.rs` | applies a changed configuration |
+//! | `immutable_tags.rs`, `retention/combined.rs`, `quotas.rs` | merge file and project policies |
+//! | `events/` | routes, formats and orders stored events |
+//! | `scans/` | schedules vulnerability scans |
+//! | `activity.rs` | reports background work to administrators |
 
 mod activity;
 mod adoption;

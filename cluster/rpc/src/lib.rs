@@ -27,6 +27,16 @@
 //! - **Neighbouring releases understand each other.** A process that does not know lanes is read by
 //!   gRPC. An error of an unknown kind arrives as unavailable or internal, as its sender marked it.
 //!   A method that has moved to another service is also served at its old path (`legacy_paths`).
+//!
+//! # Files
+//! | file | has |
+//! |---|---|
+//! | `client/`, `server/` | the two ends of each call |
+//! | `status/` | maps errors to gRPC statuses |
+//! | `convert/` | converts the cluster's types |
+//! | `transport/` | opens connections |
+//! | `lanes/` | lanes, which `docs/design/lanes.md` explains |
+//! | `legacy_paths.rs` | the method paths of the previous release |
 
 mod client;
 mod convert;

@@ -3,6 +3,16 @@
 //!
 //! Nothing here handles HTTP requests; the gateway renders the results. [`authn`] checks
 //! credentials, [`authz`] makes pure decisions.
+//!
+//! | file | has |
+//! |---|---|
+//! | `assembly.rs` | builds everything from the configuration; start here |
+//! | `identity/` | the shared types |
+//! | `authn/` | one module per authentication method, such as `authn/robots/` for robot accounts |
+//! | `authz/` | evaluates the file's policies and the project snapshot |
+//! | `sessions/`, `openid/` | browser sessions and single sign-on |
+//! | `api_keys/` | API keys, and Ollama's public keys |
+//! | `accounts/`, `rate/` | user records and rate limits |
 
 pub mod accounts;
 mod aead_cipher;

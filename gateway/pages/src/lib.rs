@@ -3,6 +3,9 @@
 //!
 //! All user-supplied text passes through the macro `html!`, which escapes it, or through
 //! `markdown`. The functions here know nothing of HTTP.
+//!
+//! Pages only read: `fields.rs` writes the forms of projects, and `gateway/pages/assets/forms.js`
+//! sends them to the HTTP API.
 
 mod account;
 mod attachment;

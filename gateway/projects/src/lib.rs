@@ -5,6 +5,8 @@
 //! caller's permissions and the file's limits, and describes the difference for the audit log,
 //! without I/O. `service/` commits the plan on the condition that the snapshot is still the newest,
 //! and plans again if it is not. `api/` maps HTTP requests to the service.
+//!
+//! The table in `api/operations.rs` defines both the routes and the OpenAPI description.
 
 pub mod api;
 mod caller;

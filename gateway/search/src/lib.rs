@@ -3,6 +3,14 @@
 //!
 //! [`ImageSearch::follow`] keeps the index up to date; [`ImageSearch::execute_query`] executes
 //! queries in zot's GraphQL schema. Readers find only what they may see.
+//!
+//! | file | has |
+//! |---|---|
+//! | `index/` | the in-memory index, with images and teams in display order |
+//! | `follow/`, `find/` | keep the index current, and query it |
+//! | `schema/` | zot's GraphQL API, with its limits in `schema/cost.rs` and `schema/budget.rs` |
+//! | `browse/` | the data of the web UI |
+//! | `files/` | diffs the files of two images |
 
 mod artifact_kind;
 mod attachments;

@@ -12,6 +12,27 @@
 //!
 //! Rows are the source of truth, and every change to them is conditional, so several processes can
 //! write at the same time.
+//!
+//! # Files
+//! | file | has |
+//! |---|---|
+//! | `metadata/`, `blobs/`, `sessions/`, `layouts/` | a port, its in-memory store and its tests |
+//! | `metadata/cache/`, `blobs/cache/` | the nodes' metadata cache, and the blob cache |
+//! | `layout.rs` | all paths and keys |
+//! | `engine/` | serves clients |
+//! | `content/` | the operations on rows and bytes that the engine shares with jobs |
+//! | `cleanup/`, `scrub/` | garbage collection, and the search for corruption |
+//! | `backup/` | backup and restore |
+//! | `quota/`, `events/` | enforce quotas, and record events |
+//! | `replication/` | stamps changes for other sites |
+//! | `adoption/` | adopts Distribution's storage |
+//! | `projection/`, `rebuild/` | write image layouts, and read them back |
+//! | `local.rs`, `stores.rs` | assemble an engine for local and for shared storage |
+//! | `drivers.rs` | the traits of storage drivers |
+//! | `identity.rs`, `writers/` | pair a bucket with its metadata, and keep a second registry out |
+//!
+//! Backups are here and not in `node/transfer/`, because they read a snapshot of the rows and
+//! repair lost bytes, which the engine keeps private.
 
 pub mod adoption;
 mod attempts;

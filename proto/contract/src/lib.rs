@@ -22,6 +22,15 @@
 //! - **Once.** All attempts at one [`OperationAttempt`] together move tags or delete something at
 //!   most once, and never after one of them has returned. Content may be stored again under its
 //!   digest.
+//!
+//! # Files
+//! | file | has |
+//! |---|---|
+//! | `calls/table.rs`, `calls/declare.rs` | the calls, and the macro that expands their table |
+//! | `error.rs` | the single error type |
+//! | `piece/` | streamed bytes, and `GrowingFile`, with one writer and many concurrent readers |
+//! | `segments/` | splits a read into segments, and checks the digest of the joined bytes |
+//! | `memory/`, `suite/` | `MemoryRegistry` and the contract suite, behind the `testing` feature |
 
 mod blob_url;
 mod blobs;

@@ -2,6 +2,8 @@
 //!
 //! Everything here is pure: no I/O, no clock, and no allocation larger than the input. Strings are
 //! parsed once, where they enter the process.
+//!
+//! `hasher/` computes digests, and `referrer.rs` classifies referrers for all features.
 
 mod descriptor;
 mod digest;

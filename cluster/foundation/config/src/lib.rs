@@ -1,5 +1,14 @@
 //! The configuration file that all binaries share: reads it, checks it, and reports all problems at
 //! once.
+//!
+//! Each section has a module. The other files to know are:
+//!
+//! | file | has |
+//! |---|---|
+//! | `rules.rs` | validation across sections |
+//! | `repository_pattern/` | translates the repository patterns of all sections to `globset` |
+//! | `without_effect.rs` | the keys that are accepted and ignored |
+//! | `distribution/` | translates Distribution's `config.yml` and variables into these keys |
 
 mod claim_secrets;
 mod environment;

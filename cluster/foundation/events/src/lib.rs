@@ -3,6 +3,10 @@
 //!
 //! A sink sends one event at a time and reports whether it was delivered. The caller retries failed
 //! deliveries.
+//!
+//! `restricted.rs` keeps the webhooks of projects to the allowed hosts, and `notifier.rs` is the
+//! gateways' queue for events about pulls and blobs. All other events are stored:
+//! `node/src/events/` routes, formats and orders them.
 
 mod address;
 mod event;

@@ -1,4 +1,7 @@
 //! The macros of this workspace.
+//!
+//! `commit!` embeds the build's commit in each `main`, and `#[boxed]` makes an async function
+//! compile only once.
 
 mod boxed;
 mod commit;

@@ -1,4 +1,6 @@
 //! Shared by all binaries: configuration, logging, threads, signals and graceful shutdown.
+//!
+//! Commands print through `output.rs`, which escapes control characters.
 
 mod claim_keys;
 pub mod escape;

@@ -2,6 +2,9 @@
 //!
 //! Every process decides from a [`ProjectSnapshot`] in memory. A [`ProjectDirectory`] keeps it
 //! current, and writes changes.
+//!
+//! `layout.rs` defines the rows, `plan.rs` checks a transaction, and `write.rs` commits it. The
+//! syntax of projects and roles is in `zot-config`.
 
 mod action_set;
 mod audit;

@@ -6,6 +6,8 @@
 //!
 //! Redis may lose acknowledged writes when a replica takes over or the server restarts empty. Store
 //! only data that may be lost or that something else can restore.
+//!
+//! `key.rs` defines all keys.
 
 mod connection;
 mod dialer;

@@ -1,5 +1,7 @@
 //! Containers of Azure Blob Storage, as [`zot_bucket::ObjectStore`].
 //!
+//! `container.rs` makes all requests, and `login.rs` resolves credentials.
+//!
 //! # Limits
 //! - A block has at most 4,000 MiB, a blob at most 50,000 blocks. The registry's parts are blocks:
 //!   the first ones have 7.8 MiB, later ones more, so that 9,000 of them hold 7 TiB.

@@ -16,6 +16,15 @@
 //! | a read | 1 [`RequestKind::Get`] |
 //! | a presigned URL | 1 [`RequestKind::Head`] |
 //! | an existence check | 1 [`RequestKind::Head`]; with S3, another one if the object is absent |
+//!
+//! # Files
+//! | file | has |
+//! |---|---|
+//! | `object_store.rs` | the port to the service |
+//! | `keys.rs` | all object keys |
+//! | `staged/` | multipart uploads |
+//! | `http/` | the HTTP client |
+//! | `testing/` | the suite that every service must pass |
 
 mod backups;
 mod blobs;

@@ -1,5 +1,8 @@
 //! Metadata rows in DynamoDB tables.
 //!
+//! `item_key/` maps rows to items, `commit.rs` distinguishes a failed transaction from a lost
+//! response, and `admission.rs` limits concurrent calls.
+//!
 //! # Tables
 //! `storage.cacheDriver` names the tables. All have the same keys, the texts `Partition` and
 //! `Sort`. Absent tables are created, with billing per request:

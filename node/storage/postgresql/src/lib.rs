@@ -5,6 +5,8 @@
 //!
 //! [`PostgresMetadata::open`] creates the tables. Afterwards, the user needs only the privileges to
 //! use the schema, and to select, insert, update and delete rows in its tables.
+//!
+//! `pool.rs` pools the connections to the primary.
 
 mod calls;
 mod commit;

@@ -1,4 +1,6 @@
 //! Metadata and upload sessions in Redis, for all processes of a cluster.
+//!
+//! `scripts.rs` reads and writes rows.
 
 mod driver;
 mod failure;

@@ -1,6 +1,8 @@
 //! Buckets of S3 and of compatible servers, as [`zot_bucket::ObjectStore`]. Google Cloud Storage is
 //! one of them, with its own authentication and presigned URLs: see `google/`.
 //!
+//! `bucket/` makes all requests.
+//!
 //! # Permissions
 //! - on the bucket: `s3:ListBucket`, `s3:ListBucketMultipartUploads`. The condition `s3:prefix` may
 //!   limit both to the prefix `rootdirectory`; a request for an absent object then needs a second

@@ -7,6 +7,10 @@
 //!
 //! Both directions use a registry through its contract alone (`access`), as a gateway does. They
 //! work the same for one process and for a cluster.
+//!
+//! `list.rs` defines the format, and `reader.rs` validates each entry against it. `export/` and
+//! `import/` each start by making a plan with `walk_graph`. The order of the archive then drives
+//! the transfer, because a pipe cannot seek.
 
 mod access;
 mod destination;

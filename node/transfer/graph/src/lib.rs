@@ -13,6 +13,10 @@
 //!
 //! A copy skips what the destination has, so the next copy resumes one that failed. A copy that
 //! succeeds has stored everything except the [`OmittedContent`] of its report.
+//!
+//! # Files
+//! `needs.rs` says what a manifest needs, `walk.rs` follows these edges, `copy.rs` is `copy_graph`,
+//! and `registry.rs` adapts any `Registry` as a source or destination.
 
 mod copy;
 mod error;

@@ -3,6 +3,9 @@
 //!
 //! It keeps no state. A copy skips what the destination has, and tags are written as a user whose name
 //! has the source's host, so a later pass knows which ones it may move.
+//!
+//! `repository.rs` decides about each tag, `image.rs` is the source and destination of
+//! `copy_graph`, and `comparison.rs` is the final comparison.
 
 mod comparison;
 mod image;

@@ -13,6 +13,13 @@
 //!
 //! [`SiteClient`] and [`TargetClient`] are the same client for the registries of
 //! `extensions.replication`.
+//!
+//! | file | has |
+//! |---|---|
+//! | `pull_through/` | fetches on demand |
+//! | `upstream_set.rs` | the current upstreams |
+//! | `copying/` | scheduled sync |
+//! | `upstream/`, `upstream/peer/` | the registry client, and the client for sites and targets |
 
 mod cooldown;
 mod copying;
