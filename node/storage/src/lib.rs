@@ -13,6 +13,34 @@
 //! Rows are the source of truth, and every change to them is conditional, so several processes can
 //! write at the same time.
 //!
+//! # Scans in requests
+//! No request lists a directory or scans more than one result page of rows, with these exceptions:
+//! - Deleting a manifest by digest scans the repository's tags.
+//! - A filtered referrers list, and a search for signatures among referrers, scan up to 16 result
+//!   pages.
+//! - The tag history scans up to 16 result pages, and a restore scans the history of its tag.
+//! - A pull of an unknown digest or tag, and a tag list, read the repository's cooldown records.
+//! - A search for a full digest queries up to 10,000 repositories for an untagged image.
+//! - A push to a new repository counts the existing ones, if `storage.maxRepos` is set.
+//! - A push sums the repository's links once a minute, and before it is rejected, if
+//!   `storage.maxRepoBytes` is set.
+//! - A retention preview reads the repository's tags and manifests.
+//! - A list of repositories skips those of private upstreams.
+//! - The deletion of a project looks for an image in each of its repositories.
+//! - A new link in a project, or in a repository with a quota, scans up to 16 result pages of the
+//!   blob's holders.
+//!
+//! # Repeated hashing
+//! Bytes are hashed once, as they arrive. They are read again, or hashed twice, only when:
+//! - an upload resumes after a restart, in a store that can lose flushed bytes in a power failure;
+//! - an upload's final digest uses a different algorithm from the one it was opened with;
+//! - S3 did not report whether it completed an upload;
+//! - a rebuild finds a file whose size no manifest confirms;
+//! - scrub or an export checks for corruption;
+//! - they pass through the blob cache;
+//! - a blob comes from an upstream: it is also hashed during the download, so that clients need not
+//!   wait for the store.
+//!
 //! # Files
 //! | file | has |
 //! |---|---|
