@@ -18,8 +18,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [.ci/run, tests/upgrade]
-    name: ${{ matrix.script }}
+        include:
+          - {name: check, script: .ci/run}
+          - {name: upgrade, script: tests/install/run --install && tests/upgrade}
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The tests install Debian's packages, and need the privileges for namespaces, loop devices and containers.
@@ -33,14 +35,11 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
 
-      - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
+      - uses: ./.github/actions/prepare
         with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-
-      - name: Prepare the toolchain
-        run: |
-          rustup component add clippy rustfmt
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          cache: ${{ matrix.name }}
 
       - run: ${{ matrix.script }}
+
+      - name: Keep only the dependencies for the cache
+        run: for profile in dev clusters; do cargo clean --workspace --profile "$profile"; done
