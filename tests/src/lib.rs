@@ -1,5 +1,5 @@
 //! Support for end-to-end tests: a sandbox that runs the real `zot` binary, a client that shows the
-//! exact answers, content to push, and skips that are reported by name.
+//! exact responses, and content to push.
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -16,9 +16,12 @@ mod gc_window;
 mod print_note;
 pub mod sandbox;
 pub mod shapes;
+mod started_once;
 pub mod transfers;
 
-pub use zot_services::{skip, stall, wait};
+use std::path::Path;
+
+pub use zot_services::{needs, stall, wait};
 
 pub use crate::{
     client::{Client, Reply},
@@ -34,3 +37,8 @@ pub use crate::{
 /// A file for `http.auth.htpasswd` with the users `root`, `alice` and `bob`, whose password is
 /// `secret`.
 pub const PASSWORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/users.htpasswd");
+
+/// Returns the root directory of the repository.
+pub fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("this crate is in the repository")
+}

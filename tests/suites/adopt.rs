@@ -11,9 +11,7 @@ use serde_json::{Value, json};
 use zot_tests::{
     Image, Manifest, Sandbox,
     content::{self, descriptor, media_type},
-    digest_of, sandbox,
-    skip::skip,
-    wait,
+    digest_of, wait,
 };
 
 /// A root directory in zot's format.
@@ -222,12 +220,6 @@ async fn one_strange_entry_costs_no_other() {
 
 #[tokio::test]
 async fn what_cannot_be_a_repository_need_not_be_readable_and_what_can_must_be() {
-    if !sandbox::everybody_can_run() {
-        return skip(
-            "what_cannot_be_a_repository_need_not_be_readable_and_what_can_must_be",
-            "the binary is not for everybody",
-        );
-    }
     let mut sandbox =
         Sandbox::builder().unprivileged().tolerate_errors("could not serve").prepare();
     let [lost, backup] = ["lost+found", "backup"].map(|name| sandbox.root().join(name));

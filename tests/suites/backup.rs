@@ -17,7 +17,6 @@ use zot_tests::{
     cluster::Services,
     content,
     sandbox::{self, Output},
-    skip::skip,
     wait,
 };
 
@@ -175,13 +174,8 @@ async fn a_wrong_directory_is_refused_before_anything_is_written() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_cluster_is_copied_to_a_bucket_and_comes_back_in_another_one() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "backup::a_cluster_is_copied_to_a_bucket_and_comes_back_in_another_one",
-            &reason,
-        );
-    }
     let services = Services::shared().await;
     let cluster = Cluster::builder().sized(1, 2).shared(&services.endpoints()).start().await;
     let client = cluster.gateways()[0].client().patient();

@@ -1,6 +1,6 @@
 //! Images in Google Cloud Storage and in Azure, in one process and in a cluster.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use serde_json::{Value, json};
 use zot_services::{
@@ -8,7 +8,7 @@ use zot_services::{
     azurite::{ACCOUNT, ACCOUNT_KEY},
 };
 use zot_tests::{
-    Client, Cluster, Image, Sandbox, cluster::Services, content, digest_of, skip::skip,
+    Client, Cluster, Image, Sandbox, cluster::Services, content, digest_of, repository,
 };
 
 /// The name of the bucket and of the container.
@@ -16,7 +16,7 @@ const BUCKET: &str = "images";
 
 /// Runs an example in one process, with these keys of `storageDriver` replaced.
 async fn serves_example(name: &str, keys: Value) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples").join(name);
+    let file = repository().join("examples").join(name);
     let mut config: Value = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let driver = config["storage"]["storageDriver"].as_object_mut().unwrap();
     driver.extend(keys.as_object().unwrap().clone());
@@ -37,10 +37,7 @@ async fn serves_example(name: &str, keys: Value) {
 }
 
 /// Runs a cluster with one gateway and two nodes.
-async fn serves_in_a_cluster(test: &str, driver: Value) {
-    if let Err(reason) = Services::available() {
-        return skip(&format!("clouds::{test}"), &reason);
-    }
+async fn serves_in_a_cluster(driver: Value) {
     let builder = Cluster::builder().shared(&Services::shared().await.endpoints()).sized(1, 2);
     let cluster = builder.set("/storage/storageDriver", driver).start().await;
     let (client, image) = (cluster.gateways()[0].client().patient(), image());
@@ -70,19 +67,15 @@ async fn pull(client: &Client, image: &Image, status: u16) {
     }
 }
 
-/// Starts an emulator of Azure. Returns `None` if the test is skipped.
-async fn azure(test: &str) -> Option<(Azurite, Value)> {
-    if let Err(reason) = Azurite::available() {
-        skip(&format!("clouds::{test}"), &reason);
-        return None;
-    }
+/// Starts an emulator of Azure.
+async fn azure() -> (Azurite, Value) {
     let server = Azurite::start().await;
     server.create_container(BUCKET);
     let keys = json!({
         "name": "azure", "accountname": ACCOUNT, "accountkey": ACCOUNT_KEY, "container": BUCKET, "serviceurl": server.endpoint(),
         "credentials": {"type": "shared_key"},
     });
-    Some((server, keys))
+    (server, keys)
 }
 
 fn google() -> (GoogleStorage, Value) {
@@ -94,8 +87,9 @@ fn google() -> (GoogleStorage, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Azurite"]
 async fn one_process_keeps_images_in_azure() {
-    let Some((_server, keys)) = azure("one_process_keeps_images_in_azure").await else { return };
+    let (_server, keys) = azure().await;
     serves_example("config-azure.json", keys).await;
 }
 
@@ -106,13 +100,15 @@ async fn one_process_keeps_images_in_google_cloud() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Azurite, S3, DynamoDB and Redis"]
 async fn a_cluster_keeps_images_in_azure() {
-    let Some((_server, keys)) = azure("a_cluster_keeps_images_in_azure").await else { return };
-    serves_in_a_cluster("a_cluster_keeps_images_in_azure", keys).await;
+    let (_server, keys) = azure().await;
+    serves_in_a_cluster(keys).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_cluster_keeps_images_in_google_cloud() {
     let (_server, keys) = google();
-    serves_in_a_cluster("a_cluster_keeps_images_in_google_cloud", keys).await;
+    serves_in_a_cluster(keys).await;
 }

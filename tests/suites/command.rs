@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use zot_services::port;
 use zot_tests::{
+    needs, repository,
     sandbox::{self, Output, run},
-    skip::skip,
 };
 
 /// Writes a configuration file called `name`.
@@ -41,45 +41,32 @@ fn message(output: &Output, message: &str) -> Value {
         .unwrap_or_else(|| panic!("no line {message:?} in {output:?}"))
 }
 
-/// Returns the output of a command on a terminal, or `None` if this machine cannot create a
-/// terminal.
-pub(crate) fn seen_on_a_terminal(test: &str, arguments: &[&str]) -> Option<String> {
-    if Command::new("script").arg("--version").output().is_err() {
-        skip(test, "`script`, which makes a terminal, is not installed");
-        return None;
-    }
+/// Returns the output of a command on a terminal.
+pub(crate) fn seen_on_a_terminal(arguments: &[&str]) -> String {
     let command =
         format!("{} {}", sandbox::command().get_program().to_str().unwrap(), arguments.join(" "));
-    let mut script = Command::new("script");
+    let mut script = Command::new(needs::program("script"));
     // A dumb terminal gets no progress bar.
     script.env("TERM", "xterm").env_remove("NO_COLOR");
     let output = script.args(["-qec", &command, "/dev/null"]).output().unwrap();
-    Some(String::from_utf8(output.stdout).unwrap().replace("\r\n", "\n"))
+    String::from_utf8(output.stdout).unwrap().replace("\r\n", "\n")
 }
 
 #[test]
+#[ignore = "needs script"]
 fn terminal_output_is_printed_once_as_plain_text() {
-    const TEST: &str = "command::terminal_output_is_printed_once_as_plain_text";
     let (_directory, mut config) = right();
     let (_right, path) = file("right.json", &config.to_string());
-    let Some(seen) = seen_on_a_terminal(TEST, &["verify", path.to_str().unwrap()]) else { return };
+    let seen = seen_on_a_terminal(&["verify", path.to_str().unwrap()]);
     assert_eq!(seen, format!("{} is valid\n", path.display()));
     config["http"]["prot"] = 1.into();
     let (_wrong, path) = file("wrong.json", &config.to_string());
     let told =
         format!("{}: 1 problem\n  http.prot: unknown key, did you mean `port`?\n", path.display());
     for command in ["verify", "serve"] {
-        assert_eq!(
-            seen_on_a_terminal(TEST, &[command, path.to_str().unwrap()]).as_ref(),
-            Some(&told),
-            "{command}"
-        );
+        assert_eq!(seen_on_a_terminal(&[command, path.to_str().unwrap()]), told, "{command}");
     }
-    assert!(
-        seen_on_a_terminal(TEST, &["--version"])
-            .unwrap()
-            .ends_with("OCI distribution specification 1.1.1\n")
-    );
+    assert!(seen_on_a_terminal(&["--version"]).ends_with("OCI distribution specification 1.1.1\n"));
 }
 
 #[test]
@@ -143,7 +130,7 @@ fn the_version_is_one_log_line() {
 #[test]
 fn a_wrong_call_fails_and_shows_the_right_one() {
     for arguments in [
-        &["serve"][..],
+        &["serve", "a", "--port", "1"][..],
         &["verify"],
         &["rebuild"],
         &["serve", "a", "b"],
@@ -359,7 +346,7 @@ fn the_same_settings_can_be_written_in_each_format() {
 
 #[test]
 fn the_examples_are_valid_but_for_files_that_only_their_users_have() {
-    let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples");
+    let examples = repository().join("examples");
     for entry in fs::read_dir(examples).unwrap() {
         let path = entry.unwrap().path();
         if !path.file_name().unwrap().to_str().unwrap().starts_with("config-") {

@@ -3,9 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use serde_json::{Value, json};
-use zot_tests::{
-    Cluster, Image, Sandbox, closed_gc_window, cluster::Services, content, skip::skip, wait,
-};
+use zot_tests::{Cluster, Image, Sandbox, closed_gc_window, cluster::Services, content, wait};
 
 /// Runs a command with `--json` and returns its result.
 fn json_output(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> Vec<Value> {
@@ -179,13 +177,8 @@ async fn a_command_on_a_store_that_collects_nothing_says_which_setting_to_change
 
 /// Stores that all nodes share have no lock, so the command opens them beside the nodes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn in_a_cluster_with_shared_stores_commands_work_beside_the_nodes() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "control::in_a_cluster_with_shared_stores_commands_work_beside_the_nodes",
-            &reason,
-        );
-    }
     let builder = Cluster::builder().sized(1, 2).shared(&Services::shared_with_postgresql().await);
     let cluster = builder
         .set("/storage/gcDelay", "2s")

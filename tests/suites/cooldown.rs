@@ -5,7 +5,7 @@ use std::{cell::Cell, env};
 
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
-use zot_services::{Webhook, port, skip::skip};
+use zot_services::{Webhook, port};
 use zot_tests::{
     Client, Cluster, Image, PASSWORDS, Registry, Sandbox,
     cluster::Services,
@@ -131,11 +131,8 @@ async fn a_new_image_waits_also_if_the_registry_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn a_new_image_waits_also_if_the_node_dies_that_has_it() {
-    if let Err(reason) = Services::available() {
-        let name = "cooldown::a_new_image_waits_also_if_the_node_dies_that_has_it";
-        return skip(name, &reason);
-    }
     let images = Replaced::start().await;
     let mut section = section(&images.there.url());
     let builder = Cluster::builder().sized(1, 3).shared(&Services::shared_with_postgresql().await);
@@ -205,7 +202,7 @@ async fn administrators_learn_of_an_image_that_waits_and_accept_it(shape: Shape)
         .await;
         assert!(!is_listed().await);
     };
-    shape.run("cooldown::administrators::cluster", Some(settings), test).await;
+    shape.run(settings, test).await;
 }
 
 in_each_shape!(administrators, administrators_learn_of_an_image_that_waits_and_accept_it);

@@ -135,7 +135,7 @@ async fn signatures_decide_when_new_images_come(shape: Shape) {
         client.get_manifest(only, &Image::small(5).digest()).await.expect(200);
     };
     let settings = Settings::default().set("/extensions", extensions);
-    shape.run("cooldown_trusted::signatures_decide::cluster", Some(settings), test).await;
+    shape.run(settings, test).await;
 }
 
 in_each_shape!(signatures_decide, signatures_decide_when_new_images_come);

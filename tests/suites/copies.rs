@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use zot_services::{DockerRegistry, Fault, Proxy, skip::skip};
+use zot_services::{DockerRegistry, Fault, Proxy};
 use zot_tests::{
     Client, Cluster, Image, Sandbox,
     cluster::Services,
@@ -126,13 +126,8 @@ fn sync(sandbox: &Sandbox, command: &str, arguments: &[&str]) -> (Option<i32>, V
 }
 
 #[tokio::test]
+#[ignore = "needs Distribution"]
 async fn a_cache_is_warmed_from_docker_s_registry_and_says_what_it_has() {
-    if let Err(reason) = DockerRegistry::available() {
-        return skip(
-            "copies::a_cache_is_warmed_from_docker_s_registry_and_says_what_it_has",
-            &reason,
-        );
-    }
     let there = DockerRegistry::start().await;
     let origin = Client::new(&there.url());
     origin.push_image("other/app", "v1", &Image::small(4)).await;
@@ -194,13 +189,8 @@ async fn a_cache_is_warmed_from_docker_s_registry_and_says_what_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn another_node_goes_on_with_the_copies_of_one_that_was_killed() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "copies::another_node_goes_on_with_the_copies_of_one_that_was_killed",
-            &reason,
-        );
-    }
     let there = Sandbox::start().await;
     let layers: Vec<_> = (0..12).map(|seed| content::bytes(seed, 1_000_000)).collect();
     let images: Vec<_> = layers
@@ -269,15 +259,10 @@ async fn a_cache_at_the_edge_asks_the_one_of_its_region_first() {
 
 /// zot's published file for well-known registries, none of which can be reached here.
 #[tokio::test]
+#[ignore = "needs zot's example files"]
 async fn a_published_file_starts_and_works_while_its_registries_are_away() {
-    let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../shared/zot-examples/2026-08/config-sync.json");
-    let Ok(text) = std::fs::read_to_string(&file) else {
-        return skip(
-            "copies::a_published_file_starts_and_works_while_its_registries_are_away",
-            "zot's published files are not here",
-        );
-    };
+    let file = crate::published::examples().join("2026-08/config-sync.json");
+    let text = std::fs::read_to_string(file).unwrap();
     let published: Value = serde_json::from_str(&text).unwrap();
     let mut section = published["extensions"]["sync"].clone();
     let away = format!("http://127.0.0.1:{}", zot_services::port::free());

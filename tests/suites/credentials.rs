@@ -8,15 +8,10 @@ use zot_services::{
     InstanceMetadata,
     s3::{ACCESS_KEY, SECRET_KEY},
 };
-use zot_tests::{Image, Sandbox, cluster::Services, sandbox::Builder, skip::skip};
+use zot_tests::{Image, Sandbox, cluster::Services, sandbox::Builder};
 
-/// Prepares a registry with the tests' servers, but without keys for them. If the servers cannot
-/// run, reports that this test is skipped, and returns `None`.
-async fn without_keys(test: &str) -> Option<Builder> {
-    if let Err(reason) = Services::available() {
-        skip(&format!("credentials::{test}"), &reason);
-        return None;
-    }
+/// Prepares a registry with the tests' servers, but without keys for them.
+async fn without_keys() -> Builder {
     let mut builder = Sandbox::builder().shared(&Services::shared().await.endpoints());
     for key in ["accesskey", "secretkey"] {
         builder = builder.set(&format!("/storage/storageDriver/{key}"), Value::Null);
@@ -32,7 +27,7 @@ async fn without_keys(test: &str) -> Option<Builder> {
     ] {
         builder = builder.environment(name, value);
     }
-    Some(builder)
+    builder
 }
 
 /// Makes the registry use this profile of a file with two profiles. One of them has a wrong secret.
@@ -56,21 +51,16 @@ async fn serves(sandbox: &Sandbox) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn keys_come_from_the_profile_that_the_environment_names() {
-    let Some(builder) = without_keys("keys_come_from_the_profile_that_the_environment_names").await
-    else {
-        return;
-    };
+    let builder = without_keys().await;
     serves(&with_profile(builder, "registry").start().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_profile_with_a_wrong_secret_is_logged_as_access_denied() {
-    let Some(builder) =
-        without_keys("a_profile_with_a_wrong_secret_is_logged_as_access_denied").await
-    else {
-        return;
-    };
+    let builder = without_keys().await;
     let denied = "is denied: check the credentials";
     let mut sandbox = with_profile(builder, "default").tolerate_errors(denied).prepare();
     sandbox.spawn();
@@ -79,10 +69,9 @@ async fn a_profile_with_a_wrong_secret_is_logged_as_access_denied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn keys_come_from_the_role_of_the_machine() {
-    let Some(builder) = without_keys("keys_come_from_the_role_of_the_machine").await else {
-        return;
-    };
+    let builder = without_keys().await;
     let metadata = InstanceMetadata::start(ACCESS_KEY, SECRET_KEY);
     let sandbox = builder
         .environment("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata.endpoint())

@@ -1,7 +1,7 @@
 //! `extensions.events`: other systems are told about changes, in order, even if they or the
 //! registry were down.
 
-use std::{collections::HashSet, fs, path::Path};
+use std::{collections::HashSet, fs};
 
 use serde_json::{Value, json};
 use zot_services::{Nats, Webhook, nats::Subscription, port, webhook::Received};
@@ -10,7 +10,6 @@ use zot_tests::{
     cluster::Services,
     in_each_shape,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -150,10 +149,8 @@ async fn killing_the_registry_between_push_and_delivery_loses_no_event() {
 }
 
 #[tokio::test]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn the_next_owner_sends_the_events_of_a_node_that_died() {
-    if let Err(reason) = Services::available() {
-        return skip("events::the_next_owner_sends_the_events_of_a_node_that_died", &reason);
-    }
     let port = port::free();
     let servers = Services::shared_with_postgresql().await;
     let mut cluster = Cluster::builder()
@@ -258,9 +255,6 @@ fn messages(subscription: &Subscription, subject: &str) -> Vec<(String, Value)> 
 }
 
 async fn a_server_of_nats_gets_everything_though_it_was_down(shape: Shape) {
-    if let Err(reason) = Nats::available() {
-        return skip("events::nats", &reason);
-    }
     let with_zot =
         "authorization: {users: [{user: test, password: secret}, {user: zot, password: secret}]}";
     let mut server = Nats::configured(with_zot).await;
@@ -299,19 +293,17 @@ async fn a_server_of_nats_gets_everything_though_it_was_down(shape: Shape) {
     assert_eq!(summaries(&messages(&before, "images.changed"), "app"), ["created", "updated v1"]);
 }
 
-in_each_shape!(nats, a_server_of_nats_gets_everything_though_it_was_down);
+in_each_shape!(
+    #[ignore = "needs NATS"]
+    nats,
+    a_server_of_nats_gets_everything_though_it_was_down
+);
 
 #[tokio::test]
+#[ignore = "needs NATS and zot's example files"]
 async fn the_published_example_of_zot_does_what_it_says() {
-    let name = "events::the_published_example_of_zot_does_what_it_says";
-    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../shared/zot-examples/2026-08/config-events.json");
-    let Ok(published) = fs::read_to_string(file) else {
-        return skip(name, "zot's published files are not here");
-    };
-    if let Err(reason) = Nats::available() {
-        return skip(name, &reason);
-    }
+    let file = crate::published::examples().join("2026-08/config-events.json");
+    let published = fs::read_to_string(file).unwrap();
     let server = Nats::start().await;
     let published: Value =
         serde_json::from_str(&published.replace("nats://127.0.0.1:4222", &server.url())).unwrap();

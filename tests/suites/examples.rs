@@ -1,10 +1,7 @@
 //! Runs the example configurations that need services, with the tests' services in place of the
 //! named ones.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::PathBuf};
 
 use serde_json::{Value, json};
 use zot_services::{Postgres, port};
@@ -12,9 +9,8 @@ use zot_tests::{
     Client, Image, Sandbox,
     client::Call,
     cluster::{Endpoints, Services},
-    content, digest_of,
+    content, digest_of, repository,
     sandbox::Builder,
-    skip::skip,
 };
 
 use crate::tls;
@@ -25,7 +21,7 @@ const ALICE: &str = "alice:$2y$04$4QX9o67odHjqIMEQDgiXM.9tgvuk5ZVS/m.qkaBHMQlF3j
 const LAYER_BYTES: usize = 300_000;
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples")
+    repository().join("examples")
 }
 
 /// Returns the examples that need services, with their file names. Each is for one process, or for
@@ -158,13 +154,8 @@ fn with_certificates(builder: Builder, authority: &tls::Authority) -> Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and PostgreSQL"]
 async fn every_example_that_names_services_takes_and_gives_an_image() {
-    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
-        return skip(
-            "examples::every_example_that_names_services_takes_and_gives_an_image",
-            &reason,
-        );
-    }
     let (services, postgres) = (Services::shared().await, Postgres::start().await);
     let endpoints =
         Endpoints { postgresql: Some(postgres.url("postgres")), ..services.endpoints() };

@@ -12,7 +12,7 @@ use zot_tests::{
     Image, Manifest, Registry,
     content::{self, descriptor, media_type},
     digest_of, in_both_shapes,
-    stall::unless_stalled,
+    stall::{assert_in_time, unless_stalled},
     wait,
 };
 
@@ -28,7 +28,7 @@ async fn still_well(registry: &Registry) {
 }
 
 in_both_shapes!(
-    names_as_long_as_they_may_be_and_longer,
+    shared: names_as_long_as_they_may_be_and_longer,
     |settings| settings.shared(),
     |registry| async move {
         let client = registry.client();
@@ -243,6 +243,12 @@ in_both_shapes!(
             idle.push(Wire::open(&registry).await);
         }
         // The registry accepts clients again as soon as it has closed the idle connections.
-        unless_stalled(Duration::from_secs(1), async || still_well(&registry).await).await;
+        unless_stalled(Duration::from_secs(1), async || {
+            let response = exchange(&registry, "GET /v2/", "", "").await;
+            assert_in_time(!response.is_empty(), "the connection was closed as idle");
+            assert_eq!(status(&response), 200);
+        })
+        .await;
+        still_well(&registry).await;
     }
 );

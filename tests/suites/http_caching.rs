@@ -5,14 +5,14 @@ use zot_services::Nginx;
 use zot_tests::{
     Client, Image, PASSWORDS, content, digest_of, in_each_shape,
     shapes::{Registry, Settings, Shape},
-    skip::skip,
 };
 
 use crate::scans::Trivy;
 
 const RECIPE: &str = include_str!("../../deploy/nginx-cache.conf");
 
-async fn caches_store_only_what_everybody_may_pull(shape: Shape) {
+/// Runs a test with the same image in repositories with different access rules.
+async fn with_images(shape: Shape, test: impl AsyncFnOnce(&Registry, &Image)) {
     let trivy = Trivy::install();
     let all = ["read", "create", "update", "delete"];
     let rules = json!({
@@ -24,15 +24,21 @@ async fn caches_store_only_what_everybody_may_pull(shape: Shape) {
         .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}}))
         .set("/http/accessControl", json!({"repositories": rules}))
         .set("/extensions/search", trivy.extensions()["search"].clone());
-    let test = |registry: Registry| async move {
-        let image = Image::with_layers(1, vec![content::bytes(1, 300_000)]);
-        for repository in ["open/app", "closed/app", "ruled/app"] {
-            registry.client().push_image(repository, "v1", &image).await;
-        }
-        headers(&registry.client(), &image).await;
-        if let Err(reason) = Nginx::available() {
-            return skip("http_caching::caches_store_only_what_everybody_may_pull", &reason);
-        }
+    let registry = shape.start(settings).await;
+    let image = Image::with_layers(1, vec![content::bytes(1, 300_000)]);
+    for repository in ["open/app", "closed/app", "ruled/app"] {
+        registry.client().push_image(repository, "v1", &image).await;
+    }
+    test(&registry, &image).await;
+}
+
+async fn only_what_everybody_may_pull_is_public(shape: Shape) {
+    with_images(shape, async |registry, image| headers(&registry.client(), image).await).await;
+}
+in_each_shape!(cache_control, only_what_everybody_may_pull_is_public);
+
+async fn caches_store_only_what_everybody_may_pull(shape: Shape) {
+    with_images(shape, async |registry, image| {
         let nginx = Nginx::start(|port, directory| {
             RECIPE
                 .replace("127.0.0.1:5000", &registry.address().to_string())
@@ -40,11 +46,15 @@ async fn caches_store_only_what_everybody_may_pull(shape: Shape) {
                 .replace("/var/cache/nginx", directory.to_str().unwrap())
         })
         .await;
-        through_the_cache(&Client::new(&nginx.url()), &image).await;
-    };
-    shape.run("http_caching::shared_caches", Some(settings), test).await;
+        through_the_cache(&Client::new(&nginx.url()), image).await;
+    })
+    .await;
 }
-in_each_shape!(shared_caches, caches_store_only_what_everybody_may_pull);
+in_each_shape!(
+    #[ignore = "needs nginx"]
+    shared_caches,
+    caches_store_only_what_everybody_may_pull
+);
 
 async fn headers(client: &Client, image: &Image) {
     let blob = format!("blobs/{}", digest_of(&image.layers[0]));

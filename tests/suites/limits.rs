@@ -5,8 +5,12 @@ use std::{io, time::Duration};
 use bytes::Bytes;
 use futures::{Stream, future::join_all, stream};
 use zot_tests::{
-    Image, Sandbox, cluster::Services, content, digest_of, in_both_shapes, print_note,
-    shapes::Shape, skip::skip, stall::unless_stalled, transfers, wait,
+    Image, Sandbox,
+    cluster::Services,
+    content, digest_of, in_both_shapes, print_note,
+    shapes::Shape,
+    stall::{assert_in_time, missed_deadline, unless_stalled},
+    transfers, wait,
 };
 
 use crate::wire::{Wire, status};
@@ -37,7 +41,9 @@ in_both_shapes!(
             let mut wire = Wire::open(&registry).await;
             for _ in 0..3 {
                 wire.send("GET /v2/ HTTP/1.1\r\nHost: r\r\n\r\n").await;
-                assert_eq!(status(&wire.read_until("\r\n\r\n{}").await), 200);
+                let response = wire.read_until("\r\n\r\n{}").await;
+                assert_in_time(!response.is_empty(), "the connection was closed as idle");
+                assert_eq!(status(&response), 200);
             }
             assert_eq!(wire.read_to_end().await, "");
         })
@@ -54,11 +60,12 @@ in_both_shapes!(
             let bytes = content::bytes(1, 20_000);
             let upload = client.start_upload("a").await;
             let slowly = paced(&bytes, SECOND / 10);
-            client
-                .put(&format!("{upload}?digest={}", digest_of(&bytes)))
-                .stream(slowly)
-                .await
-                .expect(201);
+            let path = format!("{upload}?digest={}", digest_of(&bytes));
+            // After a read timeout, the registry responds with 408 and closes the connection.
+            let sent = client.put(&path).stream(slowly).try_send().await;
+            let reply = sent.unwrap_or_else(|broken| missed_deadline(broken));
+            assert_in_time(reply.status != 408, "the upload timed out");
+            reply.expect(201);
         })
         .await;
     }
@@ -118,10 +125,8 @@ const UPLOADS_BYTES_MAX: u64 = 400 * MIB;
 const ALL_BYTES_MAX: u64 = 500 * MIB;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn two_hundred_transfers_with_s3_take_bounded_memory() {
-    if let Err(reason) = Services::available() {
-        return skip("limits::two_hundred_transfers_with_s3_take_bounded_memory", &reason);
-    }
     let driver = Services::shared().await.endpoints().storage_driver();
     let sandbox = Sandbox::builder()
         .set("/storage/storageDriver", driver)

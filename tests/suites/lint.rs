@@ -50,7 +50,7 @@ async fn push_blobs(client: &Client, image: &Image) {
 }
 
 in_both_shapes!(
-    images_without_the_annotations_are_refused,
+    shared: images_without_the_annotations_are_refused,
     |settings| settings
         .set(
             "/extensions/lint",

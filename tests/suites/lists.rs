@@ -55,7 +55,7 @@ in_both_shapes!(tags_come_in_pages_linked_to_each_other, |registry| async move {
 });
 
 in_both_shapes!(
-    a_page_is_never_longer_than_the_limit,
+    shared: a_page_is_never_longer_than_the_limit,
     |settings| settings.set("/http/limits/pageEntriesMax", 2).shared(),
     |registry| async move {
         let client = registry.client();

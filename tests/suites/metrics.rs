@@ -3,7 +3,6 @@
 
 use std::{
     net::SocketAddr,
-    path::Path,
     time::{Duration, Instant},
 };
 
@@ -12,12 +11,12 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
-use zot_services::{Prometheus, port, prometheus, skip::skip};
+use zot_services::{Prometheus, port, prometheus};
 use zot_tests::{
     Client, Cluster, Image, Sandbox,
     cluster::Services,
-    in_both_shapes,
-    shapes::{Settings, Shape},
+    in_both_shapes, repository,
+    shapes::{Registry, Settings, Shape},
     wait,
 };
 
@@ -60,53 +59,67 @@ fn settings(settings: Settings) -> Settings {
         .set("/extensions/metrics", json!({"enable": "true", "prometheus": {"path": "/metrics"}}))
 }
 
+/// Pushes and pulls an image. Returns the metrics of each gateway, once all have a value.
+async fn metrics_after_requests(registry: &Registry) -> Vec<String> {
+    let mut texts = Vec::new();
+    registry.client().push_despite_gc("app", "v1", &Image::small(1)).await;
+    for gateway in registry.gateways() {
+        let gateway = if registry.shape() == Shape::Cluster { gateway.patient() } else { gateway };
+        gateway.get_manifest("app", "v1").await.expect(200);
+        gateway.get_manifest("app", "v2").await.expect(404);
+    }
+    let of_stores = if registry.shape() == Shape::AllInOne { &OF_STORES[..] } else { &[] };
+    for gateway in registry.gateways() {
+        // Repositories are measured every 30 s. If the measurement at the start took more than
+        // 0.3 s, the next one comes after a minute.
+        let all_there = wait::within(2 * wait::PATIENCE, async || {
+            let text = gateway.get("/metrics").await.expect(200).text();
+            let has = |name: &&str| {
+                text.lines().any(|line| {
+                    line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} "))
+                })
+            };
+            OF_REQUESTS.iter().chain(of_stores).all(has)
+        });
+        assert!(all_there.await, "not all metrics have a value");
+        let answer = gateway.get("/metrics").await.expect(200);
+        assert!(
+            answer.header("content-type").starts_with("text/plain; version=0.0.4"),
+            "{}",
+            answer.header("content-type")
+        );
+        texts.push(answer.text());
+    }
+    texts
+}
+
 in_both_shapes!(
     the_metrics_of_zot_have_its_names_and_true_values,
     settings,
     |registry| async move {
-        registry.client().push_despite_gc("app", "v1", &Image::small(1)).await;
-        for gateway in registry.gateways() {
-            let gateway =
-                if registry.shape() == Shape::Cluster { gateway.patient() } else { gateway };
-            gateway.get_manifest("app", "v1").await.expect(200);
-            gateway.get_manifest("app", "v2").await.expect(404);
-        }
-        let of_stores = if registry.shape() == Shape::AllInOne { &OF_STORES[..] } else { &[] };
-        for gateway in registry.gateways() {
-            // Repositories are measured every 30 s. If the measurement at the start took more than
-            // 0.3 s, the next one comes after a minute.
-            let all_there = wait::within(2 * wait::PATIENCE, async || {
-                let text = gateway.get("/metrics").await.expect(200).text();
-                let has = |name: &&str| {
-                    text.lines().any(|line| {
-                        line.starts_with(&format!("{name}{{"))
-                            || line.starts_with(&format!("{name} "))
-                    })
-                };
-                OF_REQUESTS.iter().chain(of_stores).all(has)
-            });
-            assert!(all_there.await, "not all metrics have a value");
-            let answer = gateway.get("/metrics").await.expect(200);
-            assert!(
-                answer.header("content-type").starts_with("text/plain; version=0.0.4"),
-                "{}",
-                answer.header("content-type")
-            );
-            let text = answer.text();
+        for text in metrics_after_requests(&registry).await {
             for line in [
                 r#"zot_repo_downloads_total{repo="app"} 1"#,
                 r#"zot_http_requests_total{code="404",method="GET"} 1"#,
             ] {
                 assert!(text.lines().any(|found| found == line), "{line} in\n{text}");
             }
-            if Prometheus::available().is_ok() {
-                let findings = prometheus::check(&text);
-                let others: Vec<&str> = findings
-                    .lines()
-                    .filter(|finding| !ODD.iter().any(|name| finding.starts_with(name)))
-                    .collect();
-                assert!(others.is_empty(), "{others:#?}");
-            }
+        }
+    }
+);
+
+in_both_shapes!(
+    #[ignore = "needs promtool"]
+    promtool_accepts_the_metrics,
+    settings,
+    |registry| async move {
+        for text in metrics_after_requests(&registry).await {
+            let findings = prometheus::check(&text);
+            let others: Vec<&str> = findings
+                .lines()
+                .filter(|finding| !ODD.iter().any(|name| finding.starts_with(name)))
+                .collect();
+            assert!(others.is_empty(), "{others:#?}");
         }
     }
 );
@@ -141,7 +154,7 @@ async fn alone(listen: &str, url: &str) -> Sandbox {
 }
 
 fn deployed(name: &str) -> std::path::PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring").join(name)
+    repository().join("deploy/monitoring").join(name)
 }
 
 /// Returns the queries of the dashboard, with the titles of their panels.
@@ -168,10 +181,8 @@ async fn has_data(prometheus: &Client, query: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Prometheus, PostgreSQL, S3 and Redis"]
 async fn prometheus_finds_data_for_every_panel_of_the_dashboard() {
-    if let Err(reason) = Prometheus::available().and(Services::available()) {
-        return skip("metrics::prometheus_finds_data_for_every_panel_of_the_dashboard", &reason);
-    }
     let servers = Services::shared_with_postgresql().await;
     let mut cluster = Cluster::builder().shared_with_redis(&servers).sized(1, 2).prepare();
     let ports: Vec<u16> = (0..4).map(|_| port::free()).collect();

@@ -1,22 +1,8 @@
 //! One process whose bucket and metadata do not belong together: it refuses to start, until the
 //! user says that one of the two was moved.
 
-use std::sync::Arc;
-
 use serde_json::Value;
-use zot_tests::{Image, Sandbox, cluster::Services, sandbox::Output, skip::skip};
-
-/// Returns the servers of all tests. If they cannot run, reports that this test is skipped, and
-/// returns `None`.
-async fn services(test: &str) -> Option<Arc<Services>> {
-    match Services::available() {
-        Ok(()) => Some(Services::shared().await),
-        Err(reason) => {
-            skip(&format!("moved_store::{test}"), &reason);
-            None
-        }
-    }
-}
+use zot_tests::{Image, Sandbox, cluster::Services, sandbox::Output};
 
 fn assert_refused(output: &Output, because: &str) {
     assert_eq!(output.code, Some(1), "{output:?}");
@@ -53,10 +39,9 @@ fn renamed(sandbox: &Sandbox, database: &Value) -> (String, Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn restored_tables_are_used_once_the_user_says_so() {
-    let Some(services) = services("restored_tables_are_used_once_the_user_says_so").await else {
-        return;
-    };
+    let services = Services::shared().await;
     let store = services.endpoints().store();
     let builder = Sandbox::builder()
         .in_services()
@@ -102,12 +87,9 @@ async fn restored_tables_are_used_once_the_user_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_second_process_does_not_take_a_bucket_from_one_that_runs() {
-    let Some(services) =
-        services("a_second_process_does_not_take_a_bucket_from_one_that_runs").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let driver = services.endpoints().storage_driver();
     let on_disk = || {
         Sandbox::builder()

@@ -1,28 +1,15 @@
 //! Metadata that are older than the bucket: an operator restores a backup of the database, or Redis
 //! restarts from an old snapshot. No image is lost.
 
-use std::{fs, sync::Arc};
+use std::fs;
 
 use serde_json::json;
 use zot_services::{Redis, wait};
 use zot_tests::{
     Client, Cluster, Image, Sandbox, cluster::Services, content, digest_of, sandbox::OUTAGE,
-    skip::skip,
 };
 
 use crate::rebuild::rebuild;
-
-/// Returns the servers of all tests. If they cannot run, reports that this test is skipped, and
-/// returns `None`.
-async fn services(test: &str) -> Option<Arc<Services>> {
-    match Services::available() {
-        Ok(()) => Some(Services::shared().await),
-        Err(reason) => {
-            skip(&format!("older_metadata::{test}"), &reason);
-            None
-        }
-    }
-}
 
 /// An image whose layer is an object of its own.
 fn image(seed: u64) -> Image {
@@ -72,11 +59,9 @@ async fn says_so(sandbox: &Sandbox) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_restored_backup_of_dynamodb_loses_no_newer_image() {
-    let Some(services) = services("a_restored_backup_of_dynamodb_loses_no_newer_image").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let mut sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
     let prefix = sandbox
         .setting("/storage/cacheDriver/versionTablename")
@@ -103,12 +88,9 @@ async fn a_restored_backup_of_dynamodb_loses_no_newer_image() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_restored_copy_of_the_metadata_file_beside_a_bucket_loses_no_newer_image() {
-    let Some(services) =
-        services("a_restored_copy_of_the_metadata_file_beside_a_bucket_loses_no_newer_image").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let driver = services.endpoints().storage_driver();
     let mut sandbox = Sandbox::builder()
         .set("/storage/storageDriver", driver)
@@ -132,12 +114,9 @@ async fn a_restored_copy_of_the_metadata_file_beside_a_bucket_loses_no_newer_ima
 
 /// The processes of a cluster notice it without a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn redis_that_restarts_from_an_old_snapshot_loses_no_image_of_the_bucket() {
-    let Some(services) =
-        services("redis_that_restarts_from_an_old_snapshot_loses_no_image_of_the_bucket").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let mut redis = Redis::start().await;
     let database = json!({"name": "redis", "url": redis.url()});
     let mut cluster = Cluster::builder()

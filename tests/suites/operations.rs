@@ -4,7 +4,7 @@ use serde_json::json;
 use zot_tests::{Image, PASSWORDS, in_both_shapes, wait};
 
 in_both_shapes!(
-    administrators_see_members_jobs_and_what_is_going_to_be_removed,
+    shared: administrators_see_members_jobs_and_what_is_going_to_be_removed,
     |settings| {
         let all = json!(["read", "create", "update", "delete"]);
         let rules = json!({

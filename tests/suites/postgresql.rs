@@ -1,6 +1,6 @@
 //! Images in S3 and their metadata in PostgreSQL.
 
-use std::{fs, sync::Arc};
+use std::fs;
 
 use serde_json::json;
 use zot_services::{
@@ -13,15 +13,10 @@ use zot_tests::{
     content, digest_of, in_each_shape,
     sandbox::OUTAGE,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
 async fn images_are_kept(shape: Shape) {
-    let available = Services::available().and_then(|()| PgBouncer::available());
-    if let Err(reason) = available {
-        return skip(&format!("postgresql::images_are_kept::{shape:?}"), &reason);
-    }
     let server = Postgres::start().await;
     // A large registry has a pooler in front of its database.
     let bouncer = PgBouncer::start(&server).await;
@@ -66,19 +61,16 @@ async fn images_are_kept(shape: Shape) {
     assert_ne!(server.query(&format!("SELECT count(*) FROM {schema}.metadata")), "0");
 }
 
-in_each_shape!(images_are_kept_in_a_bucket_and_a_database, images_are_kept);
-
-/// Returns the shared servers, or reports that `test` is skipped.
-async fn services(test: &str) -> Option<Arc<Services>> {
-    let available = Services::available().and_then(|()| Postgres::available());
-    available.inspect_err(|reason| skip(&format!("postgresql::{test}"), reason)).ok()?;
-    Some(Services::shared().await)
-}
+in_each_shape!(
+    #[ignore = "needs S3, PostgreSQL, pgbouncer and Redis"]
+    images_are_kept_in_a_bucket_and_a_database,
+    images_are_kept
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_fresh_server_with_a_dump_replaces_a_promoted_one() {
-    let test = "a_fresh_server_with_a_dump_replaces_a_promoted_one";
-    let Some(services) = services(test).await else { return };
+    let services = Services::shared().await;
     let (first, fresh) = tokio::join!(Postgres::start(), Postgres::start());
     let mut server = first.standby().await;
     drop(first);
@@ -99,9 +91,9 @@ async fn a_fresh_server_with_a_dump_replaces_a_promoted_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_changed_password_is_reported_until_the_file_has_it() {
-    let test = "a_changed_password_is_reported_until_the_file_has_it";
-    let Some(services) = services(test).await else { return };
+    let services = Services::shared().await;
     let server = Postgres::start().await;
     server.query(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
     let (socket, port) = (server.directory().display(), server.port());
@@ -143,10 +135,9 @@ async fn a_changed_password_is_reported_until_the_file_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_refused_password_of_redis_fails_verify_too() {
-    let Some(services) = services("a_refused_password_of_redis_fails_verify_too").await else {
-        return;
-    };
+    let services = Services::shared().await;
     let redis = Redis::start_with_password().await;
     for login in [":wrong@", ""] {
         let url = format!("redis://{login}127.0.0.1:{}", redis.port());

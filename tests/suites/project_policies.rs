@@ -46,7 +46,7 @@ async fn preview(client: &Client, body: &Value) -> (Value, Vec<Value>) {
 }
 
 in_both_shapes!(
-    an_owner_sets_policies_within_the_limits_of_the_file,
+    shared: an_owner_sets_policies_within_the_limits_of_the_file,
     settings,
     |registry| async move {
         let (client, images) = (registry.client(), [1, 2, 3].map(Image::small));

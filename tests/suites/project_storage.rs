@@ -9,7 +9,6 @@ use zot_tests::{
     client::Call,
     cluster::Services,
     sandbox::{Builder, Output},
-    skip::skip,
     wait,
 };
 
@@ -78,10 +77,8 @@ async fn push_empty_index(client: &Client, repository: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn backups_carry_projects_through_every_database() {
-    if let Err(reason) = Services::available() {
-        return skip("project_storage::backups_carry_projects_through_every_database", &reason);
-    }
     let mut local = with_projects(Sandbox::builder()).start().await;
     let role = json!({"name": "reader", "actions": ["read"]});
     post(&local.client(), "roles", &role).await.expect(201);
@@ -155,10 +152,8 @@ async fn a_member_that_has_projects_off_neither_stores_nor_serves_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn a_bucket_is_not_served_without_its_projects() {
-    if let Err(reason) = Services::available() {
-        return skip("project_storage::a_bucket_is_not_served_without_its_projects", &reason);
-    }
     let (redis, emptied) = (zot_services::Redis::start().await, zot_services::Redis::start().await);
     let builder = Sandbox::builder().shared(&Services::shared_with_postgresql().await);
     let builder = builder.set("/storage/cacheDriver", json!({"name": "redis", "url": redis.url()}));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tempfile::TempDir;
-use zot_tests::{sandbox, skip::skip};
+use zot_tests::{needs, repository, sandbox};
 
 /// A date, and the smallest number of its files that must be accepted.
 const ACCEPTED: [(&str, usize); 3] = [("2023-11", 25), ("2024-03", 25), ("2026-08", 39)];
@@ -18,6 +18,16 @@ const OTHERS: [&str; 4] = ["-credentials", "sync-auth", "sessionKeys", "sync-oau
 /// Directories on the machines for which the files were written. `/tmp` comes first, because this
 /// machine's directory is there.
 const FOREIGN: [&str; 6] = ["/tmp", "/path/to", "/etc/zot", "/config", "/data", "/home/user"];
+
+/// Returns the directory with zot's example files by date. They are not part of this repository.
+pub(crate) fn examples() -> PathBuf {
+    needs::tools();
+    let directory = repository().join("../shared/zot-examples");
+    if !directory.is_dir() {
+        needs::missing("zot's example files are not in ../shared/zot-examples");
+    }
+    directory
+}
 
 /// A directory with the files that the configurations name: certificates, passwords and
 /// credentials.
@@ -101,14 +111,9 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "needs zot's example files"]
 fn every_published_file_is_accepted() {
-    let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/zot-examples");
-    if !published.is_dir() {
-        return skip(
-            "published::every_published_file_is_accepted",
-            "zot's published files are not here",
-        );
-    }
+    let published = examples();
     let (mut wrong, mut accepted, mut known) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     for (date, _) in ACCEPTED {
         let folder = published.join(date);

@@ -92,7 +92,7 @@ async fn vulnerable_images_are_refused(shape: Shape) {
         })
         .await;
     };
-    shape.run("pull_rules::vulnerable_images_are_refused::cluster", Some(settings), test).await;
+    shape.run(settings, test).await;
 }
 
 in_each_shape!(vulnerabilities, vulnerable_images_are_refused);
@@ -136,7 +136,7 @@ async fn untagged_images_are_refused(shape: Shape) {
         until_refused(&client, &pinned.digest()).await;
         until_refused(&client, &nested.digest()).await;
     };
-    shape.run("pull_rules::untagged_images::cluster", Some(refusing(&trivy)), test).await;
+    shape.run(refusing(&trivy), test).await;
 }
 
 in_each_shape!(untagged_images, untagged_images_are_refused);
@@ -168,7 +168,7 @@ async fn only_manifests_and_downloads_are_refused(shape: Shape) {
             client.get_blob("app", &digest).basic("bob", "secret").await.expect(200);
         }
     };
-    shape.run("pull_rules::downloads::cluster", Some(refusing(&trivy)), test).await;
+    shape.run(refusing(&trivy), test).await;
 }
 
 in_each_shape!(downloads, only_manifests_and_downloads_are_refused);
@@ -244,7 +244,7 @@ async fn images_of_a_build_job_can_be_pulled(shape: Shape) {
         );
         assert!(rules[1]["reason"].as_str().unwrap().contains("https://github.com/acme/app"));
     };
-    shape.run("pull_rules::images_of_a_build_job::cluster", Some(settings), test).await;
+    shape.run(settings, test).await;
 }
 
 in_each_shape!(build_jobs, images_of_a_build_job_can_be_pulled);
@@ -296,7 +296,7 @@ async fn refusals_explain_keyless_signatures(shape: Shape) {
         })
         .await;
     };
-    shape.run("pull_rules::refusals_explain_keyless::cluster", Some(settings), test).await;
+    shape.run(settings, test).await;
 }
 
 in_each_shape!(keyless_refusals, refusals_explain_keyless_signatures);

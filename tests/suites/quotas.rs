@@ -6,7 +6,7 @@ use zot_tests::{Client, Image, Reply, content, digest_of, in_both_shapes, wait};
 use crate::wire::{Wire, status};
 
 in_both_shapes!(
-    no_more_repositories_are_created_than_allowed,
+    shared: no_more_repositories_are_created_than_allowed,
     |settings| settings.set("/storage/maxRepos", 2).shared(),
     |registry| async move {
         let (client, image) = (registry.client(), Image::small(1));
@@ -37,7 +37,7 @@ async fn push(client: &Client, repository: &str, seed: u64) -> Reply {
 }
 
 in_both_shapes!(
-    a_full_quota_takes_no_new_content,
+    shared: a_full_quota_takes_no_new_content,
     |settings| settings
         .set("/storage/quotas", json!([{"repositories": ["team/**"], "size": "100kB"}]))
         .shared(),
@@ -103,7 +103,7 @@ in_both_shapes!(
 );
 
 in_both_shapes!(
-    open_uploads_count_against_the_limit_of_a_repository,
+    shared: open_uploads_count_against_the_limit_of_a_repository,
     |settings| settings.set("/storage/maxRepoBytes", 100_000).shared(),
     |registry| async move {
         let client = registry.client();
@@ -134,7 +134,7 @@ in_both_shapes!(
 );
 
 in_both_shapes!(
-    open_uploads_count_against_a_quota_on_every_node,
+    shared: open_uploads_count_against_a_quota_on_every_node,
     |settings| settings
         .set("/storage/quotas", json!([{"repositories": ["**"], "size": "100kB"}]))
         .shared(),

@@ -7,9 +7,7 @@ use serde_json::{Value, json};
 use zot_tests::{
     Client, Image, Manifest, Sandbox,
     content::{self, descriptor, media_type},
-    digest_of,
-    skip::{find_program, skip},
-    wait,
+    digest_of, needs, wait,
 };
 
 use crate::registry::contents;
@@ -162,14 +160,20 @@ async fn after_a_kill_the_layouts_lag_by_a_moment_and_are_rebuilt_from() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_store_of_another_user_is_not_rebuilt_by_root() {
+    needs::root();
     let mut sandbox = Sandbox::start().await;
     assert!(sandbox.terminate().await.success());
-    // Only root can give a directory away, and only root could write what its owner cannot read.
-    if std::os::unix::fs::chown(sandbox.root(), Some(4321), None).is_ok() {
-        let output = sandbox.run("rebuild");
-        assert!(output.code == Some(1) && output.stderr.contains("sudo -u '#4321'"), "{output:?}");
-    }
+    std::os::unix::fs::chown(sandbox.root(), Some(4321), None).unwrap();
+    let output = sandbox.run("rebuild");
+    assert!(output.code == Some(1) && output.stderr.contains("sudo -u '#4321'"), "{output:?}");
+}
+
+#[tokio::test]
+async fn a_missing_store_is_not_rebuilt() {
+    let mut sandbox = Sandbox::start().await;
+    assert!(sandbox.terminate().await.success());
     fs::remove_dir_all(sandbox.root()).expect("remove the store");
     let output = sandbox.run("rebuild");
     assert!(output.code == Some(1) && output.stderr.contains("does not exist"), "{output:?}");
@@ -278,24 +282,21 @@ async fn damaged_content_is_left_out_and_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo and umoci"]
 async fn other_tools_can_read_the_layouts() {
     let mut sandbox = Sandbox::start().await;
     let image = Image::small(1);
     sandbox.client().push_image("apps/web", "v1", &image).await;
     assert!(sandbox.terminate().await.success());
     let layout = sandbox.root().join("apps/web");
-    let Some(skopeo) = find_program("skopeo") else {
-        return skip("other_tools_can_read_the_layouts", "skopeo is not installed");
-    };
+    let skopeo = needs::program("skopeo");
     let output = Command::new(skopeo)
         .args(["inspect", "--raw", &format!("oci:{}:v1", layout.display())])
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(output.stdout == image.manifest.bytes);
-    let Some(umoci) = find_program("umoci") else {
-        return skip("other_tools_can_read_the_layouts", "umoci is not installed");
-    };
+    let umoci = needs::program("umoci");
     let output =
         Command::new(umoci).args(["list", "--layout", layout.to_str().unwrap()]).output().unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -1,7 +1,7 @@
 //! Lost metadata of a store in S3: `zot rebuild` restores it from the bucket alone, and refuses
 //! while a registry serves it.
 
-use std::{fs, sync::Arc};
+use std::fs;
 
 use serde_json::{Value, json};
 use zot_services::Redis;
@@ -10,7 +10,6 @@ use zot_tests::{
     cluster::Services,
     content, digest_of,
     sandbox::{self, Builder, Output},
-    skip::skip,
 };
 
 use crate::{
@@ -22,18 +21,6 @@ use crate::{
 const ALICE: &str = "alice:$2y$04$4QX9o67odHjqIMEQDgiXM.9tgvuk5ZVS/m.qkaBHMQlF3jdl.4e5.\n";
 /// The size of a layer that is sent to S3 in several parts, in bytes.
 const LARGE_BYTES: usize = 20_000_000;
-
-/// Returns the servers of all tests. If they cannot run, reports that this test is skipped, and
-/// returns `None`.
-async fn services(test: &str) -> Option<Arc<Services>> {
-    match Services::available() {
-        Ok(()) => Some(Services::shared().await),
-        Err(reason) => {
-            skip(&format!("rebuild_remote::{test}"), &reason);
-            None
-        }
-    }
-}
 
 /// Adds the user alice, and gives anonymous clients all rights.
 fn with_alice(builder: Builder) -> Builder {
@@ -66,12 +53,9 @@ fn assert_refused(output: &Output, because: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_registry_whose_stores_are_remote_needs_no_directory_of_its_own() {
-    let Some(services) =
-        services("a_registry_whose_stores_are_remote_needs_no_directory_of_its_own").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let mut sandbox = Sandbox::builder()
         .shared(&services.endpoints())
         .set("/storage/rootDirectory", Value::Null)
@@ -91,12 +75,9 @@ async fn a_registry_whose_stores_are_remote_needs_no_directory_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn without_any_table_the_bucket_gives_back_the_same_registry() {
-    let Some(services) =
-        services("without_any_table_the_bucket_gives_back_the_same_registry").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let mut sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
     let client = sandbox.client();
     let untagged = push_variety(&client).await;
@@ -132,12 +113,9 @@ async fn without_any_table_the_bucket_gives_back_the_same_registry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn with_the_tables_what_no_layout_shows_yet_is_kept_and_so_are_users() {
-    let Some(services) =
-        services("with_the_tables_what_no_layout_shows_yet_is_kept_and_so_are_users").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let mut sandbox = with_alice(Sandbox::builder()).shared(&services.endpoints()).start().await;
     let client = sandbox.client();
     let key = make_key(&client).await;
@@ -161,12 +139,9 @@ async fn with_the_tables_what_no_layout_shows_yet_is_kept_and_so_are_users() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn without_its_redis_the_bucket_gives_back_the_same_registry() {
-    let Some(services) =
-        services("without_its_redis_the_bucket_gives_back_the_same_registry").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let mut redis = Redis::start().await;
     let database = json!({"name": "redis", "url": redis.url()});
     let mut sandbox = Sandbox::builder()
@@ -190,11 +165,9 @@ async fn without_its_redis_the_bucket_gives_back_the_same_registry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn an_image_that_redis_has_lost_is_found_in_the_bucket() {
-    let Some(services) = services("an_image_that_redis_has_lost_is_found_in_the_bucket").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let redis = Redis::start().await;
     let database = json!({"name": "redis", "url": redis.url()});
     let mut sandbox = Sandbox::builder()
@@ -217,10 +190,9 @@ async fn an_image_that_redis_has_lost_is_found_in_the_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn under_a_process_that_serves_nothing_is_rebuilt() {
-    let Some(services) = services("under_a_process_that_serves_nothing_is_rebuilt").await else {
-        return;
-    };
+    let services = Services::shared().await;
     let sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
     sandbox.client().push_image("a", "v1", &Image::small(1)).await;
     assert_refused(&sandbox.run("rebuild"), &format!("a registry runs at {}", sandbox.address()));
@@ -235,12 +207,9 @@ async fn under_a_process_that_serves_nothing_is_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn metadata_on_the_disk_beside_a_bucket_is_one_process_s_at_a_time() {
-    let Some(services) =
-        services("metadata_on_the_disk_beside_a_bucket_is_one_process_s_at_a_time").await
-    else {
-        return;
-    };
+    let services = Services::shared().await;
     let driver = services.endpoints().storage_driver();
     let mut sandbox = Sandbox::builder()
         .set("/storage/storageDriver", driver.clone())

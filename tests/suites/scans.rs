@@ -193,10 +193,10 @@ async fn vulnerabilities_are_found(shape: Shape) {
             .json();
         assert_eq!(referrers["manifests"][0]["artifactType"], "application/spdx+json");
     };
-    shape.run("scans::vulnerabilities_are_found::cluster", Some(settings), test).await;
+    shape.run(settings, test).await;
 }
 
-in_each_shape!(vulnerabilities_are_found_once_and_shown_everywhere, vulnerabilities_are_found);
+in_each_shape!(shared: vulnerabilities_are_found_once_and_shown_everywhere, vulnerabilities_are_found);
 
 #[tokio::test]
 async fn a_scan_can_be_requested_and_emits_an_event() {

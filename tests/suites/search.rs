@@ -1,7 +1,6 @@
 //! Searches while images come and go, in both shapes.
 
 use serde_json::{Value, json};
-use zot_services::skip::skip;
 use zot_tests::{
     Client, Cluster, Image, Manifest, Sandbox,
     cluster::Services,
@@ -35,7 +34,7 @@ async fn images(client: &Client, text: &str) -> Vec<String> {
 }
 
 in_both_shapes!(
-    every_change_is_found_soon_at_every_gateway,
+    shared: every_change_is_found_soon_at_every_gateway,
     |settings| settings.set("/extensions/search", json!({ "enable": true })).shared(),
     |registry| async move {
         let client = registry.client();
@@ -127,10 +126,8 @@ in_both_shapes!(
 );
 
 #[tokio::test]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn a_node_that_dies_takes_nothing_out_of_the_search() {
-    if let Err(reason) = Services::available() {
-        return skip("search::a_node_that_dies_takes_nothing_out_of_the_search", &reason);
-    }
     let servers = Services::shared_with_postgresql().await;
     let mut cluster =
         Cluster::builder().shared(&servers).set("/extensions/search", json!({})).start().await;

@@ -11,8 +11,7 @@ use std::{
 use serde_json::json;
 use zot_services::{DynamoDb, S3, port};
 use zot_tests::{
-    Cluster, Image, Sandbox, cluster::Services, digest_of, sandbox, sandbox::Signal, skip::skip,
-    wait,
+    Cluster, Image, Sandbox, cluster::Services, digest_of, needs, sandbox, sandbox::Signal, wait,
 };
 
 #[tokio::test]
@@ -24,6 +23,7 @@ async fn the_first_line_for_people_says_where_it_is_and_how_to_push() {
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn on_a_terminal_the_last_line_says_how_to_push() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
@@ -36,17 +36,12 @@ async fn on_a_terminal_the_last_line_says_how_to_push() {
         file("config.json").display()
     );
     let seen = fs::File::create(file("seen")).unwrap();
-    let Ok(mut terminal) = Command::new("script")
+    let mut terminal = Command::new(needs::program("script"))
         .args(["-qefc", &serve, "/dev/null"])
         .stdin(Stdio::null())
         .stdout(seen)
         .spawn()
-    else {
-        return skip(
-            "start::on_a_terminal_the_last_line_says_how_to_push",
-            "`script`, which makes a terminal, is not installed",
-        );
-    };
+        .unwrap();
     let seen = || fs::read_to_string(file("seen")).unwrap();
     wait::until("it is ready", async || {
         seen().contains("/NAME:TAG") || terminal.try_wait().unwrap().is_some()
@@ -196,10 +191,8 @@ async fn a_root_that_cannot_be_used_is_a_clear_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_missing_bucket_is_found_before_the_start() {
-    if let Err(reason) = Services::available() {
-        return skip("start::a_missing_bucket_is_found_before_the_start", &reason);
-    }
     let mut sandbox = Sandbox::builder().shared(&Services::shared().await.endpoints()).prepare();
     let found = sandbox.run("verify");
     assert_eq!(found.code, Some(0), "{found:?}");
@@ -314,10 +307,8 @@ async fn a_port_in_use_fails_startup_before_storage_is_opened() {
 }
 
 #[tokio::test]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_start_waits_for_a_store_that_comes_up_later() {
-    if let Err(reason) = Services::available() {
-        return skip("a_start_waits_for_a_store_that_comes_up_later", &reason);
-    }
     let (services, mut dynamodb) = (Services::shared().await, DynamoDb::start().await);
     dynamodb.kill();
     let sandbox = Sandbox::builder()
@@ -335,10 +326,8 @@ async fn a_start_waits_for_a_store_that_comes_up_later() {
 }
 
 #[tokio::test]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_start_waits_for_a_bucket_that_comes_up_later() {
-    if let Err(reason) = Services::available() {
-        return skip("a_start_waits_for_a_bucket_that_comes_up_later", &reason);
-    }
     let (services, mut s3) = (Services::shared().await, S3::start().await);
     s3.create_bucket(services.endpoints().storage_driver()["bucket"].as_str().unwrap());
     s3.kill();

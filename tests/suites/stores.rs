@@ -106,7 +106,7 @@ async fn routes_share_a_store_however_its_root_directory_is_written() {
 }
 
 in_both_shapes!(
-    blobs_are_not_mounted_from_one_store_into_another,
+    shared: blobs_are_not_mounted_from_one_store_into_another,
     |settings| settings.sub_path("/infra"),
     |registry| async move {
         let client = registry.client();
@@ -125,7 +125,7 @@ in_both_shapes!(
 );
 
 in_both_shapes!(
-    images_are_served_from_whichever_store_they_are_in,
+    shared: images_are_served_from_whichever_store_they_are_in,
     |settings| settings.sub_path("/infra"),
     |registry| async move {
         let client = registry.client();
@@ -160,7 +160,7 @@ in_both_shapes!(
 );
 
 in_both_shapes!(
-    the_catalog_goes_over_all_stores_in_pages,
+    shared: the_catalog_goes_over_all_stores_in_pages,
     |settings| settings.sub_path("/b").sub_path("/d"),
     |registry| async move {
         let client = registry.client();

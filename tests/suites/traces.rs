@@ -34,7 +34,6 @@ use tokio::{
     net::TcpListener,
 };
 use tokio_rustls::TlsAcceptor;
-use zot_services::skip::skip;
 use zot_tests::{Client, Cluster, Image, Sandbox, cluster::Services, content, digest_of, wait};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -170,13 +169,8 @@ async fn push_and_pull(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_push_and_a_pull_are_one_trace_through_gateway_node_and_stores() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "traces::a_push_and_a_pull_are_one_trace_through_gateway_node_and_stores",
-            &reason,
-        );
-    }
     let collector = Collector::default();
     let settings =
         json!({"endpoint": format!("http://{}", collector.start().await), "sampling": 0});

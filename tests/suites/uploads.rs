@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use serde_json::json;
-use zot_services::{Redis, skip::skip};
+use zot_services::Redis;
 use zot_tests::{Client, Reply, Sandbox, cluster::Services, content, digest_of, in_both_shapes};
 
 /// A way to push a whole blob. Each returns the last reply.
@@ -297,10 +297,8 @@ in_both_shapes!(a_length_that_contradicts_the_range_is_refused, |registry| async
 
 /// zot's own tests run processes behind a load balancer like this.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn an_upload_goes_on_in_another_process_without_a_cluster() {
-    if let Err(reason) = Services::available() {
-        return skip("uploads::an_upload_goes_on_in_another_process_without_a_cluster", &reason);
-    }
     let (servers, redis) = (Services::shared().await.endpoints(), Redis::start().await);
     let (bucket, database) =
         (servers.storage_driver(), json!({"name": "redis", "url": redis.url()}));

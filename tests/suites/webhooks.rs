@@ -9,10 +9,8 @@ use zot_services::{Webhook, port, webhook::Received};
 use zot_tests::{
     Client, Image, PASSWORDS,
     client::{Call, Reply},
-    cluster::Services,
     digest_of, in_each_shape,
     shapes::{Registry, Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -236,9 +234,7 @@ async fn with_local_storage(shape: Shape) {
 in_each_shape!(each_webhook_gets_its_own_events, with_local_storage);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn with_shared_storage() {
-    if let Err(reason) = Services::available() {
-        return skip("webhooks::with_shared_storage", &reason);
-    }
     story(Shape::Cluster, Settings::default().shared()).await;
 }

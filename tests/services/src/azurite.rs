@@ -2,7 +2,6 @@
 
 use std::{
     net::{Ipv4Addr, TcpStream},
-    path::PathBuf,
     process::Command,
     time::SystemTime,
 };
@@ -11,7 +10,7 @@ use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tempfile::TempDir;
 
-use crate::{authority, guardian, installed, port, process::Process, skip::find_program, wait};
+use crate::{authority, guardian, needs, port, process::Process, wait};
 
 /// The name of the only account.
 pub const ACCOUNT: &str = "images";
@@ -27,17 +26,6 @@ pub struct Azurite {
 }
 
 impl Azurite {
-    /// Returns why the emulator cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        for name in ["node", "curl"] {
-            find_program(name).ok_or(format!("{name} is not installed"))?;
-        }
-        program()
-            .is_file()
-            .then_some(())
-            .ok_or_else(|| format!("{} is not installed", program().display()))
-    }
-
     /// Starts an emulator and waits until it answers.
     pub async fn start() -> Self {
         Self::start_with(false).await
@@ -101,7 +89,7 @@ impl Azurite {
             STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()));
         let query =
             query.iter().map(|(name, value)| format!("?{name}={value}")).collect::<String>();
-        let mut command = Command::new("curl");
+        let mut command = Command::new(needs::program("curl"));
         command.args(["-sik", "-X", "PUT", "-H", "content-length: 0"]);
         command.args(["-H", &format!("authorization: SharedKey {ACCOUNT}:{signature}")]);
         for (name, value) in azures {
@@ -123,16 +111,14 @@ fn http_date(unix_seconds: u64) -> String {
     String::from_utf8(output.stdout).expect("a date").trim().to_owned()
 }
 
-fn program() -> PathBuf {
-    installed().join("azurite/node_modules/azurite/dist/src/blob/main.js")
-}
-
 fn spawn(directory: &TempDir, port: u16, has_tls: bool) -> Process {
     let path = directory.path();
-    let mut command = Command::new("node");
+    let mut command = Command::new(needs::program("node"));
     command.env("AZURITE_ACCOUNTS", format!("{ACCOUNT}:{ACCOUNT_KEY}"));
     // Otherwise it sends data to Microsoft.
-    command.arg(program()).arg("--disableTelemetry");
+    command
+        .arg(needs::installed("azurite/node_modules/azurite/dist/src/blob/main.js"))
+        .arg("--disableTelemetry");
     command.args(["--silent", "--skipApiVersionCheck", "--blobHost", "127.0.0.1"]);
     command.args(["--blobPort", &port.to_string()]).arg("--location").arg(path);
     if has_tls {

@@ -10,29 +10,23 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{installed, port, process::Process, skip::find_program, wait};
+use crate::{needs, port, process::Process, wait};
 
 /// A major release of Distribution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DistributionRelease {
     /// Debian's package.
     V2,
-    /// The binary that `tests/install/distribution.sh` builds.
+    /// The binary that `tests/install/run` builds.
     V3,
 }
 
 impl DistributionRelease {
-    fn program(self) -> Result<PathBuf, String> {
-        let found = match self {
-            Self::V2 => find_program("docker-registry"),
-            Self::V3 => Some(installed().join("distribution3/registry")).filter(|it| it.is_file()),
-        };
-        found.ok_or_else(|| format!("Distribution {self:?} is not installed"))
-    }
-
-    /// Returns why it cannot be started here, if it cannot.
-    pub fn available(self) -> Result<(), String> {
-        self.program().map(drop)
+    fn program(self) -> PathBuf {
+        match self {
+            Self::V2 => needs::program("docker-registry"),
+            Self::V3 => needs::installed("distribution3/registry"),
+        }
     }
 }
 
@@ -44,13 +38,6 @@ pub struct DockerRegistry {
 }
 
 impl DockerRegistry {
-    /// Returns why it cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        find_program("docker-registry")
-            .map(drop)
-            .ok_or_else(|| "docker-registry is not installed".to_owned())
-    }
-
     /// Starts it with an empty store, and waits until it listens.
     pub async fn start() -> Self {
         Self::start_with(false).await
@@ -83,7 +70,7 @@ impl DockerRegistry {
         settings["log"] = json!({"level": "warn"});
         settings["http"] = json!({"addr": format!("127.0.0.1:{port}")});
         fs::write(&file, settings.to_string()).expect("the configuration");
-        let mut command = Command::new(release.program().expect("the program"));
+        let mut command = Command::new(release.program());
         command.arg("serve").arg(&file).env("OTEL_TRACES_EXPORTER", "none");
         // With this variable, the S3 driver of release 2 does not start.
         command.env_remove("AWS_CA_BUNDLE");

@@ -1,13 +1,14 @@
 //! Amazon's local DynamoDB server.
 
-use std::{path::PathBuf, process::Command};
+use std::process::Command;
 
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
-use crate::{
-    aws_json::Service, guardian, installed, port, process::Process, skip::find_program, wait,
-};
+use crate::{aws_json::Service, guardian, needs, port, process::Process, wait};
+
+/// The directory of DynamoDB Local among the installed services.
+const EMULATOR: &str = "dynamodb/package/emulator";
 
 const SERVICE: Service = Service { name: "dynamodb", prefix: "DynamoDB_20120810", protocol: "1.0" };
 
@@ -43,11 +44,15 @@ enum Keeping {
 }
 
 impl DynamoDb {
-    /// Returns why the server cannot be started here, if it cannot.
+    /// Returns why the server cannot be started here, if it cannot. This is for the benchmark, which
+    /// then leaves out a scenario.
     pub fn available() -> Result<(), String> {
-        find_program("java").ok_or("java is not installed")?;
-        let jar = emulator().join("DynamoDBLocal.jar");
-        jar.is_file().then_some(()).ok_or_else(|| format!("{} is not installed", jar.display()))
+        needs::find_program("java").ok_or("java is not installed")?;
+        needs::services()
+            .join(EMULATOR)
+            .is_dir()
+            .then_some(())
+            .ok_or_else(|| "DynamoDB Local is not installed".to_owned())
     }
 
     /// Starts a server and waits until it answers.
@@ -171,13 +176,9 @@ impl DynamoDb {
     }
 }
 
-fn emulator() -> PathBuf {
-    installed().join("dynamodb/package/emulator")
-}
-
 fn spawn(directory: &TempDir, port: u16, keeping: Keeping) -> Process {
-    let emulator = emulator();
-    let mut command = Command::new("java");
+    let emulator = needs::installed(EMULATOR);
+    let mut command = Command::new(needs::program("java"));
     command.current_dir(directory.path());
     command.args(["-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
     command.arg(format!("-Djava.library.path={}", emulator.join("DynamoDBLocal_lib").display()));

@@ -9,7 +9,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::{port, process::Process, skip::find_program, wait};
+use crate::{needs, port, process::Process, wait};
 
 /// A running HAProxy. It checks `/readyz` of every server twice a second. If a server fails to
 /// answer a request, it sends the request to another one.
@@ -20,11 +20,6 @@ pub struct Haproxy {
 }
 
 impl Haproxy {
-    /// Returns why HAProxy cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        program().map(drop).ok_or_else(|| "haproxy is not installed".to_owned())
-    }
-
     /// Starts HAProxy in front of the servers at `ports` of this machine, and waits until it
     /// listens.
     pub async fn start(ports: &[u16]) -> Self {
@@ -56,15 +51,8 @@ impl Haproxy {
     }
 }
 
-/// Finds the program. Debian installs it in a directory that only the superuser's search path has.
-fn program() -> Option<std::path::PathBuf> {
-    find_program("haproxy").or_else(|| {
-        Some("/usr/sbin/haproxy".into()).filter(|path: &std::path::PathBuf| path.is_file())
-    })
-}
-
 fn spawn(file: &Path, log: &Path) -> Process {
-    let mut command = Command::new(program().expect("haproxy is installed"));
+    let mut command = Command::new(needs::program("haproxy"));
     command.arg("-db").arg("-f").arg(file);
     Process::spawn(command, log)
 }

@@ -9,7 +9,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::{authority, guardian, port, process::Process, skip::find_program, wait};
+use crate::{authority, guardian, needs, port, process::Process, wait};
 
 /// The entry above all users: `alice` and `bob`, whose passwords are `pw-` and their names, and
 /// `carl` one level below. `twin` and `twain` share the mail address `twins@example.org`, and one
@@ -38,14 +38,6 @@ pub struct Ldap {
 }
 
 impl Ldap {
-    /// Returns why the directory cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        let missing = ["slapd", "slapadd", "ldapmodify"]
-            .into_iter()
-            .find(|program| find_program(program).is_none());
-        missing.map_or(Ok(()), |program| Err(format!("{program} is not installed")))
-    }
-
     /// Starts a directory with its users and waits until it answers. [`Self::authority`] signs its
     /// certificate for 127.0.0.1.
     pub async fn start() -> Self {
@@ -127,7 +119,7 @@ impl Ldap {
     }
 
     fn client(&self, program: &str) -> Command {
-        let mut command = Command::new(program);
+        let mut command = Command::new(needs::program(program));
         command.args(["-x", "-H", &format!("ldap://127.0.0.1:{}", self.port)]);
         command
     }
@@ -141,13 +133,13 @@ fn configure(directory: &Path) {
         .replace("{key}", &at(authority::KEY))
         .replace("{database}", &at("database"))
         .replace("{pid}", &at("pid"));
-    let mut command = Command::new("slapadd");
+    let mut command = Command::new(needs::program("slapadd"));
     command.args(["-n", "0", "-F", &at("configuration")]);
     feed(command, &text);
 }
 
 fn spawn(directory: &Path, port: u16, tls_port: u16) -> Process {
-    let mut command = Command::new("slapd");
+    let mut command = Command::new(needs::program("slapd"));
     command.arg("-F").arg(directory.join("configuration")).args(["-d", "0", "-h"]);
     command.arg(format!("ldap://127.0.0.1:{port} ldaps://127.0.0.1:{tls_port}"));
     Process::spawn(command, &directory.join("output.log"))

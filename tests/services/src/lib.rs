@@ -1,6 +1,6 @@
 //! Real servers for tests. Each has its own ports and ends with its test.
 //!
-//! `tests/install/services.sh` installs them. Tests whose server is missing are skipped by name.
+//! `tests/install/run` installs them. A test that starts one must be ignored: see [`needs`].
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -21,6 +21,7 @@ pub mod instance_metadata;
 pub mod ldap;
 pub mod mock_target;
 pub mod nats;
+pub mod needs;
 pub mod nginx;
 pub mod oidc;
 pub mod patroni;
@@ -36,14 +37,11 @@ pub mod request;
 pub mod s3;
 pub mod secrets_manager;
 pub mod sigstore;
-pub mod skip;
 pub mod stall;
 pub mod token_service;
 pub mod wait;
 pub mod webhook;
 pub mod wrong_clock;
-
-use std::{env, path::PathBuf};
 
 pub use azurite::Azurite;
 pub use docker_registry::DockerRegistry;
@@ -69,11 +67,3 @@ pub use s3::S3;
 pub use secrets_manager::SecretsManager;
 pub use sigstore::Sigstore;
 pub use webhook::Webhook;
-
-/// Returns the directory of `tests/install/services.sh`.
-pub(crate) fn installed() -> PathBuf {
-    let target = env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
-    target
-        .unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../target"))
-        .join("services")
-}

@@ -14,9 +14,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    authority, port,
+    authority, needs, port,
     process::{Process, Signal},
-    skip::find_program,
     wait,
 };
 
@@ -31,11 +30,6 @@ pub struct Nats {
 pub struct Subscription(Arc<Mutex<Vec<(String, Value)>>>);
 
 impl Nats {
-    /// Returns why the server cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        program().map(drop).ok_or_else(|| "nats-server is not installed".to_owned())
-    }
-
     /// Starts a server that anyone may use.
     pub async fn start() -> Self {
         Self::configured("").await
@@ -135,14 +129,7 @@ fn configure(directory: &TempDir, port: u16, lines: &str) {
 }
 
 fn spawn(directory: &TempDir) -> Process {
-    let mut command = Command::new(program().expect("nats-server is installed"));
+    let mut command = Command::new(needs::program("nats-server"));
     command.arg("--config").arg(directory.path().join("nats.conf"));
     Process::spawn(command, &directory.path().join("output.log"))
-}
-
-/// Debian installs it where only root's search path leads.
-fn program() -> Option<PathBuf> {
-    find_program("nats-server").or_else(|| {
-        Some(PathBuf::from("/usr/sbin/nats-server")).filter(|program| program.is_file())
-    })
 }

@@ -3,13 +3,13 @@
 use std::{
     fs,
     net::{Ipv4Addr, TcpStream},
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
 };
 
 use tempfile::TempDir;
 
-use crate::{port, process::Process, skip::find_program, wait};
+use crate::{needs, port, process::Process, wait};
 
 /// A running nginx, as one process.
 pub struct Nginx {
@@ -19,11 +19,6 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Returns why nginx cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        program().map(drop).ok_or_else(|| "nginx is not installed".to_owned())
-    }
-
     /// Starts nginx and waits until it listens. `http` gets a port and a directory, and returns the
     /// content of the `http` block.
     pub async fn start(http: impl FnOnce(u16, &Path) -> String) -> Self {
@@ -37,7 +32,7 @@ impl Nginx {
         );
         let file = directory.path().join("nginx.conf");
         fs::write(&file, configuration).expect("the configuration");
-        let mut command = Command::new(program().expect("nginx is installed"));
+        let mut command = Command::new(needs::program("nginx"));
         command.args(["-e", "stderr", "-p"]).arg(directory.path()).arg("-c").arg(&file);
         let log = directory.path().join("output.log");
         let mut process = Process::spawn(command, &log);
@@ -53,10 +48,4 @@ impl Nginx {
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
-}
-
-/// Finds the program. Debian installs it in a directory that only the superuser's search path has.
-fn program() -> Option<PathBuf> {
-    find_program("nginx")
-        .or_else(|| Some(PathBuf::from("/usr/sbin/nginx")).filter(|path| path.is_file()))
 }

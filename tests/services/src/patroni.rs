@@ -13,10 +13,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::{
-    port,
-    postgres::{Postgres, USER, as_account, own_directory, programs, try_query},
+    needs, port,
+    postgres::{USER, as_account, own_directory, programs, try_query},
     process::Process,
-    skip::find_program,
     wait,
 };
 
@@ -36,19 +35,11 @@ struct PatroniMember {
 }
 
 impl Patroni {
-    /// Returns why it cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        for program in ["patroni", "etcd"] {
-            find_program(program).ok_or(format!("{program} is not installed"))?;
-        }
-        Postgres::available()
-    }
-
     /// Starts the servers, and waits until the standby has every acknowledged change.
     pub async fn start() -> Self {
+        let mut command = Command::new(needs::program("etcd"));
         let (directory, [client, peer]) = (own_directory(), [port::free(), port::free()]);
         let [client_url, peer_url] = [client, peer].map(|port| format!("http://127.0.0.1:{port}"));
-        let mut command = Command::new(find_program("etcd").expect("it is installed"));
         as_account(&mut command).arg("--data-dir").arg(directory.path().join("etcd"));
         command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
         command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
@@ -101,7 +92,7 @@ impl PatroniMember {
         let file = directory.path().join("patroni.yml");
         let settings = settings(number, etcd, port, api_port, &directory);
         fs::write(&file, settings.to_string()).expect("a file");
-        let mut command = Command::new(find_program("patroni").expect("it is installed"));
+        let mut command = Command::new(needs::program("patroni"));
         as_account(&mut command).arg(file).current_dir("/");
         let process = Process::spawn(command, &directory.path().join("output.log"));
         Self { process, port, api_port, directory }
@@ -159,7 +150,7 @@ fn settings(number: usize, etcd: u16, port: u16, api: u16, directory: &TempDir) 
         "postgresql": {
             "listen": address, "connect_address": address,
             "data_dir": file("data"), "pgpass": file("pgpass"),
-            "bin_dir": programs().expect("it is installed"),
+            "bin_dir": programs(),
             "authentication": {
                 "superuser": {"username": USER, "password": "unused"},
                 "replication": {"username": "standby", "password": "unused"},

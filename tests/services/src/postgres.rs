@@ -12,7 +12,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{authority, guardian, port, process::Process, skip::find_program, wait};
+use crate::{authority, guardian, needs, port, process::Process, wait};
 
 /// The user with all rights. It needs no password.
 pub const USER: &str = "zot";
@@ -49,10 +49,10 @@ pub struct PgBouncer {
 }
 
 impl Postgres {
-    /// Returns why PostgreSQL cannot be started here, if it cannot.
+    /// Returns why the server cannot be started here, if it cannot. This is for the benchmark, which
+    /// then leaves out a scenario.
     pub fn available() -> Result<(), String> {
-        programs().ok_or("postgresql is not installed")?;
-        account().map(drop)
+        find_programs().map(drop).ok_or_else(|| "PostgreSQL is not installed".to_owned())
     }
 
     /// Starts a server and waits until it answers. [`Self::authority`] signs its certificate for
@@ -63,8 +63,8 @@ impl Postgres {
 
     /// Starts a server whose files are below a directory.
     pub async fn start_in(parent: &Path) -> Self {
-        let directory = own_directory_in(parent);
         let mut initdb = command("initdb");
+        let directory = own_directory_in(parent);
         initdb.arg("-D").arg(directory.path().join(DATA)).args(["-U", USER, "--auth=trust"]);
         initdb.args(["--no-sync", "--no-instructions", "-E", "UTF8", "--locale=C"]);
         run(initdb);
@@ -213,12 +213,6 @@ impl Postgres {
 }
 
 impl PgBouncer {
-    /// Returns why it cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        find_program("pgbouncer").ok_or("pgbouncer is not installed")?;
-        Postgres::available()
-    }
-
     /// Starts one in front of a server.
     pub async fn start(server: &Postgres) -> Self {
         Self::start_with(server, "").await
@@ -238,7 +232,7 @@ impl PgBouncer {
         let file = directory.path().join("pgbouncer.ini");
         fs::write(&file, settings.join("\n")).expect("a file");
         fs::write(directory.path().join("users"), format!("\"{USER}\" \"\"")).expect("a file");
-        let mut command = Command::new(find_program("pgbouncer").expect("it is installed"));
+        let mut command = Command::new(needs::program("pgbouncer"));
         as_account(&mut command).arg(&file);
         let process = Process::spawn(command, &directory.path().join("output.log"));
         let bouncer = Self { _process: process, port, _directory: directory };
@@ -269,26 +263,31 @@ pub(crate) fn try_query(url: &str, sql: &str) -> Option<String> {
     output.status.success().then(|| text.trim().to_owned())
 }
 
-/// Returns the directory of the newest version's programs. Debian keeps them out of the search
-/// path.
-pub fn programs() -> Option<PathBuf> {
+/// Returns the directory of the newest version's programs.
+pub fn programs() -> PathBuf {
+    needs::tools();
+    find_programs().unwrap_or_else(|| needs::missing("PostgreSQL is not installed"))
+}
+
+/// Debian keeps the programs out of the search path.
+fn find_programs() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let installed = versions.map(|version| version.path().join("bin"));
     let newest = installed.filter(|programs| programs.join("initdb").is_file()).max();
-    newest.or_else(|| find_program("initdb")?.parent().map(Path::to_owned))
+    newest.or_else(|| needs::find_program("initdb")?.parent().map(Path::to_owned))
 }
 
 /// Returns user and group to run as, if this process runs as root.
-fn account() -> Result<Option<(u32, u32)>, String> {
+fn account() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
-        return Ok(None);
+        return None;
     }
     let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let line = users.lines().find(|line| line.starts_with("postgres:"));
     let mut ids = line.into_iter().flat_map(|line| line.split(':').skip(2)).map(str::parse);
     match (ids.next(), ids.next()) {
-        (Some(Ok(user)), Some(Ok(group))) => Ok(Some((user, group))),
-        _ => Err("there is no user `postgres`, and root may not run PostgreSQL".to_owned()),
+        (Some(Ok(user)), Some(Ok(group))) => Some((user, group)),
+        _ => needs::missing("there is no user `postgres`, and root may not run PostgreSQL"),
     }
 }
 
@@ -304,7 +303,7 @@ fn own_directory_in(parent: &Path) -> TempDir {
     let key = directory.path().join(authority::KEY);
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
         .expect("the key is ours");
-    if let Some((user, group)) = account().expect("an account") {
+    if let Some((user, group)) = account() {
         for path in [directory.path(), &key] {
             chown(path, Some(user), Some(group)).expect("root may do this");
         }
@@ -313,13 +312,13 @@ fn own_directory_in(parent: &Path) -> TempDir {
 }
 
 fn command(program: &str) -> Command {
-    let mut command = Command::new(programs().expect("it is installed").join(program));
+    let mut command = Command::new(programs().join(program));
     as_account(&mut command);
     command
 }
 
 pub(crate) fn as_account(command: &mut Command) -> &mut Command {
-    if let Some((user, group)) = account().expect("an account") {
+    if let Some((user, group)) = account() {
         command.uid(user).gid(group);
     }
     // The account may not enter the directory of the tests.

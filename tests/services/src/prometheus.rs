@@ -10,7 +10,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::{port, process::Process, skip::find_program, wait};
+use crate::{needs, port, process::Process, wait};
 
 /// A running Prometheus, which reads its targets every second.
 pub struct Prometheus {
@@ -20,14 +20,6 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Returns why it cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        find_program("prometheus")
-            .and(find_program("promtool"))
-            .map(drop)
-            .ok_or_else(|| "prometheus is not installed".to_owned())
-    }
-
     /// Starts it with a file of rules, and waits until it answers queries. It reads the metrics of
     /// `targets` as the job `zot`.
     pub async fn start(targets: &[SocketAddr], rules: &Path) -> Self {
@@ -41,7 +33,7 @@ impl Prometheus {
         );
         let file = directory.path().join("prometheus.yml");
         fs::write(&file, configuration).expect("the configuration");
-        let mut command = Command::new("prometheus");
+        let mut command = Command::new(needs::program("prometheus"));
         command.arg(format!("--config.file={}", file.display()));
         command.arg(format!("--storage.tsdb.path={}", directory.path().join("data").display()));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
@@ -67,7 +59,7 @@ fn is_ready(port: u16) -> bool {
 
 /// Has `promtool` check the names and the form of metrics. Returns its findings, one a line.
 pub fn check(metrics: &str) -> String {
-    let mut command = Command::new("promtool");
+    let mut command = Command::new(needs::program("promtool"));
     command
         .args(["check", "metrics"])
         .stdin(Stdio::piped())

@@ -10,7 +10,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::{guardian, installed, port, process::Process, wait};
+use crate::{guardian, needs, port, process::Process, wait};
 
 /// The access key of the server's only user.
 pub const ACCESS_KEY: &str = "AKIATEST";
@@ -18,6 +18,9 @@ pub const ACCESS_KEY: &str = "AKIATEST";
 pub const SECRET_KEY: &str = "test-secret-0123456789";
 /// The region in requests' signatures.
 pub const REGION: &str = "us-east-1";
+
+/// The server among the installed services.
+const PROGRAM: &str = "py/bin/weed";
 
 /// The number of ports that the server needs. The first one is for S3.
 const PORTS: usize = 10;
@@ -35,12 +38,20 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Returns why the server cannot be started here, if it cannot.
+    /// Returns why the server cannot be started here, if it cannot. This is for the benchmark, which
+    /// then leaves out a scenario.
     pub fn available() -> Result<(), String> {
-        program()
+        needs::services()
+            .join(PROGRAM)
             .is_file()
             .then_some(())
-            .ok_or_else(|| format!("{} is not installed", program().display()))
+            .ok_or_else(|| "SeaweedFS is not installed".to_owned())
+    }
+
+    /// Returns the path of `weed`, for a test that starts it with its own arguments.
+    #[track_caller]
+    pub fn program() -> PathBuf {
+        needs::installed(PROGRAM)
     }
 
     /// Starts a server and waits until it answers.
@@ -108,10 +119,6 @@ impl S3 {
     }
 }
 
-fn program() -> PathBuf {
-    installed().join("py/bin/weed")
-}
-
 fn spawn(directory: &TempDir, ports: &[u16; PORTS]) -> Process {
     let path = |name: &str| directory.path().join(name);
     for name in ["data", "log"] {
@@ -121,7 +128,7 @@ fn spawn(directory: &TempDir, ports: &[u16; PORTS]) -> Process {
         r#"{{"identities":[{{"name":"test","credentials":[{{"accessKey":"{ACCESS_KEY}","secretKey":"{SECRET_KEY}"}}],"actions":["Admin","Read","Write","List","Tagging"]}}]}}"#
     );
     fs::write(path("s3.json"), identity).expect("the file of identities");
-    let mut command = Command::new(program());
+    let mut command = Command::new(needs::installed(PROGRAM));
     command.env("GOMEMLIMIT", "1GiB").env("GOMAXPROCS", "2");
     command.arg(format!("-logdir={}", path("log").display())).arg("-v=0").arg("mini");
     command

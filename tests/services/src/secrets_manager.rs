@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::Command};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::{aws_json::Service, installed, port, process::Process, skip::find_program, wait};
+use crate::{aws_json::Service, needs, port, process::Process, wait};
 
 /// The region of the secrets.
 pub const REGION: &str = "us-east-1";
@@ -21,15 +21,10 @@ pub struct SecretsManager {
 }
 
 impl SecretsManager {
-    /// Returns why the server cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        program().map(drop).ok_or_else(|| "moto_server is not installed".to_owned())
-    }
-
     /// Starts a server and waits until it answers.
     pub async fn start() -> Self {
         let (directory, port) = (TempDir::new().expect("a directory"), port::free());
-        let mut command = Command::new(program().expect("moto_server is installed"));
+        let mut command = Command::new(program());
         command.args(["--host", "127.0.0.1", "--port"]).arg(port.to_string());
         let server = Self {
             process: Process::spawn(command, &directory.path().join("output.log")),
@@ -75,7 +70,8 @@ impl SecretsManager {
     }
 }
 
-fn program() -> Option<PathBuf> {
-    let own = installed().join("moto/bin/moto_server");
-    if own.is_file() { Some(own) } else { find_program("moto_server") }
+fn program() -> PathBuf {
+    needs::tools();
+    let own = needs::services().join("moto/bin/moto_server");
+    if own.is_file() { own } else { needs::program("moto_server") }
 }

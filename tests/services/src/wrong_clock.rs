@@ -2,18 +2,16 @@
 
 use std::path::PathBuf;
 
+use crate::needs;
+
 /// The library's path below Debian's library directory.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
-
-/// Returns why processes cannot have a wrong clock here, if they cannot.
-pub fn available() -> Result<(), String> {
-    library().map(drop).ok_or_else(|| "libfaketime is not installed".to_owned())
-}
 
 /// Returns the environment variables for a clock that is off by `offset`, like `+1h`. Only the time
 /// of day is wrong; durations stay correct.
 pub fn variables(offset: &str) -> Vec<(&'static str, String)> {
-    let library = library().expect("a library that was there");
+    needs::tools();
+    let library = library().unwrap_or_else(|| needs::missing("libfaketime is not installed"));
     vec![
         ("LD_PRELOAD", library.display().to_string()),
         ("FAKETIME", offset.to_owned()),

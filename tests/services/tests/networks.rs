@@ -10,7 +10,7 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, timeout},
 };
-use zot_services::{Fault, Haproxy, HttpProxy, Mood, Processes, Proxy, port, skip::skip, wait};
+use zot_services::{Fault, Haproxy, HttpProxy, Mood, Processes, Proxy, port, wait};
 
 /// Starts a server that answers every request with one letter.
 async fn server(letter: char) -> (u16, JoinHandle<()>) {
@@ -40,10 +40,8 @@ async fn get(port: u16) -> std::io::Result<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs HAProxy"]
 async fn requests_go_round_and_past_a_server_that_is_gone() {
-    if let Err(reason) = Haproxy::available() {
-        return skip("zot-services::requests_go_round_and_past_a_server_that_is_gone", &reason);
-    }
     let ((a, _serving), (b, stopped)) = (server('a').await, server('b').await);
     let balancer = Haproxy::start(&[a, b]).await;
     for letter in ['a', 'b'] {

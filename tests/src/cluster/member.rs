@@ -4,7 +4,7 @@ use std::{
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::{Command, ExitStatus, Stdio},
+    process::ExitStatus,
 };
 
 use serde_json::Value;
@@ -12,7 +12,7 @@ use zot_services::{Process, process::Signal};
 
 use crate::{
     client::{Client, Trust},
-    sandbox::{Log, Output, finished, program, set},
+    sandbox::{Log, Output, finished, program, program_of, set},
 };
 
 /// A process of a cluster. It keeps its identity when it restarts.
@@ -24,7 +24,7 @@ pub struct Member {
     environment: Vec<(String, String)>,
     port: u16,
     trust: Option<Trust>,
-    /// The directory with the programs of another release, for the next start only.
+    /// The directory with the `zot` of another release, for the next start only.
     other_release: Option<PathBuf>,
     process: Option<Process>,
 }
@@ -106,7 +106,7 @@ impl Member {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Takes the program for the next start from this directory. The start after it is an upgrade.
+    /// Takes the `zot` binary for the next start from this directory. The start after it is an upgrade.
     pub fn start_once_from(&mut self, programs: &Path) {
         self.other_release = Some(programs.to_owned());
     }
@@ -130,11 +130,10 @@ impl Member {
     pub fn spawn(&mut self) {
         fs::write(self.config_file(), self.config.to_string()).expect("the configuration file");
         let mut command = match self.other_release.take() {
-            Some(programs) => Command::new(programs.join(self.binary)),
+            Some(programs) => program_of(&programs.join("zot"), self.binary),
             None => program(self.binary),
         };
         command
-            .stdin(Stdio::null())
             .arg("serve")
             .arg(self.config_file())
             .envs(self.environment.iter().map(|(name, value)| (name, value)));

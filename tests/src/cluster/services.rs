@@ -3,15 +3,17 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering},
+    atomic::{AtomicUsize, Ordering},
 };
 
 use serde_json::{Map, Value, json};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::Mutex;
 use zot_services::{
     DynamoDb, Postgres, Redis, S3,
     s3::{ACCESS_KEY, REGION, SECRET_KEY},
 };
+
+use crate::started_once::StartedOnce;
 
 /// The bucket of all clusters, and of the configurations that [`Endpoints::lend`] changes.
 pub const BUCKET: &str = "clusters";
@@ -41,20 +43,11 @@ pub struct Endpoints {
     pub postgresql: Option<String>,
 }
 
-static SHARED: OnceCell<Arc<Services>> = OnceCell::const_new();
-static POSTGRESQL: OnceCell<Postgres> = OnceCell::const_new();
-static TRIED: AtomicBool = AtomicBool::new(false);
+static SHARED: StartedOnce<Arc<Services>> = StartedOnce::new();
+static POSTGRESQL: StartedOnce<Postgres> = StartedOnce::new();
 static CLUSTERS: AtomicUsize = AtomicUsize::new(0);
 
 impl Services {
-    /// Returns why the servers cannot be started here, if they cannot.
-    pub fn available() -> Result<(), String> {
-        S3::available()
-            .and(DynamoDb::available())
-            .and(Postgres::available())
-            .and(Redis::available())
-    }
-
     /// Starts servers for one test.
     pub async fn start() -> Arc<Self> {
         let (s3, dynamodb, redis) =
@@ -76,28 +69,20 @@ impl Services {
 
     /// Returns the servers that all tests of this binary share. The first test starts them.
     pub async fn shared() -> Arc<Self> {
-        let start = async || {
-            // Otherwise, every test would wait as long as the first.
-            assert!(
-                !TRIED.swap(true, Ordering::Relaxed),
-                "the shared servers could not be started: see the test that tried"
-            );
-            Self::start().await
-        };
-        SHARED.get_or_init(start).await.clone()
+        SHARED.get(Self::start()).await.clone()
     }
 
     /// Returns the URLs of the shared servers, with PostgreSQL for the rows. This is for tests that
     /// are not about the database: the DynamoDB emulator takes several times the CPU time.
     pub async fn shared_with_postgresql() -> Endpoints {
-        let (services, _) = tokio::join!(Self::shared(), POSTGRESQL.get_or_init(Postgres::start));
+        let (services, _) = tokio::join!(Self::shared(), POSTGRESQL.get(Postgres::start()));
         services.endpoints_with_postgresql().await
     }
 
     /// Returns the URLs of these servers, with the shared PostgreSQL for the rows. The tests of the
     /// driver cover TLS.
     pub async fn endpoints_with_postgresql(&self) -> Endpoints {
-        let url = POSTGRESQL.get_or_init(Postgres::start).await.url("postgres");
+        let url = POSTGRESQL.get(Postgres::start()).await.url("postgres");
         Endpoints { postgresql: Some(format!("{url}?sslmode=disable")), ..self.endpoints() }
     }
 

@@ -1,14 +1,13 @@
-//! Finds the binaries under test, and runs them to their end.
+//! Finds the binary under test, and runs it to its end.
 
 use std::{
     env, fs,
-    os::unix::fs::PermissionsExt,
-    path::PathBuf,
+    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
-/// The path of the `zot` to test, with the other binaries beside it. By default, those that cargo
-/// built beside the tests are used.
+/// The path of the `zot` to test. The default is the one that cargo built with the tests.
 const BINARY: &str = "ZOT_TEST_BINARY";
 
 /// The result of a finished command.
@@ -33,15 +32,37 @@ pub(super) fn command_within(descriptors_max: u32) -> Command {
     command
         .arg("-c")
         .arg(format!("ulimit -n {descriptors_max} && exec \"$0\" \"$@\""))
-        .arg(binary("zot"))
+        .arg(binary())
         .stdin(Stdio::null());
     command
 }
 
-/// Returns a command for one of the binaries, without arguments.
+/// Returns a command that starts the binary as `zot`, `zot-gateway` or `zot-node`, without arguments.
 pub(crate) fn program(name: &str) -> Command {
-    let mut command = Command::new(binary(name));
-    command.stdin(Stdio::null());
+    program_of(&binary(), name)
+}
+
+/// Like [`program`], but for another `zot` binary. Its name in `argv[0]` selects the role, as with
+/// the links in images and packages. A `zot-node` file beside it may be from an older build.
+pub(crate) fn program_of(binary: &Path, name: &str) -> Command {
+    let mut command = Command::new(binary);
+    command.arg0(name).stdin(Stdio::null());
+    command
+}
+
+/// Returns a command that runs `zot` as `user` from a copy in `directory`, because the user may not
+/// be able to enter the build directory.
+pub(super) fn command_as(user: u32, directory: &Path) -> Command {
+    let copy = directory.join("zot");
+    if !copy.exists() {
+        // A child that another thread forks during `fs::copy` would inherit the open file, which
+        // cannot be executed until that child closes it.
+        let copied = Command::new("cp").arg(binary()).arg(&copy).status().expect("cp starts");
+        assert!(copied.success(), "cannot copy the binary to {}", copy.display());
+        fs::set_permissions(&copy, fs::Permissions::from_mode(0o755)).expect("the copy is ours");
+    }
+    let mut command = program_of(&copy, "zot");
+    command.uid(user).gid(user).current_dir(directory);
     command
 }
 
@@ -57,27 +78,18 @@ pub(crate) fn finished(command: &mut Command) -> Output {
     Output { code: output.status.code(), stdout: text(output.stdout), stderr: text(output.stderr) }
 }
 
-/// Returns whether all users can run the binary: every directory above must be accessible to them.
-pub fn everybody_can_run() -> bool {
-    let is_open = |path: &std::path::Path| {
-        fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o001 != 0)
-    };
-    binary("zot").ancestors().all(is_open)
-}
-
-fn binary(name: &str) -> PathBuf {
-    let all_in_one = env::var_os(BINARY).map_or_else(beside_the_tests, PathBuf::from);
-    let binary = if name == "zot" { all_in_one } else { all_in_one.with_file_name(name) };
+fn binary() -> PathBuf {
+    let binary = env::var_os(BINARY).map_or_else(beside_the_tests, PathBuf::from);
     assert!(
         binary.is_file(),
-        "no binary at {}: run `cargo build --workspace` first (tests/run does), or name one in {BINARY}",
+        "no binary at {}: run the tests with `cargo test`, or name one in {BINARY}",
         binary.display()
     );
     binary
 }
 
-/// Returns the directory of the programs. Test executables are in `target/PROFILE/deps`, programs
-/// one level above.
+/// Returns the `zot` of this build. Test executables are in `target/PROFILE/deps`, binaries one
+/// level above.
 fn beside_the_tests() -> PathBuf {
     let test = env::current_exe().expect("the test's own path");
     test.ancestors().nth(2).expect("the build directory").join("zot")

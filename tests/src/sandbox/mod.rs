@@ -9,7 +9,6 @@ mod starting;
 use std::{
     fs,
     net::SocketAddr,
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, ExitStatus},
     thread,
@@ -25,12 +24,12 @@ use crate::{
 };
 
 pub use self::{
-    binary::{Output, command, everybody_can_run, run},
+    binary::{Output, command, run},
     builder::Builder,
     log::{Log, OUTAGE},
 };
 pub(crate) use self::{
-    binary::{finished, program},
+    binary::{finished, program, program_of},
     builder::set,
 };
 pub use zot_services::process::Signal;
@@ -189,11 +188,11 @@ impl Sandbox {
 
     /// Starts its process without waiting.
     pub fn spawn(&mut self) {
-        let mut command = self.descriptors_max.map_or_else(command, binary::command_within);
+        let mut command = match self.user {
+            Some(user) => binary::command_as(user, self.directory()),
+            None => self.descriptors_max.map_or_else(command, binary::command_within),
+        };
         self.arrange(&mut command, "serve");
-        if let Some(user) = self.user {
-            command.uid(user).gid(user);
-        }
         self.process = Some(Process::spawn(command, &self.log_file()));
     }
 

@@ -5,50 +5,104 @@ mod registry;
 mod standing;
 
 use serde_json::Value;
-use zot_services::skip::skip;
 
-use crate::cluster::Services;
+pub use self::{registry::Registry, standing::Storage};
 
-pub use self::registry::Registry;
-
-/// Creates two tests from one body, which gets a [`Registry`]: one for each shape.
+/// Creates tests for both shapes from one body, which gets a [`Registry`].
 ///
-/// All tests share one standing cluster, in which each has its own repositories. A test that needs
-/// other settings, or its own cluster, passes a closure that changes the default [`Settings`]. Its
-/// cluster then stores everything on disks instead of in S3, unless the settings change that.
+/// | form | `all_in_one` | `cluster` | `shared_cluster` |
+/// |---|---|---|---|
+/// | `(name, body)` | runs | standing, on disks | standing, shared storage; ignored |
+/// | `(shared: name, body)` | runs | standing, shared storage; ignored | |
+/// | `(#[ignore = "needs oras"] name, body)` | ignored | standing, shared storage; ignored | |
+/// | `(name, settings, body)` | runs | its own, on disks | |
+/// | `(shared: name, settings, body)` | runs | its own; ignored | |
+/// | `(#[ignore = "needs oras"] name, settings, body)` | ignored | its own; ignored | |
+///
+/// All tests of a binary use the same standing cluster, in which each has its own repositories. A
+/// test that needs other settings, or its own cluster, passes a closure that changes the default
+/// [`Settings`].
+///
+/// Shared storage is S3, PostgreSQL and Redis. Use `shared:` if the assertions only hold there, or
+/// if the settings include [`Settings::shared`] or [`Settings::sub_path`]. Leading attributes apply
+/// to both tests.
 #[macro_export]
 macro_rules! in_both_shapes {
+    (shared: $name:ident, $test:expr $(,)?) => {
+        $crate::in_both_shapes!(@standing $name, $test);
+        $crate::in_each_shape!(shared: $name, $name);
+    };
+    (shared: $name:ident, $settings:expr, $test:expr $(,)?) => {
+        $crate::in_both_shapes!(@own $name, $settings, $test);
+        $crate::in_each_shape!(shared: $name, $name);
+    };
     ($name:ident, $test:expr $(,)?) => {
-        $crate::in_both_shapes!(@ $name, None, $test);
-    };
-    ($name:ident, $settings:expr, $test:expr $(,)?) => {
-        $crate::in_both_shapes!(@ $name, Some($crate::shapes::Settings::of($settings)), $test);
-    };
-    (@ $name:ident, $settings:expr, $test:expr) => {
-        async fn $name(shape: $crate::shapes::Shape) {
-            shape.run(concat!(module_path!(), "::", stringify!($name), "::cluster"), $settings, $test).await;
+        async fn $name(shape: $crate::shapes::Shape, storage: $crate::shapes::Storage) {
+            shape.run_standing(storage, $test).await;
         }
 
-        $crate::in_each_shape!($name, $name);
+        mod $name {
+            use $crate::shapes::{Shape, Storage};
+
+            $crate::in_each_shape!(@test all_in_one, super::$name(Shape::AllInOne, Storage::Disks));
+            $crate::in_each_shape!(@test cluster, super::$name(Shape::Cluster, Storage::Disks));
+            $crate::in_each_shape!(
+                @test #[ignore = "needs S3, PostgreSQL and Redis"]
+                shared_cluster, super::$name(Shape::Cluster, Storage::Shared)
+            );
+        }
+    };
+    ($(#[$attribute:meta])+ $name:ident, $test:expr $(,)?) => {
+        $crate::in_both_shapes!(@standing $name, $test);
+        $crate::in_each_shape!($(#[$attribute])+ $name, $name);
+    };
+    ($(#[$attribute:meta])* $name:ident, $settings:expr, $test:expr $(,)?) => {
+        $crate::in_both_shapes!(@own $name, $settings, $test);
+        $crate::in_each_shape!($(#[$attribute])* $name, $name);
+    };
+    (@standing $name:ident, $test:expr) => {
+        async fn $name(shape: $crate::shapes::Shape) {
+            shape.run_standing($crate::shapes::Storage::Shared, $test).await;
+        }
+    };
+    (@own $name:ident, $settings:expr, $test:expr) => {
+        async fn $name(shape: $crate::shapes::Shape) {
+            shape.run($crate::shapes::Settings::of($settings), $test).await;
+        }
     };
 }
 
-/// Creates two tests from one function, which gets a [`Shape`]: one for each shape.
+/// Creates the tests `name::all_in_one` and `name::cluster` from a function that gets a [`Shape`].
+///
+/// * `(name, function)`: both run with `cargo test`.
+/// * `(shared: name, function)`: the cluster uses shared storage, so its test is ignored.
+/// * `(#[ignore = "needs nginx"] name, function)`: leading attributes apply to both tests.
 #[macro_export]
 macro_rules! in_each_shape {
-    ($name:ident, $test:ident) => {
+    (shared: $name:ident, $test:ident $(,)?) => {
         mod $name {
             use $crate::shapes::Shape;
 
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn all_in_one() {
-                super::$test(Shape::AllInOne).await;
-            }
+            $crate::in_each_shape!(@test all_in_one, super::$test(Shape::AllInOne));
+            $crate::in_each_shape!(
+                @test #[ignore = "needs S3, PostgreSQL and Redis"]
+                cluster, super::$test(Shape::Cluster)
+            );
+        }
+    };
+    ($(#[$attribute:meta])* $name:ident, $test:ident $(,)?) => {
+        mod $name {
+            use $crate::shapes::Shape;
 
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn cluster() {
-                super::$test(Shape::Cluster).await;
-            }
+            $crate::in_each_shape!(@test $(#[$attribute])* all_in_one, super::$test(Shape::AllInOne));
+            $crate::in_each_shape!(@test $(#[$attribute])* cluster, super::$test(Shape::Cluster));
+        }
+    };
+    (@test $(#[$attribute:meta])* $name:ident, $future:expr) => {
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        $(#[$attribute])*
+        async fn $name() {
+            $future.await;
         }
     };
 }
@@ -71,23 +125,25 @@ impl Shape {
         }
     }
 
-    /// Runs `test` against a registry of this shape. If that cannot run here, reports that `name`
-    /// is skipped.
+    /// Runs `test` against its own registry of this shape.
     pub async fn run<T: Future<Output = ()>>(
         self,
-        name: &str,
-        settings: Option<Settings>,
+        settings: Settings,
         test: impl FnOnce(Registry) -> T,
     ) {
-        let needs_services =
-            self == Self::Cluster && settings.as_ref().is_none_or(|settings| settings.is_shared);
-        if let (true, Err(reason)) = (needs_services, Services::available()) {
-            return skip(name, &reason);
-        }
-        let registry = match (self, settings) {
-            (Self::AllInOne, settings) => Registry::all_in_one(settings.unwrap_or_default()).await,
-            (Self::Cluster, Some(settings)) => Registry::own_cluster(settings).await,
-            (Self::Cluster, None) => Registry::in_standing_cluster().await,
+        test(self.start(settings).await).await;
+    }
+
+    /// Runs `test` with the default settings: against its own all-in-one process, or against the
+    /// standing cluster with this storage.
+    pub async fn run_standing<T: Future<Output = ()>>(
+        self,
+        storage: Storage,
+        test: impl FnOnce(Registry) -> T,
+    ) {
+        let registry = match self {
+            Self::AllInOne => Registry::all_in_one(Settings::default()).await,
+            Self::Cluster => Registry::in_standing_cluster(storage).await,
         };
         test(registry).await;
     }

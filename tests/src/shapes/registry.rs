@@ -7,7 +7,7 @@ use zot_services::wait;
 
 use super::{
     Settings, Shape, setting_of,
-    standing::{self, Standing},
+    standing::{self, Standing, Storage},
 };
 use crate::{
     client::Client,
@@ -65,8 +65,8 @@ impl Registry {
         }
     }
 
-    pub(super) async fn in_standing_cluster() -> Self {
-        let standing = standing::get().await;
+    pub(super) async fn in_standing_cluster(storage: Storage) -> Self {
+        let standing = standing::get(storage).await;
         let names = standing.names();
         let front = Front::start(standing.cluster().gateway_addresses(), names.clone()).await;
         Self { holder: Holder::Standing(standing), front: Some(front), names }

@@ -1,24 +1,33 @@
-//! The cluster for all tests of a binary that need no settings of their own. It ends with the
+//! The clusters for all tests of a binary that need no settings of their own. They end with the
 //! binary.
 
 use std::{
     collections::BTreeMap,
     sync::{
         Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
 };
 
-use tokio::sync::OnceCell;
 use zot_services::guardian;
 
 use crate::{
     cluster::{Cluster, Services},
     front::Names,
+    started_once::StartedOnce,
 };
 
-static STANDING: OnceCell<Standing> = OnceCell::const_new();
-static TRIED: AtomicBool = AtomicBool::new(false);
+static ON_DISKS: StartedOnce<Standing> = StartedOnce::new();
+static SHARED: StartedOnce<Standing> = StartedOnce::new();
+
+/// Where the nodes of a standing cluster store their data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Storage {
+    /// Each node has its own directory. This needs no service.
+    Disks,
+    /// All nodes use S3, PostgreSQL and Redis.
+    Shared,
+}
 
 /// The cluster, and the part of its logs that was checked.
 pub(super) struct Standing {
@@ -27,19 +36,21 @@ pub(super) struct Standing {
     seen: Mutex<BTreeMap<String, usize>>,
 }
 
-/// Returns the standing cluster. The first test starts it.
-pub(super) async fn get() -> &'static Standing {
-    STANDING.get_or_init(start).await
+/// Returns the standing cluster with this storage. The first test starts it.
+pub(super) async fn get(storage: Storage) -> &'static Standing {
+    let standing = match storage {
+        Storage::Disks => &ON_DISKS,
+        Storage::Shared => &SHARED,
+    };
+    standing.get(start(storage)).await
 }
 
-async fn start() -> Standing {
-    // Otherwise, every test would wait as long as the first.
-    assert!(
-        !TRIED.swap(true, Ordering::Relaxed),
-        "the standing cluster could not be started: see the test that tried"
-    );
-    let servers = Services::shared_with_postgresql().await;
-    let mut cluster = Cluster::builder().shared_with_redis(&servers).prepare();
+async fn start(storage: Storage) -> Standing {
+    let mut builder = Cluster::builder();
+    if storage == Storage::Shared {
+        builder = builder.shared_with_redis(&Services::shared_with_postgresql().await);
+    }
+    let mut cluster = builder.prepare();
     guardian::remove(cluster.directory());
     cluster.start().await;
     // The last node takes over repositories when it joins, which should not happen during a test.

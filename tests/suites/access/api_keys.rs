@@ -35,7 +35,7 @@ async fn in_each(test: impl AsyncFn(&Registry)) {
         let settings = Settings::of(|settings| {
             settings.set("/http/auth/htpasswd/path", file).set("/http/auth/apikey", true)
         });
-        shape.run("api_keys", Some(settings), async |registry| test(&registry).await).await;
+        shape.run(settings, async |registry| test(&registry).await).await;
     }
 }
 

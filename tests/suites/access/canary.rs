@@ -15,7 +15,6 @@ use zot_services::{
 use zot_tests::{
     Registry,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -114,10 +113,8 @@ async fn use_all(registry: &Registry, tokens: &TokenService) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP and Redis"]
 async fn no_secret_is_in_any_log() {
-    if let Err(reason) = Ldap::available().and_then(|()| Redis::available()) {
-        return skip("access::canary::no_secret_is_in_any_log", &reason);
-    }
     let (directory, redis) = tokio::join!(Ldap::start(), Redis::start_with_password());
     let tokens = TokenService::start();
     for shape in [Shape::AllInOne, Shape::Cluster] {

@@ -11,7 +11,6 @@ use zot_services::{
 use zot_tests::{
     Registry, Sandbox,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -30,29 +29,21 @@ fn settings(directory: &Ldap) -> Value {
 
 /// Runs a test in both shapes with its own directory.
 async fn in_each(
-    name: &str,
     change: impl Fn(Settings, &Ldap) -> Settings,
     test: impl AsyncFn(&Registry, &mut Ldap),
 ) {
-    if let Err(reason) = Ldap::available() {
-        return skip(name, &reason);
-    }
     for shape in [Shape::AllInOne, Shape::Cluster] {
         let mut directory = Ldap::start().await;
         let settings = Settings::of(|given| {
             change(given.set("/http/auth/ldap", settings(&directory)), &directory)
         });
-        shape
-            .run(name, Some(settings), async |registry| test(&registry, &mut directory).await)
-            .await;
+        shape.run(settings, async |registry| test(&registry, &mut directory).await).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn a_refused_search_account_fails_verify() {
-    if let Err(reason) = Ldap::available() {
-        return skip("a_refused_search_account_fails_verify", &reason);
-    }
     let directory = Ldap::start().await;
     let verify = |password: &str| {
         let registry = Sandbox::builder().set("/http/auth/ldap", settings(&directory));
@@ -67,13 +58,13 @@ async fn a_refused_search_account_fails_verify() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn groups_of_the_directory_decide() {
     let policy = json!({"repositories": {"**": {"policies": [
         {"groups": [ADMINS], "actions": ["read", "create"]},
         {"groups": [DEVELOPERS], "actions": ["read"]},
     ]}}});
     in_each(
-        "groups_of_the_directory_decide",
         |settings, _| settings.set("/http/accessControl", policy.clone()),
         async |registry, _| {
             let client = registry.client();
@@ -116,10 +107,8 @@ async fn groups_of_the_directory_decide() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_name_of_two_entries_is_logged_once() {
-    if let Err(reason) = Ldap::available() {
-        return skip("a_name_of_two_entries_is_logged_once", &reason);
-    }
     let directory = Ldap::start().await;
     let sandbox = Sandbox::builder()
         .set("/http/auth/ldap", settings(&directory))
@@ -141,13 +130,13 @@ async fn a_name_of_two_entries_is_logged_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn a_directory_that_is_away_is_not_a_wrong_password_and_holds_up_nobody_else() {
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("htpasswd");
     fs::write(&file, "carol:$2y$04$bfxtZ7r7dpXDnXt0cl0WiuCQcBZd/B2dO3zF6MVGzevFnBIG4Stdi\n")
         .unwrap();
     in_each(
-        "a_directory_that_is_away_is_not_a_wrong_password_and_holds_up_nobody_else",
         |settings, _| {
             settings
                 .set("/http/auth/htpasswd/path", file.to_str().unwrap())
@@ -179,9 +168,9 @@ async fn a_directory_that_is_away_is_not_a_wrong_password_and_holds_up_nobody_el
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn who_was_let_in_a_moment_ago_does_not_notice() {
     in_each(
-        "who_was_let_in_a_moment_ago_does_not_notice",
         |settings, _| settings.set("/http/auth/credentialCache", "1h"),
         async |registry, directory| {
             // Each gateway remembers the logins that it has checked. The front may leave out a busy
@@ -201,9 +190,9 @@ async fn who_was_let_in_a_moment_ago_does_not_notice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn a_key_is_good_under_every_spelling_that_the_directory_accepts() {
     in_each(
-        "a_key_is_good_under_every_spelling_that_the_directory_accepts",
         |settings, _| settings.set("/http/auth/apikey", true),
         async |registry, _| {
             let client = registry.client();
@@ -240,10 +229,10 @@ async fn a_key_is_good_under_every_spelling_that_the_directory_accepts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn a_group_that_is_gone_at_the_next_login_grants_nothing_not_even_to_a_key() {
     let policy = json!({"repositories": {"**": {"policies": [{"groups": [ADMINS], "actions": ["read", "create"]}]}}});
     in_each(
-        "a_group_that_is_gone_at_the_next_login_grants_nothing_not_even_to_a_key",
         |settings, _| {
             let settings =
                 settings.set("/http/accessControl", policy.clone()).set("/http/auth/apikey", true);
@@ -280,13 +269,13 @@ async fn a_group_that_is_gone_at_the_next_login_grants_nothing_not_even_to_a_key
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs OpenLDAP"]
 async fn a_key_has_the_role_of_a_group_only_while_the_directory_confirms_it() {
     let policy = json!({
         "repositories": {"file/**": {"policies": [{"groups": [DEVELOPERS], "actions": ["read", "create"]}]}},
         "adminPolicy": {"groups": [ADMINS], "actions": ["read", "create", "update", "delete"]},
     });
     in_each(
-        "a_key_has_the_role_of_a_group_only_while_the_directory_confirms_it",
         |settings, _| {
             let settings =
                 settings.set("/http/accessControl", policy.clone()).set("/http/auth/apikey", true);

@@ -10,7 +10,6 @@ use zot_services::{
 use zot_tests::{
     Image, PASSWORDS, Sandbox, in_each_shape,
     shapes::{Settings, Shape},
-    skip::skip,
 };
 
 const DOCKER: &str = "docker/28.2.2 go/go1.24";
@@ -66,13 +65,8 @@ async fn treats_docker_as_anonymous(shape: Shape) {
 in_each_shape!(docker_gets_what_anonymous_clients_get_and_nothing_else, treats_docker_as_anonymous);
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_docker_hub_token_never_reaches_the_directory() {
-    if let Err(reason) = Ldap::available() {
-        return skip(
-            "access::foreign_logins::a_docker_hub_token_never_reaches_the_directory",
-            &reason,
-        );
-    }
     let mut directory = Ldap::start().await;
     let ldap = json!({
         "address": "127.0.0.1", "port": directory.tls_port(), "caCert": directory.authority(),

@@ -3,9 +3,7 @@
 use http::Method;
 use serde_json::json;
 use zot_services::port;
-use zot_tests::{
-    Client, Cluster, Image, PASSWORDS, cluster::Services, content, digest_of, skip::skip, wait,
-};
+use zot_tests::{Client, Cluster, Image, PASSWORDS, cluster::Services, content, digest_of, wait};
 
 const APP: &str = "alice/app";
 
@@ -17,10 +15,8 @@ async fn hits(process: &Client, cache: &str) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn an_image_that_one_user_has_made_hot_is_refused_to_others() {
-    if let Err(reason) = Services::available() {
-        return skip("access::hot_images", &reason);
-    }
     let only = |user: &str| json!({"policies": [{"users": [user], "actions": ["read", "create"]}]});
     let rules = json!({
         "repositories": {"alice/**": only("alice"), "bob/**": only("bob"), "public/**": {"anonymousPolicy": ["read"]}},

@@ -150,7 +150,7 @@ async fn check(
     );
 }
 
-in_both_shapes!(everybody_gets_through_where_the_rules_say, settings, |registry| async move {
+in_both_shapes!(shared: everybody_gets_through_where_the_rules_say, settings, |registry| async move {
     let client = registry.client();
     let rules = HOLDERS.into_iter().flat_map(|holder| SETS.map(|bits| (holder, bits)));
     let cases = rules
@@ -159,7 +159,7 @@ in_both_shapes!(everybody_gets_through_where_the_rules_say, settings, |registry|
     stream::iter(cases).for_each_concurrent(AT_ONCE, |(case, row)| check(&client, case, row)).await;
 });
 
-in_both_shapes!(of_many_who_may_only_make_a_tag_one_does, settings, |registry| async move {
+in_both_shapes!(shared: of_many_who_may_only_make_a_tag_one_does, settings, |registry| async move {
     let client = registry.client();
     // The set with `create` alone.
     let path = "/v2/alice-2/a/manifests/latest";
@@ -184,7 +184,7 @@ in_both_shapes!(of_many_who_may_only_make_a_tag_one_does, settings, |registry| a
 });
 
 in_both_shapes!(
-    content_of_other_repositories_is_revealed_only_to_their_readers,
+    shared: content_of_other_repositories_is_revealed_only_to_their_readers,
     settings,
     |registry| async move {
         let client = registry.client();

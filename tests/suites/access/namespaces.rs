@@ -24,7 +24,7 @@ pub(super) async fn searched(client: &Client, user: &str) -> Vec<String> {
 }
 
 in_both_shapes!(
-    users_and_groups_have_their_own_namespaces,
+    shared: users_and_groups_have_their_own_namespaces,
     |settings| {
         let all = json!({"defaultPolicy": ["read", "create"]});
         let rules = json!({

@@ -23,7 +23,7 @@ async fn in_each(change: impl Fn(Settings) -> Settings, test: impl AsyncFn(&Regi
         let settings = Settings::of(|settings| {
             change(settings.set("/http/auth/htpasswd/path", file.to_str().unwrap()))
         });
-        shape.run("htpasswd", Some(settings), async |registry| test(&registry, &file).await).await;
+        shape.run(settings, async |registry| test(&registry, &file).await).await;
     }
 }
 

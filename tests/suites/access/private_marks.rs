@@ -4,9 +4,7 @@
 use std::fs;
 
 use serde_json::json;
-use zot_tests::{
-    Cluster, Image, PASSWORDS, Sandbox, cluster::Services, digest_of, skip::skip, wait,
-};
+use zot_tests::{Cluster, Image, PASSWORDS, Sandbox, cluster::Services, digest_of, wait};
 
 use super::private_upstreams::{search, sync, upstream};
 
@@ -120,10 +118,8 @@ async fn the_mark_follows_the_images_or_they_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn half_a_reload_and_a_project_expose_nothing_and_verify_reads_the_marks() {
-    if let Err(reason) = Services::available() {
-        return skip("access::private_marks::half_a_reload", &reason);
-    }
     let (image, failed) = (Image::small(1), "could not apply the new authentication");
     let (upstream, services) = tokio::join!(upstream(&image), Services::shared());
     let all = json!(["read", "create", "update", "delete"]);

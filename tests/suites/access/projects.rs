@@ -109,7 +109,7 @@ async fn a_robot_is_rotated_and_deleted(gateways: &[Client]) -> String {
 }
 
 in_both_shapes!(
-    a_revocation_holds_for_every_login_at_every_gateway,
+    shared: a_revocation_holds_for_every_login_at_every_gateway,
     |settings| {
         let all = ["read", "create", "update", "delete"];
         let rules = json!({

@@ -6,7 +6,7 @@ use zot_services::{
     secrets_manager::{REGION, SecretsManager},
     token_service::{TokenService, WRITER},
 };
-use zot_tests::{Client, Sandbox, skip::skip, wait};
+use zot_tests::{Client, Sandbox, wait};
 
 const SECRET: &str = "registry/keys";
 const PATH: &str = "/v2/team/app/tags/list";
@@ -54,10 +54,8 @@ async fn opens(client: &Client, token: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs moto"]
 async fn keys_come_from_a_secret_and_follow_it() {
-    if let Err(reason) = SecretsManager::available() {
-        return skip("access::secrets::keys_come_from_a_secret_and_follow_it", &reason);
-    }
     let mut manager = SecretsManager::start().await;
     let [one, next] = [(); 2].map(|()| TokenService::start());
     manager.create(SECRET, &secret(&one));

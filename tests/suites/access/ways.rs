@@ -10,7 +10,6 @@ use zot_tests::{
     Client, Registry, Reply,
     client::Call,
     shapes::{Settings, Shape},
-    skip::skip,
 };
 
 use super::matrix::{AT_ONCE, PASSWORDS, Row, TABLE, path, refused};
@@ -63,10 +62,7 @@ impl Way {
 
 /// Runs a test in both shapes, with sessions in its own Redis, and with users of a password file
 /// who may create keys.
-async fn in_each(name: &str, test: impl AsyncFn(&Registry)) {
-    if let Err(reason) = Redis::available() {
-        return skip(name, &reason);
-    }
+async fn in_each(test: impl AsyncFn(&Registry)) {
     let redis = Redis::start().await;
     let rules = json!({"repositories": {"own/**": {"policies": [{"users": ["alice"], "actions": ALL}]}, "**": {}}});
     for shape in [Shape::AllInOne, Shape::Cluster] {
@@ -179,8 +175,9 @@ async fn bad(client: &Client) -> Vec<Way> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn each_way_opens_what_it_is_for_and_nothing_else() {
-    in_each("access::ways::each_way_opens_what_it_is_for_and_nothing_else", async |registry| {
+    in_each(async |registry| {
         let client = registry.client();
         let mut ways = good(&client).await;
         ways.extend(bad(&client).await);
@@ -212,69 +209,59 @@ async fn each_way_opens_what_it_is_for_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn a_session_is_the_users_whose_it_is_at_every_gateway() {
     const PLACE: &str = "/v2/own/a/tags/list";
-    in_each(
-        "access::ways::a_session_is_the_users_whose_it_is_at_every_gateway",
-        async |registry| {
-            let ask = async |client: &Client, cookies: &str| -> Reply {
-                client.get(PLACE).header("cookie", cookies).header(PAGES.0, PAGES.1).await
-            };
-            for begun in registry.gateways() {
-                let (alice, bob) = (log_in(&begun, "alice").await, log_in(&begun, "bob").await);
-                for gateway in registry.gateways() {
-                    ask(&gateway, &alice.join("; ")).await.expect_error(404, "NAME_UNKNOWN");
-                    ask(&gateway, &bob.join("; ")).await.expect_error(403, "DENIED");
-                    // The second cookie is only for the pages to display. The registry ignores it.
-                    ask(&gateway, &format!("{}; user=alice", bob[0]))
-                        .await
-                        .expect_error(403, "DENIED");
-                    ask(&gateway, "user=alice").await.expect_error(401, "UNAUTHORIZED");
-                    // The registry cannot know which of two cookies it set.
-                    ask(&gateway, &format!("{}; {}", alice[0], bob[0]))
-                        .await
-                        .expect_error(401, "UNAUTHORIZED");
-                }
-                // Pages of another origin can make a browser send the cookie, but not the header.
-                let cookie = alice.join("; ");
-                for origin in ["https://evil.example", "null"] {
-                    from_elsewhere(begun.post("/zot/auth/apikey").body("{}"), &cookie, origin)
-                        .await
-                        .expect_error(401, "UNAUTHORIZED");
-                    from_elsewhere(begun.delete("/zot/auth/apikey?id=x"), &cookie, origin)
-                        .await
-                        .expect_error(401, "UNAUTHORIZED");
-                    from_elsewhere(begun.post("/zot/auth/logout"), &cookie, origin)
-                        .await
-                        .expect_error(403, "DENIED");
-                    from_elsewhere(begun.post("/v2/own/a/blobs/uploads/"), &cookie, origin)
-                        .await
-                        .expect_error(401, "UNAUTHORIZED");
-                }
-                ask(&begun, &cookie).await.expect_error(404, "NAME_UNKNOWN");
-                // If an attacker planted a session in alice's browser, her login replaces and ends
-                // it.
-                let planted = log_in(&begun, "bob").await.remove(0);
-                let call = begun
-                    .get("/v2/")
-                    .basic("alice", "secret")
-                    .header("cookie", &planted)
-                    .header(PAGES.0, PAGES.1);
-                let fresh = call
+    in_each(async |registry| {
+        let ask = async |client: &Client, cookies: &str| -> Reply {
+            client.get(PLACE).header("cookie", cookies).header(PAGES.0, PAGES.1).await
+        };
+        for begun in registry.gateways() {
+            let (alice, bob) = (log_in(&begun, "alice").await, log_in(&begun, "bob").await);
+            for gateway in registry.gateways() {
+                ask(&gateway, &alice.join("; ")).await.expect_error(404, "NAME_UNKNOWN");
+                ask(&gateway, &bob.join("; ")).await.expect_error(403, "DENIED");
+                // The second cookie is only for the pages to display. The registry ignores it.
+                ask(&gateway, &format!("{}; user=alice", bob[0])).await.expect_error(403, "DENIED");
+                ask(&gateway, "user=alice").await.expect_error(401, "UNAUTHORIZED");
+                // The registry cannot know which of two cookies it set.
+                ask(&gateway, &format!("{}; {}", alice[0], bob[0]))
                     .await
-                    .expect(200)
-                    .header("set-cookie")
-                    .split(';')
-                    .next()
-                    .unwrap()
-                    .to_owned();
-                assert_ne!(fresh, planted);
-                for gateway in registry.gateways() {
-                    ask(&gateway, &planted).await.expect_error(401, "UNAUTHORIZED");
-                    ask(&gateway, &fresh).await.expect_error(404, "NAME_UNKNOWN");
-                }
+                    .expect_error(401, "UNAUTHORIZED");
             }
-        },
-    )
+            // Pages of another origin can make a browser send the cookie, but not the header.
+            let cookie = alice.join("; ");
+            for origin in ["https://evil.example", "null"] {
+                from_elsewhere(begun.post("/zot/auth/apikey").body("{}"), &cookie, origin)
+                    .await
+                    .expect_error(401, "UNAUTHORIZED");
+                from_elsewhere(begun.delete("/zot/auth/apikey?id=x"), &cookie, origin)
+                    .await
+                    .expect_error(401, "UNAUTHORIZED");
+                from_elsewhere(begun.post("/zot/auth/logout"), &cookie, origin)
+                    .await
+                    .expect_error(403, "DENIED");
+                from_elsewhere(begun.post("/v2/own/a/blobs/uploads/"), &cookie, origin)
+                    .await
+                    .expect_error(401, "UNAUTHORIZED");
+            }
+            ask(&begun, &cookie).await.expect_error(404, "NAME_UNKNOWN");
+            // If an attacker planted a session in alice's browser, her login replaces and ends
+            // it.
+            let planted = log_in(&begun, "bob").await.remove(0);
+            let call = begun
+                .get("/v2/")
+                .basic("alice", "secret")
+                .header("cookie", &planted)
+                .header(PAGES.0, PAGES.1);
+            let fresh =
+                call.await.expect(200).header("set-cookie").split(';').next().unwrap().to_owned();
+            assert_ne!(fresh, planted);
+            for gateway in registry.gateways() {
+                ask(&gateway, &planted).await.expect_error(401, "UNAUTHORIZED");
+                ask(&gateway, &fresh).await.expect_error(404, "NAME_UNKNOWN");
+            }
+        }
+    })
     .await;
 }

@@ -69,7 +69,7 @@ async fn pages_show_no_content_that_the_client_cannot_pull() {
 }
 
 in_both_shapes!(
-    a_blocked_image_says_so_and_its_deletion_is_undone_without_a_pull,
+    shared: a_blocked_image_says_so_and_its_deletion_is_undone_without_a_pull,
     |settings| {
         let users =
             json!({"users": ["alice", "bob"], "actions": ["read", "create", "update", "delete"]});

@@ -10,10 +10,9 @@ use std::{
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519};
 use serde_json::json;
 use zot_tests::{
-    Image, Sandbox, content,
+    Image, Sandbox, content, needs,
     sandbox::{self, Output},
     shapes::{Registry, Settings, Shape},
-    skip::{find_program, skip},
     wait,
 };
 
@@ -277,10 +276,9 @@ async fn an_image_that_exceeds_a_quota_does_not_stop_the_others() {
 }
 
 #[tokio::test]
+#[ignore = "needs script"]
 async fn a_terminal_neither_gets_an_archive_nor_is_read_as_one() {
-    let Some(script) = find_program("script") else {
-        return skip("archives::mistakes::a_terminal", "script is not installed");
-    };
+    let script = needs::program("script");
     let registry = Sandbox::builder().prepare();
     assert_eq!(registry.run("verify").code, Some(0));
     for command in ["export", "import"] {

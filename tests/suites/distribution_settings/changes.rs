@@ -2,7 +2,7 @@
 
 use http::Method;
 use zot_services::{S3, port, s3};
-use zot_tests::{Client, Image, PASSWORDS, Sandbox, digest_of, in_both_shapes, skip::skip, wait};
+use zot_tests::{Client, Image, PASSWORDS, Sandbox, digest_of, in_both_shapes, wait};
 
 use super::{Deployment, Product};
 
@@ -20,25 +20,23 @@ async fn attempt_changes(client: &Client, name: &str, image: &Image) -> [u16; 4]
     .map(|reply| reply.status.as_u16())
 }
 
-#[tokio::test]
-async fn deletion_and_read_only_mode_have_the_statuses_of_distribution() {
-    for product in Product::all("deletion") {
-        let (mut registry, image) = (Deployment::new(product), Image::small(1));
-        let client = registry.serve(&[]).await;
-        client.push_image("app", "v1", &image).await;
-        assert_eq!(attempt_changes(&client, "app", &image).await, [202, 201, 405, 405]);
-        let manifest = format!("/v2/app/manifests/{}", image.digest());
-        client.delete(&manifest).await.expect_error(405, "UNSUPPORTED");
+async fn deletion_and_read_only_mode_have_the_statuses_of_distribution(product: Product) {
+    let (mut registry, image) = (Deployment::new(product), Image::small(1));
+    let client = registry.serve(&[]).await;
+    client.push_image("app", "v1", &image).await;
+    assert_eq!(attempt_changes(&client, "app", &image).await, [202, 201, 405, 405]);
+    let manifest = format!("/v2/app/manifests/{}", image.digest());
+    client.delete(&manifest).await.expect_error(405, "UNSUPPORTED");
 
-        let read_only = ("STORAGE_MAINTENANCE_READONLY", r#"{"enabled": true}"#);
-        let client = registry.serve(&[DELETE, read_only]).await;
-        assert_eq!(attempt_changes(&client, "app", &image).await, [405; 4], "{product:?}");
-        client.get_blob("app", &digest_of(&image.layers[0])).await.expect(200);
+    let read_only = ("STORAGE_MAINTENANCE_READONLY", r#"{"enabled": true}"#);
+    let client = registry.serve(&[DELETE, read_only]).await;
+    assert_eq!(attempt_changes(&client, "app", &image).await, [405; 4], "{product:?}");
+    client.get_blob("app", &digest_of(&image.layers[0])).await.expect(200);
 
-        let client = registry.serve(&[DELETE]).await;
-        assert_eq!(attempt_changes(&client, "app", &image).await, [202, 201, 202, 202]);
-    }
+    let client = registry.serve(&[DELETE]).await;
+    assert_eq!(attempt_changes(&client, "app", &image).await, [202, 201, 202, 202]);
 }
+with_each_product!(deletion_and_read_only_mode_have_the_statuses_of_distribution);
 
 in_both_shapes!(
     zot_has_keys_for_deletion_and_headers,
@@ -54,46 +52,44 @@ in_both_shapes!(
     }
 );
 
-#[tokio::test]
-async fn probes_and_browsers_get_the_responses_of_distribution() {
+async fn probes_and_browsers_get_the_responses_of_distribution(product: Product) {
     let origin = "access-control-allow-origin";
-    for product in Product::all("probes") {
-        let mut registry = Deployment::new(product);
-        let debug = format!("127.0.0.1:{}", port::free());
-        let metrics = [
-            ("HTTP_DEBUG_ADDR", debug.as_str()),
-            ("HTTP_DEBUG_PROMETHEUS", "{enabled: true, path: /numbers}"),
-        ];
-        let client = registry.serve(&metrics).await;
-        client.get("/").await.expect(200);
-        let catalog = client.get("/v2/_catalog").header("origin", "https://other.example").await;
-        assert_eq!(catalog.header(origin), "", "{product:?}");
-        assert_eq!(catalog.header("docker-distribution-api-version"), "registry/2.0");
-        let debug = Client::new(&format!("http://{debug}"));
-        // Distribution opens this port in the background.
-        let is_open = async || debug.get("/debug/health").try_send().await.is_ok();
-        wait::until("the debug port is open", is_open).await;
-        assert_eq!(debug.get("/debug/health").await.expect(200).text(), "{}");
-        assert!(debug.get("/numbers").await.expect(200).text().contains("# TYPE"));
-        client.get("/numbers").await.expect(404);
+    let mut registry = Deployment::new(product);
+    let debug = format!("127.0.0.1:{}", port::free());
+    let metrics = [
+        ("HTTP_DEBUG_ADDR", debug.as_str()),
+        ("HTTP_DEBUG_PROMETHEUS", "{enabled: true, path: /numbers}"),
+    ];
+    let client = registry.serve(&metrics).await;
+    client.get("/").await.expect(200);
+    let catalog = client.get("/v2/_catalog").header("origin", "https://other.example").await;
+    assert_eq!(catalog.header(origin), "", "{product:?}");
+    assert_eq!(catalog.header("docker-distribution-api-version"), "registry/2.0");
+    let debug = Client::new(&format!("http://{debug}"));
+    // Distribution opens this port in the background.
+    let is_open = async || debug.get("/debug/health").try_send().await.is_ok();
+    wait::until("the debug port is open", is_open).await;
+    assert_eq!(debug.get("/debug/health").await.expect(200).text(), "{}");
+    assert!(debug.get("/numbers").await.expect(200).text().contains("# TYPE"));
+    client.get("/numbers").await.expect(404);
 
-        let cors = [
-            ("HTTP_HEADERS_Access-Control-Allow-Origin", "['https://ui.example']"),
-            ("HTTP_HEADERS_Access-Control-Allow-Methods", "[HEAD,GET]"),
-        ];
-        let client = registry.serve(&cors).await;
-        let blob = format!("/v2/app/blobs/{}", digest_of(b""));
-        for reply in [
-            client.request(Method::OPTIONS, &blob).await.expect(200),
-            client.request(Method::OPTIONS, "/v2/app/manifests/v1").await.expect(200),
-            client.get("/v2/app/manifests/v1").await.expect(404),
-        ] {
-            assert_eq!(reply.all(origin), ["https://ui.example"]);
-            assert_eq!(reply.all("access-control-allow-methods"), ["HEAD", "GET"]);
-            assert_eq!(reply.all("x-content-type-options"), ["nosniff"]);
-        }
+    let cors = [
+        ("HTTP_HEADERS_Access-Control-Allow-Origin", "['https://ui.example']"),
+        ("HTTP_HEADERS_Access-Control-Allow-Methods", "[HEAD,GET]"),
+    ];
+    let client = registry.serve(&cors).await;
+    let blob = format!("/v2/app/blobs/{}", digest_of(b""));
+    for reply in [
+        client.request(Method::OPTIONS, &blob).await.expect(200),
+        client.request(Method::OPTIONS, "/v2/app/manifests/v1").await.expect(200),
+        client.get("/v2/app/manifests/v1").await.expect(404),
+    ] {
+        assert_eq!(reply.all(origin), ["https://ui.example"]);
+        assert_eq!(reply.all("access-control-allow-methods"), ["HEAD", "GET"]);
+        assert_eq!(reply.all("x-content-type-options"), ["nosniff"]);
     }
 }
+with_each_product!(probes_and_browsers_get_the_responses_of_distribution);
 
 #[tokio::test]
 async fn a_proxy_logs_in_at_its_upstream_and_takes_no_pushes() {
@@ -113,10 +109,8 @@ async fn a_proxy_logs_in_at_its_upstream_and_takes_no_pushes() {
 }
 
 #[tokio::test]
+#[ignore = "needs S3"]
 async fn a_bucket_needs_no_database_and_redirects_downloads() {
-    if let Err(reason) = S3::available() {
-        return skip("distribution_settings::a_bucket_needs_no_database", &reason);
-    }
     let service = S3::start().await;
     service.create_bucket("images");
     let (mut registry, endpoint) = (Deployment::new(Product::Ours), service.endpoint());

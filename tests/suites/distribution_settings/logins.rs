@@ -109,8 +109,7 @@ fn token_settings(bundle: &str) -> Vec<(&'static str, &str)> {
     ]
 }
 
-#[tokio::test]
-async fn the_tokens_that_distribution_accepts_are_accepted_and_no_others() {
+async fn the_tokens_that_distribution_accepts_are_accepted_and_no_others(product: Product) {
     let (root, own) = (certify("root", true, 4000, None), certify("own", false, 4000, None));
     let middle = certify("middle", true, 4000, Some(&root));
     let leaf = certify("leaf", false, 4000, Some(&middle));
@@ -119,36 +118,35 @@ async fn the_tokens_that_distribution_accepts_are_accepted_and_no_others() {
     let impostor = certify("root", true, 4000, None);
     let forged = certify("leaf", false, 4000, Some(&impostor));
     let (named, plain) = (json!({"kid": libtrust_id(&own)}), json!({}));
-    for product in Product::all("tokens") {
-        let mut registry = Deployment::new(product);
-        let bundle = registry.path("bundle.pem");
-        fs::write(&bundle, root.pem() + &own.pem()).unwrap();
-        let client = registry.serve(&token_settings(&bundle)).await;
-        let challenge = r#"Bearer realm="https://auth.example/token",service="service""#;
-        assert_eq!(client.get("/v2/").await.expect(401).header("www-authenticate"), challenge);
-        let anonymous = bearer(&own, named.clone(), &json!({"sub": "", "access": []}));
-        client.get("/v2/").header("authorization", &anonymous).await.expect(200);
-        for (what, signer, header, claims, status) in [
-            ("second of the bundle", &own, named.clone(), &plain, 202),
-            ("chain", &leaf, chain(&[&leaf, &middle]), &plain, 202),
-            ("clock ahead", &own, named.clone(), &json!({"nbf": now() + 45}), 202),
-            ("expired token", &own, named.clone(), &json!({"exp": now() - 90}), 401),
-            ("other issuer", &own, named.clone(), &json!({"iss": "other"}), 401),
-            ("other service", &own, named.clone(), &json!({"aud": "other"}), 401),
-            ("no scope", &own, named.clone(), &json!({"access": []}), 401),
-            ("gap in the chain", &leaf, chain(&[&leaf]), &plain, 401),
-            ("expired certificate", &expired, chain(&[&expired]), &plain, 401),
-            ("issued by no CA", &below_leaf, chain(&[&below_leaf, &leaf, &middle]), &plain, 401),
-            ("other CA", &forged, chain(&[&forged, &impostor, &root]), &plain, 401),
-            ("another's chain", &forged, chain(&[&leaf, &middle]), &plain, 401),
-            ("another's key ID", &forged, named.clone(), &plain, 401),
-        ] {
-            let token = bearer(signer, header, claims);
-            let reply = client.post("/v2/app/blobs/uploads/").header("authorization", &token).await;
-            assert_eq!(reply.status, status, "{product:?}: {what}");
-        }
+    let mut registry = Deployment::new(product);
+    let bundle = registry.path("bundle.pem");
+    fs::write(&bundle, root.pem() + &own.pem()).unwrap();
+    let client = registry.serve(&token_settings(&bundle)).await;
+    let challenge = r#"Bearer realm="https://auth.example/token",service="service""#;
+    assert_eq!(client.get("/v2/").await.expect(401).header("www-authenticate"), challenge);
+    let anonymous = bearer(&own, named.clone(), &json!({"sub": "", "access": []}));
+    client.get("/v2/").header("authorization", &anonymous).await.expect(200);
+    for (what, signer, header, claims, status) in [
+        ("second of the bundle", &own, named.clone(), &plain, 202),
+        ("chain", &leaf, chain(&[&leaf, &middle]), &plain, 202),
+        ("clock ahead", &own, named.clone(), &json!({"nbf": now() + 45}), 202),
+        ("expired token", &own, named.clone(), &json!({"exp": now() - 90}), 401),
+        ("other issuer", &own, named.clone(), &json!({"iss": "other"}), 401),
+        ("other service", &own, named.clone(), &json!({"aud": "other"}), 401),
+        ("no scope", &own, named.clone(), &json!({"access": []}), 401),
+        ("gap in the chain", &leaf, chain(&[&leaf]), &plain, 401),
+        ("expired certificate", &expired, chain(&[&expired]), &plain, 401),
+        ("issued by no CA", &below_leaf, chain(&[&below_leaf, &leaf, &middle]), &plain, 401),
+        ("other CA", &forged, chain(&[&forged, &impostor, &root]), &plain, 401),
+        ("another's chain", &forged, chain(&[&leaf, &middle]), &plain, 401),
+        ("another's key ID", &forged, named.clone(), &plain, 401),
+    ] {
+        let token = bearer(signer, header, claims);
+        let reply = client.post("/v2/app/blobs/uploads/").header("authorization", &token).await;
+        assert_eq!(reply.status, status, "{product:?}: {what}");
     }
 }
+with_each_product!(the_tokens_that_distribution_accepts_are_accepted_and_no_others);
 
 #[tokio::test]
 async fn the_token_server_may_be_on_the_registrys_host_and_its_algorithms_limited() {

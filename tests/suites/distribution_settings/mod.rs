@@ -1,5 +1,25 @@
-//! The binary under the name `registry`, with Distribution's `config.yml` and variables. If
-//! Distribution is installed, it gets the same settings, and must respond alike.
+//! The binary under the name `registry`, with Distribution's `config.yml` and variables. Distribution
+//! gets the same settings, and must respond alike.
+
+/// Creates the tests `name::ours` and `name::distribution` from a function that gets a [`Product`].
+macro_rules! with_each_product {
+    ($name:ident) => {
+        mod $name {
+            use super::Product;
+
+            #[tokio::test]
+            async fn ours() {
+                super::$name(Product::Ours).await;
+            }
+
+            #[tokio::test]
+            #[ignore = "needs Distribution"]
+            async fn distribution() {
+                super::$name(Product::Distribution).await;
+            }
+        }
+    };
+}
 
 mod changes;
 mod command;
@@ -10,8 +30,8 @@ mod rolling_update;
 use std::{fs, os::unix::process::CommandExt as _, process::Command};
 
 use tempfile::TempDir;
-use zot_services::{Process, docker_registry::DockerRegistry, port};
-use zot_tests::{Client, client::Trust, sandbox, skip::skip, wait};
+use zot_services::{Process, port};
+use zot_tests::{Client, client::Trust, needs, sandbox, wait};
 
 /// The settings of every test: those of the twuni chart, without its debug port. Variables add the rest.
 const CONFIG: &str = "version: 0.1
@@ -40,17 +60,6 @@ enum Product {
 }
 
 impl Product {
-    /// Both, or only ours if Distribution is not installed.
-    fn all(test: &str) -> Vec<Self> {
-        match DockerRegistry::available() {
-            Ok(()) => vec![Self::Distribution, Self::Ours],
-            Err(reason) => {
-                skip(&format!("distribution_settings::{test}::comparison"), &reason);
-                vec![Self::Ours]
-            }
-        }
-    }
-
     fn command(self) -> Command {
         match self {
             Self::Ours => {
@@ -58,7 +67,7 @@ impl Product {
                 command.arg0("/bin/registry");
                 command
             }
-            Self::Distribution => Command::new("docker-registry"),
+            Self::Distribution => Command::new(needs::program("docker-registry")),
         }
     }
 }

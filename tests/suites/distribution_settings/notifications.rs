@@ -50,77 +50,87 @@ fn comparable(mut events: Vec<Value>, port: u16) -> Vec<String> {
     texts
 }
 
-#[tokio::test]
-async fn pulls_and_blobs_have_the_bodies_of_distribution() {
-    let (image, mut bodies) = (Image::small(1), Vec::new());
+async fn events_of_pulls_and_blobs(product: Product) -> Vec<String> {
+    let image = Image::small(1);
     let layer = digest_of(&image.layers[0]);
-    for product in Product::all("notifications of pulls") {
-        let (mut registry, hook) = (Deployment::new(product), Webhook::start(port::free()));
-        let endpoints =
-            format!("- name: all\n  url: http://127.0.0.1:{}\n  timeout: 20s", hook.port());
-        let client = registry
-            .serve(&[
-                ("NOTIFICATIONS_ENDPOINTS", &endpoints),
-                ("NOTIFICATIONS_EVENTCONFIG_INCLUDEREFERENCES", "true"),
-                ("STORAGE_DELETE_ENABLED", "true"),
-            ])
-            .await;
-        client.push_image("app", "v1", &image).await;
-        let manifest = client.get("/v2/app/manifests/v1");
-        let pulled = manifest.header("accept", &image.manifest.media_type).await;
-        assert_eq!(digest_of(pulled.expect(200).text().as_bytes()), image.digest());
-        client.get_blob("app", &layer).await.expect(200);
-        client.get_blob("app", &layer).header("range", "bytes=0-9").await.expect(206);
-        client.head(&format!("/v2/app/blobs/{layer}")).await.expect(200);
-        client.get_blob("copy", &layer).await.expect(404);
-        client.post(&format!("/v2/copy/blobs/uploads/?mount={layer}&from=app")).await.expect(201);
-        client.delete(&format!("/v2/copy/blobs/{layer}")).await.expect(202);
-        until_deletion(&hook).await;
-        // Distribution reports a pull after its response, so the deletion need not be the last.
-        wait::until("all requests are reported", async || events(&hook).len() >= 9).await;
-        bodies.push(comparable(events(&hook), registry.port));
-    }
-    assert_eq!(bodies.last().unwrap().len(), 9);
-    assert_eq!(bodies.first(), bodies.last());
+    let (mut registry, hook) = (Deployment::new(product), Webhook::start(port::free()));
+    let endpoints = format!("- name: all\n  url: http://127.0.0.1:{}\n  timeout: 20s", hook.port());
+    let client = registry
+        .serve(&[
+            ("NOTIFICATIONS_ENDPOINTS", &endpoints),
+            ("NOTIFICATIONS_EVENTCONFIG_INCLUDEREFERENCES", "true"),
+            ("STORAGE_DELETE_ENABLED", "true"),
+        ])
+        .await;
+    client.push_image("app", "v1", &image).await;
+    let manifest = client.get("/v2/app/manifests/v1");
+    let pulled = manifest.header("accept", &image.manifest.media_type).await;
+    assert_eq!(digest_of(pulled.expect(200).text().as_bytes()), image.digest());
+    client.get_blob("app", &layer).await.expect(200);
+    client.get_blob("app", &layer).header("range", "bytes=0-9").await.expect(206);
+    client.head(&format!("/v2/app/blobs/{layer}")).await.expect(200);
+    client.get_blob("copy", &layer).await.expect(404);
+    client.post(&format!("/v2/copy/blobs/uploads/?mount={layer}&from=app")).await.expect(201);
+    client.delete(&format!("/v2/copy/blobs/{layer}")).await.expect(202);
+    until_deletion(&hook).await;
+    // Distribution reports a pull after its response, so the deletion need not be the last.
+    wait::until("all requests are reported", async || events(&hook).len() >= 9).await;
+    comparable(events(&hook), registry.port)
 }
 
 #[tokio::test]
-async fn pushes_and_deletions_have_the_bodies_of_distribution() {
+async fn pulls_and_blobs_are_reported() {
+    assert_eq!(events_of_pulls_and_blobs(Product::Ours).await.len(), 9);
+}
+
+#[tokio::test]
+#[ignore = "needs Distribution"]
+async fn pulls_and_blobs_have_the_bodies_of_distribution() {
+    let expected = events_of_pulls_and_blobs(Product::Distribution).await;
+    assert_eq!(events_of_pulls_and_blobs(Product::Ours).await, expected);
+}
+
+async fn events_of_pushes_and_deletions(product: Product) -> Vec<String> {
     let image = Image::small(1);
     let index = Manifest::index(&[image.manifest.descriptor()]);
-    let mut bodies = Vec::new();
-    for product in Product::all("notifications") {
-        let (mut registry, hook) = (Deployment::new(product), Webhook::start(port::free()));
-        let endpoints = format!(
-            "- name: listener\n  url: http://127.0.0.1:{}/event\n  timeout: 20s\n  headers: {{Authorization: [Bearer 7]}}\n  \
+    let (mut registry, hook) = (Deployment::new(product), Webhook::start(port::free()));
+    let endpoints = format!(
+        "- name: listener\n  url: http://127.0.0.1:{}/event\n  timeout: 20s\n  headers: {{Authorization: [Bearer 7]}}\n  \
              ignore: {{actions: [pull], mediatypes: [application/octet-stream]}}",
-            hook.port()
-        );
-        let client = registry
-            .serve(&[
-                ("NOTIFICATIONS_ENDPOINTS", &endpoints),
-                ("NOTIFICATIONS_EVENTCONFIG_INCLUDEREFERENCES", "true"),
-                ("STORAGE_DELETE_ENABLED", "true"),
-            ])
-            .await;
-        client.push_image("team/app", "v1", &image).await;
-        client.put_manifest("team/app", &index.digest(), &index).await.expect(201);
-        client.delete(&format!("/v2/team/app/manifests/{}", index.digest())).await.expect(202);
-        let events = until_deletion(&hook).await;
-        let headers = hook.received().remove(0).headers;
-        assert_eq!(headers["content-type"], "application/vnd.docker.distribution.events.v1+json");
-        assert_eq!((headers["authorization"].as_str(), headers.get("ce-id")), ("Bearer 7", None));
-        let url =
-            format!("http://127.0.0.1:{}/v2/team/app/manifests/{}", registry.port, image.digest());
-        let pushed = &events[0]["target"];
-        assert_eq!((&pushed["tag"], &pushed["url"]), (&json!("v1"), &json!(url)));
-        assert_eq!(
-            events[2]["target"],
-            json!({"repository": "team/app", "digest": index.digest()})
-        );
-        bodies.push(comparable(events, registry.port));
-    }
-    assert_eq!(bodies.first(), bodies.last());
+        hook.port()
+    );
+    let client = registry
+        .serve(&[
+            ("NOTIFICATIONS_ENDPOINTS", &endpoints),
+            ("NOTIFICATIONS_EVENTCONFIG_INCLUDEREFERENCES", "true"),
+            ("STORAGE_DELETE_ENABLED", "true"),
+        ])
+        .await;
+    client.push_image("team/app", "v1", &image).await;
+    client.put_manifest("team/app", &index.digest(), &index).await.expect(201);
+    client.delete(&format!("/v2/team/app/manifests/{}", index.digest())).await.expect(202);
+    let events = until_deletion(&hook).await;
+    let headers = hook.received().remove(0).headers;
+    assert_eq!(headers["content-type"], "application/vnd.docker.distribution.events.v1+json");
+    assert_eq!((headers["authorization"].as_str(), headers.get("ce-id")), ("Bearer 7", None));
+    let url =
+        format!("http://127.0.0.1:{}/v2/team/app/manifests/{}", registry.port, image.digest());
+    let pushed = &events[0]["target"];
+    assert_eq!((&pushed["tag"], &pushed["url"]), (&json!("v1"), &json!(url)));
+    assert_eq!(events[2]["target"], json!({"repository": "team/app", "digest": index.digest()}));
+    comparable(events, registry.port)
+}
+
+#[tokio::test]
+async fn pushes_and_deletions_are_reported() {
+    assert_eq!(events_of_pushes_and_deletions(Product::Ours).await.len(), 3);
+}
+
+#[tokio::test]
+#[ignore = "needs Distribution"]
+async fn pushes_and_deletions_have_the_bodies_of_distribution() {
+    let expected = events_of_pushes_and_deletions(Product::Distribution).await;
+    assert_eq!(events_of_pushes_and_deletions(Product::Ours).await, expected);
 }
 
 async fn a_sink_of_zot_has_the_format_and_its_filters(shape: Shape) {

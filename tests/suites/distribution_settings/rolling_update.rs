@@ -1,8 +1,8 @@
 //! A Deployment's rolling update: the new pod starts on the volume of the old one, which is stopped
 //! only after the new one has passed its probes.
 
-use zot_services::{Process, docker_registry::DockerRegistry};
-use zot_tests::{Client, Image, sandbox::Signal, skip::skip, wait};
+use zot_services::Process;
+use zot_tests::{Client, Image, sandbox::Signal, wait};
 
 use super::{Deployment, Product};
 
@@ -28,10 +28,8 @@ async fn stop_pod(pod: &mut Deployment) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Distribution"]
 async fn the_new_pod_gets_all_that_the_old_one_has_acknowledged() {
-    if let Err(reason) = DockerRegistry::available() {
-        return skip("distribution_settings::rolling_update", &reason);
-    }
     let [mut first, mut second, mut third] =
         [Product::Distribution, Product::Ours, Product::Ours].map(Deployment::new);
     let volume = first.path("data");

@@ -3,18 +3,14 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use zot_services::{DockerRegistry, docker_registry::DistributionRelease, skip::skip};
+use zot_services::{DockerRegistry, docker_registry::DistributionRelease};
 use zot_tests::{Client, Sandbox, distribution_tree::TreeBuilder, sandbox};
 
 use super::{assert_image, large, report};
 use crate::command::seen_on_a_terminal;
 
 /// Starts Distribution in the root directory of a registry, with a first set of images.
-async fn start_old(test: &str, zot: &Sandbox) -> Option<(DockerRegistry, Client)> {
-    if let Err(reason) = DockerRegistry::available() {
-        skip(&format!("distribution_storage::migration::{test}"), &reason);
-        return None;
-    }
+async fn start_old(zot: &Sandbox) -> (DockerRegistry, Client) {
     let driver = json!({"filesystem": {"rootdirectory": zot.root()}});
     let old = DockerRegistry::serve(DistributionRelease::V2, driver).await;
     let client = Client::new(&old.url());
@@ -23,7 +19,7 @@ async fn start_old(test: &str, zot: &Sandbox) -> Option<(DockerRegistry, Client)
     {
         client.push_image(name, tag, &large(seed)).await;
     }
-    Some((old, client))
+    (old, client)
 }
 
 fn numbers<const N: usize>(report: &Value, keys: [&str; N]) -> [u64; N] {
@@ -31,13 +27,10 @@ fn numbers<const N: usize>(report: &Value, keys: [&str; N]) -> [u64; N] {
 }
 
 #[tokio::test]
+#[ignore = "needs Distribution"]
 async fn the_second_pass_adopts_what_distribution_has_changed() {
     let mut zot = Sandbox::builder().prepare();
-    let Some((old, client)) =
-        start_old("the_second_pass_adopts_what_distribution_has_changed", &zot).await
-    else {
-        return;
-    };
+    let (old, client) = start_old(&zot).await;
     let keys = ["addedTags", "addedManifests", "addedBlobs", "deleted", "equalTags"];
     assert_eq!(
         numbers(&report(zot.run_with("migrate", &["--dry-run", "--json"])), keys),
@@ -77,8 +70,8 @@ fn with_the_configuration_of_distribution_the_equivalent_one_is_printed() {
 }
 
 #[test]
+#[ignore = "needs script"]
 fn a_terminal_shows_a_progress_bar_and_then_only_the_report() {
-    const TEST: &str = "distribution_storage::migration::a_terminal_shows_a_progress_bar";
     const ERASE_LINE: &str = "\x1b[2K";
     let zot = Sandbox::builder().prepare();
     for name in ["one", "other"] {
@@ -88,7 +81,7 @@ fn a_terminal_shows_a_progress_bar_and_then_only_the_report() {
     assert!(piped.code == Some(0) && !piped.stderr.contains(ERASE_LINE), "{piped:?}");
     let file = zot.config_file();
     let arguments = ["migrate", file.to_str().unwrap(), "--dry-run"];
-    let Some(seen) = seen_on_a_terminal(TEST, &arguments) else { return };
+    let seen = seen_on_a_terminal(&arguments);
     let (frames, rest) = seen.rsplit_once(ERASE_LINE).unwrap_or_else(|| panic!("{seen:?}"));
     assert!(rest.ends_with(&piped.stdout) && !rest.contains(" left"), "{seen:?}");
     let is_partly_filled = |frame: &str| {
@@ -101,10 +94,10 @@ fn a_terminal_shows_a_progress_bar_and_then_only_the_report() {
 }
 
 #[tokio::test]
+#[ignore = "needs Distribution"]
 async fn a_copy_over_http_follows_the_source_and_leaves_changes_here_alone() {
     let (source, zot) = (Sandbox::builder().prepare(), Sandbox::start().await);
-    let test = "a_copy_over_http_follows_the_source_and_leaves_changes_here_alone";
-    let Some((old, there)) = start_old(test, &source).await else { return };
+    let (old, there) = start_old(&source).await;
     let (url, here, list) = (old.url(), zot.client(), zot.directory().join("digests"));
     let run =
         |more: &[&str]| zot.run_with("migrate", &[&["--from", &url, "--json"], more].concat());

@@ -1,7 +1,7 @@
 //! Distribution 2.8 and 3 fill a directory or bucket, this registry adopts it, and both take turns.
 
 use serde_json::{Value, json};
-use zot_services::{DockerRegistry, docker_registry::DistributionRelease, skip::skip};
+use zot_services::{DockerRegistry, docker_registry::DistributionRelease};
 use zot_tests::{Client, Cluster, Image, Sandbox, cluster::Services, digest_of, wait};
 
 use super::{RELEASE, assert_image, files, get_manifest, large, report};
@@ -126,11 +126,7 @@ async fn rebuild(zot: &mut Sandbox) {
     zot.restart().await;
 }
 
-async fn take_turns(test: &str, release: DistributionRelease, is_in_bucket: bool) {
-    let services = if is_in_bucket { Services::available() } else { Ok(()) };
-    if let Err(reason) = release.available().and(services) {
-        return skip(&format!("distribution_storage::real_registries::{test}"), &reason);
-    }
+async fn take_turns(release: DistributionRelease, is_in_bucket: bool) {
     let mut builder =
         Sandbox::builder().set("/storage/gcDelay", "2s").set("/storage/gcInterval", "500ms");
     let mut driver = json!({"filesystem": {"rootdirectory": builder.directory().join("root")}});
@@ -186,30 +182,26 @@ async fn take_turns(test: &str, release: DistributionRelease, is_in_bucket: bool
 }
 
 macro_rules! taking_turns {
-    ($($test:ident: $release:ident, $is_in_bucket:literal;)+) => {$(
+    ($($test:ident: $release:ident, $is_in_bucket:literal, $reason:literal;)+) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = $reason]
         async fn $test() {
-            take_turns(stringify!($test), DistributionRelease::$release, $is_in_bucket).await;
+            take_turns(DistributionRelease::$release, $is_in_bucket).await;
         }
     )+};
 }
 
 taking_turns! {
-    release_2_in_a_directory: V2, false;
-    release_2_in_a_bucket: V2, true;
-    release_3_in_a_directory: V3, false;
-    release_3_in_a_bucket: V3, true;
+    release_2_in_a_directory: V2, false, "needs Distribution 2";
+    release_2_in_a_bucket: V2, true, "needs Distribution 2, S3, DynamoDB and Redis";
+    release_3_in_a_directory: V3, false, "needs Distribution 3";
+    release_3_in_a_bucket: V3, true, "needs Distribution 3, S3, DynamoDB and Redis";
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Distribution, S3, DynamoDB and Redis"]
 async fn release_2_in_the_bucket_of_a_cluster() {
     let release = DistributionRelease::V2;
-    if let Err(reason) = release.available().and(Services::available()) {
-        return skip(
-            "distribution_storage::real_registries::release_2_in_the_bucket_of_a_cluster",
-            &reason,
-        );
-    }
     let servers = Services::shared().await.endpoints();
     let driver = servers.storage_driver();
     let old = OldStorage::fill(release, s3_section(&driver)).await;
@@ -234,14 +226,9 @@ async fn release_2_in_the_bucket_of_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Distribution, S3, DynamoDB and Redis"]
 async fn a_store_that_an_earlier_release_may_use_is_adopted_only_by_a_running_cluster() {
     let release = DistributionRelease::V2;
-    if let Err(reason) = release.available().and(Services::available()) {
-        return skip(
-            "distribution_storage::real_registries::a_store_of_an_earlier_release",
-            &reason,
-        );
-    }
     let servers = Services::shared().await.endpoints();
     let driver = servers.storage_driver();
     let builder = Cluster::builder().sized(1, 1).shared(&servers);

@@ -1,11 +1,9 @@
 //! Upstreams, quotas, webhooks and retention change while the registry serves.
 
 use serde_json::{Value, json};
-use zot_services::{Webhook, port, skip::skip};
+use zot_services::{Webhook, port};
 use zot_tests::{
-    Client, Cluster, Image, Sandbox,
-    cluster::Services,
-    content, digest_of, in_each_shape,
+    Client, Cluster, Image, Sandbox, content, digest_of, in_each_shape,
     shapes::{Settings, Shape},
     wait,
 };
@@ -87,9 +85,6 @@ async fn push(client: &Client, seed: u64) -> u16 {
 }
 
 async fn quotas_webhooks_and_retention_apply_and_end(shape: Shape) {
-    if let (Shape::Cluster, Err(reason)) = (shape, Services::available()) {
-        return skip("fleet::reload::limits::cluster", &reason);
-    }
     let settings = Settings::default().set("/storage/gc", true).set("/storage/gcInterval", "1s");
     let (registry, hook) = (shape.start(settings.shared()).await, Webhook::start(port::free()));
     let client = registry.client();
@@ -122,7 +117,7 @@ async fn quotas_webhooks_and_retention_apply_and_end(shape: Shape) {
     assert_eq!(push(&client, seeds.next().unwrap()).await, 201);
     assert!(!is_reported("unreported") && !registry.logs().contains("apply after a restart"));
 }
-in_each_shape!(limits, quotas_webhooks_and_retention_apply_and_end);
+in_each_shape!(shared: limits, quotas_webhooks_and_retention_apply_and_end);
 
 #[tokio::test]
 async fn an_upstream_that_cannot_be_used_leaves_the_others_as_they_were() {

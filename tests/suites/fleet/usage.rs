@@ -1,7 +1,7 @@
 //! Images that machines use stay: in the cache, and at a registry with retention.
 
 use serde_json::json;
-use zot_services::{Fault, skip::skip, wrong_clock};
+use zot_services::{Fault, wrong_clock};
 use zot_tests::{
     Client, Image, Sandbox, digest_of, in_each_shape,
     shapes::{Settings, Shape},
@@ -60,10 +60,8 @@ async fn pinned_and_resolved_images_outlast_garbage_collection_and_an_outage(sha
 in_each_shape!(pinned, pinned_and_resolved_images_outlast_garbage_collection_and_an_outage);
 
 #[tokio::test]
+#[ignore = "needs libfaketime"]
 async fn a_pinned_image_expires_a_week_after_its_last_pull() {
-    if let Err(reason) = wrong_clock::available() {
-        return skip("fleet::usage::a_pinned_image_expires_a_week_after_its_last_pull", &reason);
-    }
     let (there, [forgotten, used]) = (Sandbox::start().await, [1, 2].map(Image::small));
     let root = tempfile::tempdir().unwrap();
     let start_after = async |offset: &str| {

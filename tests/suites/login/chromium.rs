@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use zot_services::{Redis, skip::find_program};
-use zot_tests::{Cluster, Sandbox, skip::skip, wait};
+use zot_services::Redis;
+use zot_tests::{Cluster, Sandbox, needs, wait};
 
 use super::{OpenIdProvider, auth, devtools::Page, rules};
 
@@ -69,22 +69,10 @@ async fn provider(url: &str) -> OpenIdProvider {
     OpenIdProvider::start(&format!("{url}/zot/auth/callback/oidc")).await
 }
 
-fn available(test: &str) -> Option<std::path::PathBuf> {
-    let test = format!("login::chromium::{test}");
-    let Some(chromium) = find_program("chromium") else {
-        skip(&test, "chromium is not installed");
-        return None;
-    };
-    OpenIdProvider::available()
-        .and_then(|()| Redis::available())
-        .inspect_err(|reason| skip(&test, reason))
-        .ok()
-        .map(|()| chromium)
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium and oidc-provider"]
 async fn a_real_browser_logs_in_at_the_one_process() {
-    let Some(chromium) = available("a_real_browser_logs_in_at_the_one_process") else { return };
+    let chromium = needs::program("chromium");
     let mut sandbox = Sandbox::builder().set("/http/accessControl", rules()).prepare();
     let url = sandbox.url();
     let provider = provider(&url).await;
@@ -96,10 +84,9 @@ async fn a_real_browser_logs_in_at_the_one_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium, oidc-provider and Redis"]
 async fn a_real_browser_logs_in_at_every_gateway_at_once() {
-    let Some(chromium) = available("a_real_browser_logs_in_at_every_gateway_at_once") else {
-        return;
-    };
+    let chromium = needs::program("chromium");
     let redis = Redis::start().await;
     let mut cluster = Cluster::builder()
         .set("/cluster/redis", json!({"url": redis.url()}))

@@ -11,7 +11,6 @@ use zot_services::{OpenIdProvider, Redis, oidc::CLIENT_SECRET};
 use zot_tests::{
     Client, Cluster, Sandbox,
     browser::{Browser, LOGIN, LOGOUT, REGISTRY, auth, callback},
-    skip::skip,
 };
 
 /// Returns rules that allow members of `devs` to read the team's repositories.
@@ -30,12 +29,6 @@ struct Registry {
 }
 
 impl Registry {
-    /// Returns whether the provider can run here. If not, reports that the test is skipped.
-    fn available(test: &str) -> bool {
-        let available = OpenIdProvider::available().and_then(|()| Redis::available());
-        available.inspect_err(|reason| skip(&format!("login::{test}"), reason)).is_ok()
-    }
-
     fn provider() -> OpenIdProvider {
         OpenIdProvider::prepare(&callback())
     }
@@ -89,19 +82,17 @@ macro_rules! in_each_shape {
             use super::*;
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs oidc-provider"]
             async fn all_in_one() {
-                if Registry::available(concat!(stringify!($name), "::all_in_one")) {
-                    let test: fn(Registry) -> _ = $test;
-                    test(Registry::all_in_one().await).await;
-                }
+                let test: fn(Registry) -> _ = $test;
+                test(Registry::all_in_one().await).await;
             }
 
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs oidc-provider and Redis"]
             async fn cluster() {
-                if Registry::available(concat!(stringify!($name), "::cluster")) {
-                    let test: fn(Registry) -> _ = $test;
-                    test(Registry::cluster().await).await;
-                }
+                let test: fn(Registry) -> _ = $test;
+                test(Registry::cluster().await).await;
             }
         }
     };
@@ -268,10 +259,8 @@ in_each_shape!(an_address_that_nobody_verified_is_no_name, |registry| async move
 });
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs oidc-provider"]
 async fn a_provider_that_is_away_stops_logins_only_and_is_asked_again() {
-    if !Registry::available("a_provider_that_is_away_stops_logins_only_and_is_asked_again") {
-        return;
-    }
     let mut provider = Registry::provider();
     let sandbox = Sandbox::builder()
         .set("/http/externalUrl", REGISTRY)
@@ -301,10 +290,8 @@ async fn a_provider_that_is_away_stops_logins_only_and_is_asked_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs oidc-provider"]
 async fn sessions_survive_a_restart_of_the_one_process() {
-    if !Registry::available("sessions_survive_a_restart_of_the_one_process") {
-        return;
-    }
     let mut registry = Registry::all_in_one().await;
     let mut browser = Browser::default();
     browser.log_in([&registry.one, &registry.other], "alice").await;
@@ -316,12 +303,8 @@ async fn sessions_survive_a_restart_of_the_one_process() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs oidc-provider"]
 async fn a_login_goes_on_over_a_changed_configuration_and_sessions_at_rest_are_sealed() {
-    if !Registry::available(
-        "a_login_goes_on_over_a_changed_configuration_and_sessions_at_rest_are_sealed",
-    ) {
-        return;
-    }
     let mut provider = Registry::provider();
     provider.spawn().await;
     let keys = tempfile::Builder::new().suffix(".json").tempfile().unwrap();
@@ -374,10 +357,8 @@ async fn a_login_goes_on_over_a_changed_configuration_and_sessions_at_rest_are_s
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs oidc-provider and Redis"]
 async fn a_redis_that_forgot_everything_makes_browsers_log_in_again() {
-    if !Registry::available("a_redis_that_forgot_everything_makes_browsers_log_in_again") {
-        return;
-    }
     let mut registry = Registry::cluster().await;
     let mut browser = Browser::default();
     browser.log_in([&registry.one, &registry.other], "alice").await;
@@ -403,10 +384,8 @@ async fn a_redis_that_forgot_everything_makes_browsers_log_in_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs oidc-provider"]
 async fn no_log_holds_what_a_login_is_made_of() {
-    if !Registry::available("no_log_holds_what_a_login_is_made_of") {
-        return;
-    }
     let mut provider = Registry::provider();
     provider.spawn().await;
     let sandbox = Sandbox::builder()

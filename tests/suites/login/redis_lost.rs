@@ -9,7 +9,6 @@ use zot_services::{Redis, token_service::TokenService};
 use zot_tests::{
     Client, Image, digest_of,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -48,10 +47,8 @@ async fn everybody_else_pulls(gateway: &Client, key: &str, token: &str, blob: &s
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn without_redis_only_sessions_end() {
-    if let Err(reason) = Redis::available() {
-        return skip("login::redis_lost::without_redis_only_sessions_end", &reason);
-    }
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("htpasswd");
     fs::write(&file, ALICE).unwrap();

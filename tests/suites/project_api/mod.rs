@@ -5,10 +5,10 @@ mod described;
 mod matrix;
 mod requests;
 
-use std::{fs, path::Path};
+use std::fs;
 
 use serde_json::{Value, json};
-use zot_tests::{Client, Image, PASSWORDS, Reply, digest_of, shapes::Settings};
+use zot_tests::{Client, Image, PASSWORDS, Reply, digest_of, repository, shapes::Settings};
 
 /// A name and a password.
 type Login<'a> = (&'a str, &'a str);
@@ -28,8 +28,7 @@ fn settings(projects: Value) -> Settings {
 }
 
 fn example(name: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples").join(name))
-        .unwrap()
+    fs::read_to_string(repository().join("examples").join(name)).unwrap()
 }
 
 /// Pushes an image. Returns the first refusal, or the response to the manifest.

@@ -1,9 +1,13 @@
 //! The exit codes and messages of backups and restores when content is lost.
 
 use serde_json::json;
-use zot_tests::{Image, Manifest, Sandbox, cluster::BUCKET, content, wait};
+use zot_tests::{
+    Image, Manifest, Sandbox,
+    cluster::{BUCKET, Services},
+    content, wait,
+};
 
-use super::{assert_pulls, delete_layer, image, prefix, result, services};
+use super::{assert_pulls, delete_layer, image, prefix, result};
 
 fn is_collection_held(sandbox: &Sandbox) -> bool {
     let collected = sandbox.run("gc run");
@@ -36,10 +40,9 @@ async fn a_restore_repairs_missing_files_without_a_scrub() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_restore_repairs_expired_objects_and_garbage_collection_resumes_after_a_backup() {
-    const TEST: &str =
-        "a_restore_repairs_expired_objects_and_garbage_collection_resumes_after_a_backup";
-    let Some(services) = services(TEST).await else { return };
+    let services = Services::shared().await;
     let target = tempfile::tempdir().unwrap();
     let at = target.path().to_str().unwrap();
     for dedupe in [true, false] {

@@ -5,20 +5,20 @@ use std::fs;
 use zot_services::{Postgres, S3, process::Signal};
 use zot_tests::{
     Cluster, Image, Sandbox,
-    cluster::{BUCKET, Endpoints},
+    cluster::{BUCKET, Endpoints, Services},
     digest_of,
     sandbox::OUTAGE,
-    skip::skip,
     wait,
 };
 
-use super::{assert_pulls, image, prefix, run_postgres, services};
+use super::{assert_pulls, image, prefix, run_postgres};
 
 const WARNING: &str = "an image layout is missing or incomplete";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn the_start_writes_a_deleted_prefix_again() {
-    let Some(services) = services("the_start_writes_a_deleted_prefix_again").await else { return };
+    let services = Services::shared().await;
     let mut sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
     sandbox.client().push_image("rel/app", "v1", &image(1)).await;
     sandbox.client().push_image("other", "v1", &image(2)).await;
@@ -44,9 +44,9 @@ async fn the_start_writes_a_deleted_prefix_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_scrub_writes_deleted_objects_of_a_layout_again() {
-    const TEST: &str = "a_scrub_writes_deleted_objects_of_a_layout_again";
-    let Some(services) = services(TEST).await else { return };
+    let services = Services::shared().await;
     let sandbox = Sandbox::builder()
         .set("/storage/storageDriver", services.endpoints().storage_driver())
         .set("/storage/remoteCache", false)
@@ -112,9 +112,9 @@ async fn a_deleted_marker_file_is_written_again_so_that_a_rebuild_finds_the_repo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_scrub_with_a_database_writes_a_deleted_marker_object_again() {
-    const TEST: &str = "a_scrub_with_a_database_writes_a_deleted_marker_object_again";
-    let Some(services) = services(TEST).await else { return };
+    let services = Services::shared().await;
     let sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
     sandbox.client().push_image("app", "v1", &image(1)).await;
     let key = |name: &str| format!("{}/app/{name}", prefix(&sandbox));
@@ -127,11 +127,8 @@ async fn a_scrub_with_a_database_writes_a_deleted_marker_object_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3 and PostgreSQL"]
 async fn a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push() {
-    if let Err(reason) = S3::available().and_then(|()| Postgres::available()) {
-        const TEST: &str = "a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push";
-        return skip(&format!("recovery::{TEST}"), &reason);
-    }
     let (mut s3, database) = tokio::join!(S3::start(), Postgres::start());
     s3.create_bucket(BUCKET);
     let url = database.url("postgres");

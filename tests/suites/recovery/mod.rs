@@ -5,21 +5,10 @@ mod backups;
 mod layouts;
 mod origins;
 
-use std::{fs, path::PathBuf, process::Command, sync::Arc};
+use std::{fs, path::PathBuf, process::Command};
 
 use serde_json::Value;
-use zot_tests::{
-    Client, Image, Sandbox, cluster::Services, content, digest_of, sandbox::Output, skip::skip,
-};
-
-/// Returns the shared servers, or reports that the test is skipped.
-async fn services(test: &str) -> Option<Arc<Services>> {
-    if let Err(reason) = Services::available() {
-        skip(&format!("recovery::{test}"), &reason);
-        return None;
-    }
-    Some(Services::shared().await)
-}
+use zot_tests::{Client, Image, Sandbox, content, digest_of, sandbox::Output};
 
 /// An image whose layer is a file or an object of its own.
 fn image(seed: u64) -> Image {
@@ -57,7 +46,7 @@ fn delete_layer(sandbox: &Sandbox, image: &Image) {
 
 /// Runs `pg_dump` or `pg_restore`.
 fn run_postgres(program: &str, arguments: &[&str]) {
-    let program = zot_services::postgres::programs().unwrap().join(program);
+    let program = zot_services::postgres::programs().join(program);
     let output = Command::new(program).args(arguments).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }

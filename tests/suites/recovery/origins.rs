@@ -4,9 +4,13 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::{Value, json};
 use zot_services::Postgres;
-use zot_tests::{Sandbox, cluster::Endpoints, sandbox, skip::skip};
+use zot_tests::{
+    Sandbox,
+    cluster::{Endpoints, Services},
+    sandbox,
+};
 
-use super::{assert_pulls, image, prefix, result, run_postgres, services};
+use super::{assert_pulls, image, prefix, result, run_postgres};
 
 /// Makes a backup with `--keep 1`. Returns its name, and the backups that it removed.
 fn back_up(sandbox: &Sandbox, at: &str) -> (String, Value) {
@@ -122,12 +126,9 @@ async fn backups_of_earlier_releases_belong_to_the_registry_with_their_source() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_registry_on_a_dump_of_the_database_keeps_the_backups_of_the_original() {
-    const TEST: &str = "a_registry_on_a_dump_of_the_database_keeps_the_backups_of_the_original";
-    let Some(services) = services(TEST).await else { return };
-    if let Err(reason) = Postgres::available() {
-        return skip(&format!("recovery::{TEST}"), &reason);
-    }
+    let services = Services::shared().await;
     let (database, copy) = tokio::join!(Postgres::start(), Postgres::start());
     let [url, copy_url] = [&database, &copy].map(|server| server.url("postgres"));
     let endpoints = Endpoints { postgresql: Some(url.clone()), ..services.endpoints() };
@@ -147,9 +148,9 @@ async fn a_registry_on_a_dump_of_the_database_keeps_the_backups_of_the_original(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_backup_into_the_repositories_of_the_registry_is_refused() {
-    const TEST: &str = "a_backup_into_the_repositories_of_the_registry_is_refused";
-    let Some(services) = services(TEST).await else { return };
+    let services = Services::shared().await;
     let sandbox = Sandbox::builder().shared(&services.endpoints()).start().await;
     let back_up_to = |directory: String| {
         let (mut driver, file) =

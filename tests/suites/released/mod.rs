@@ -3,26 +3,26 @@
 //! `local.tar.gz` has such a directory with its configuration. `expected.json` in it lists the
 //! content that the release had acknowledged.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, io, process::Command};
 
+use flate2::read::GzDecoder;
 use serde_json::{Value, json};
-use zot_tests::{
-    Client, Sandbox, closed_gc_window, digest_of,
-    skip::{find_program, skip},
-};
+use zot_tests::{Client, Sandbox, closed_gc_window, digest_of, repository};
 
 /// The name and password of the user who pushed everything.
 const ALICE: [&str; 2] = ["alice", "pw-alice"];
 
 /// Unpacks an archive of this directory, and prepares a registry with it.
-fn unpack(archive: &str) -> Option<(Sandbox, Value)> {
-    let tar = find_program("tar")?;
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("suites/released").join(archive);
+fn unpack(archive: &str) -> (Sandbox, Value) {
+    let archive = repository().join("tests/suites/released").join(archive);
     let builder = Sandbox::builder();
     let directory = builder.directory();
-    let unpacked = Command::new(tar)
-        .arg("xzf")
-        .arg(archive)
+    // `tar -z` would need gzip.
+    let mut plain = tempfile::NamedTempFile::new().unwrap();
+    io::copy(&mut GzDecoder::new(fs::File::open(archive).unwrap()), &mut plain).unwrap();
+    let unpacked = Command::new("tar")
+        .arg("xf")
+        .arg(plain.path())
         .args(["--strip-components=1", "-C"])
         .arg(&directory)
         .status()
@@ -45,7 +45,7 @@ fn unpack(archive: &str) -> Option<(Sandbox, Value)> {
             json!({"htpasswd": {"path": directory.join("htpasswd")}, "apikey": true}),
         )
         .prepare();
-    Some((sandbox, expected))
+    (sandbox, expected)
 }
 
 fn text(value: &Value) -> &str {
@@ -116,9 +116,7 @@ async fn check_upload(client: &Client, upload: &Value) {
 
 #[tokio::test]
 async fn a_directory_of_an_earlier_release_is_served_whole() {
-    let Some((mut sandbox, expected)) = unpack("local.tar.gz") else {
-        return skip("a_directory_of_an_earlier_release_is_served_whole", "tar is not installed");
-    };
+    let (mut sandbox, expected) = unpack("local.tar.gz");
     for start in 0..2 {
         sandbox.spawn();
         sandbox.ready().await;

@@ -10,7 +10,6 @@ use zot_tests::{
     content::bytes,
     digest_of, in_each_shape,
     shapes::Shape,
-    skip::skip,
     wait,
 };
 
@@ -75,10 +74,8 @@ async fn a_site_keeps_in_step_with_one_process(shape: Shape) {
 in_each_shape!(a_site_keeps_in_step_with_one_process, a_site_keeps_in_step_with_one_process);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_cluster_with_shared_stores_keeps_in_step_with_another_cluster() {
-    if let Err(reason) = Services::available() {
-        return skip("a_cluster_with_shared_stores_keeps_in_step_with_another_cluster", &reason);
-    }
     let builder = Cluster::builder().sized(1, 2).shared(&Services::shared().await.endpoints());
     let downloads = builder.directory().join("downloads");
     let cluster = builder.set("/extensions/replication/downloadDir", json!(downloads)).prepare();
@@ -87,10 +84,8 @@ async fn a_cluster_with_shared_stores_keeps_in_step_with_another_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and PostgreSQL"]
 async fn changes_that_wait_in_postgresql_outlive_their_node() {
-    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
-        return skip("changes_that_wait_in_postgresql_outlive_their_node", &reason);
-    }
     let database = Postgres::start().await;
     let postgresql = Some(database.url("postgres"));
     let services = Endpoints { postgresql, ..Services::shared().await.endpoints() };

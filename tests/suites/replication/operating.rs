@@ -8,7 +8,6 @@ use zot_tests::{
     Image, PASSWORDS, Sandbox,
     cluster::{Endpoints, Services},
     shapes::Shape,
-    skip::skip,
     wait,
 };
 
@@ -202,10 +201,8 @@ async fn a_quota_holds_for_the_images_of_another_site() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and PostgreSQL"]
 async fn an_empty_site_catches_up_without_starving_its_connection_pool() {
-    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
-        return skip("an_empty_site_catches_up_without_starving_its_connection_pool", &reason);
-    }
     let (database, services) = tokio::join!(Postgres::start(), Services::shared());
     let stores = Endpoints { postgresql: Some(database.url("postgres")), ..services.endpoints() };
     let builder = Sandbox::builder().shared(&stores).set("/storage/cacheDriver/pool_size", 2);

@@ -12,7 +12,6 @@ use zot_tests::{
     content::bytes,
     in_each_shape,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -23,9 +22,6 @@ fn settings(target: Value) -> Settings {
 }
 
 async fn distribution_follows_each_change(shape: Shape) {
-    if let Err(reason) = DockerRegistry::available() {
-        return skip("distribution_follows_each_change", &reason);
-    }
     let target = DockerRegistry::start_deleting().await;
     let mut url = target.url();
     let line = Proxy::before(&mut url).await;
@@ -80,13 +76,15 @@ async fn distribution_follows_each_change(shape: Shape) {
     assert_eq!(there.catalog().await, ["mirror/team/app"]);
 }
 
-in_each_shape!(distribution_follows_each_change, distribution_follows_each_change);
+in_each_shape!(
+    #[ignore = "needs Distribution"]
+    distribution_follows_each_change,
+    distribution_follows_each_change
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Distribution"]
 async fn a_target_that_deletes_nothing_keeps_its_tag_and_the_log_says_so() {
-    if let Err(reason) = DockerRegistry::available() {
-        return skip("a_target_that_deletes_nothing_keeps_its_tag_and_the_log_says_so", &reason);
-    }
     let target = DockerRegistry::start().await;
     let entry = json!({"name": "plain", "url": target.url(), "actions": ["create", "delete"]});
     let registry = Shape::AllInOne.start(settings(entry)).await;

@@ -32,8 +32,9 @@ async fn assert_ends_with(cluster: &mut Cluster, error: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_node_on_a_copy_of_the_database_or_of_both_stores_stays_out() {
-    let Some((server, endpoints)) = with_postgres("a_node_on_a_copy").await else { return };
+    let (server, endpoints) = with_postgres().await;
     let copied_bucket = "is a copy of the cluster's bucket";
     let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
     let mut cluster =
@@ -73,8 +74,9 @@ async fn uploads_get(client: &Client, status: u16) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
-    let Some((_server, endpoints)) = with_postgres("a_new_route").await else { return };
+    let (_server, endpoints) = with_postgres().await;
     let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
     let mut cluster = builder.tolerate_errors("storage.subPaths").start().await;
     let client = cluster.gateway(0).client();

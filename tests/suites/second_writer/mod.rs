@@ -13,26 +13,20 @@ use zot_tests::{
     cluster::{Endpoints, Services},
     content, digest_of,
     sandbox::Output,
-    skip::skip,
 };
 
 const OTHER_DATABASE: &str = "another registry writes to this bucket with a different database";
 
-/// Starts a PostgreSQL server, and returns it with the servers of all tests. If they cannot run,
-/// reports that this test is skipped, and returns `None`.
-async fn with_postgres(test: &str) -> Option<(Postgres, Endpoints)> {
-    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
-        skip(&format!("second_writer::{test}"), &reason);
-        return None;
-    }
+/// Starts a PostgreSQL server, and returns it with the servers of all tests.
+async fn with_postgres() -> (Postgres, Endpoints) {
     let (server, services) = tokio::join!(Postgres::start(), Services::shared());
     let postgresql = Some(server.url("postgres"));
-    Some((server, Endpoints { postgresql, ..services.endpoints() }))
+    (server, Endpoints { postgresql, ..services.endpoints() })
 }
 
 /// Restores a dump of a database on a new server, under the same name.
 async fn copy_of(original: &Postgres) -> Postgres {
-    let (copy, programs) = (Postgres::start().await, postgres::programs().unwrap());
+    let (copy, programs) = (Postgres::start().await, postgres::programs());
     let mut dump = Command::new(programs.join("pg_dump"))
         .arg(original.url("postgres"))
         .stdout(Stdio::piped())

@@ -5,7 +5,6 @@ use zot_services::{DynamoDb, Redis, wait, wrong_clock};
 use zot_tests::{
     Sandbox,
     sandbox::{Builder, OUTAGE, Signal},
-    skip::skip,
 };
 
 use super::{
@@ -40,8 +39,9 @@ async fn assert_staging_stays_out(production: &Sandbox, storage: &Value, server:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn staging_on_a_dump_of_postgresql_and_the_same_bucket_does_not_start() {
-    let Some((server, endpoints)) = with_postgres("staging_on_a_dump").await else { return };
+    let (server, endpoints) = with_postgres().await;
     let storage = endpoints.store();
     let production = eager(&storage).start().await;
     let copy = copy_of(&server).await;
@@ -56,8 +56,9 @@ async fn staging_on_a_dump_of_postgresql_and_the_same_bucket_does_not_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn staging_on_an_empty_dynamodb_or_redis_and_the_same_bucket_does_not_start() {
-    let Some((_, mut endpoints)) = with_postgres("staging_on_an_empty").await else { return };
+    let (_, mut endpoints) = with_postgres().await;
     endpoints.postgresql = None;
     let (dynamodb, redis) = tokio::join!(DynamoDb::start_in_memory(), Redis::start());
     let mut in_redis = endpoints.store();
@@ -73,8 +74,9 @@ async fn staging_on_an_empty_dynamodb_or_redis_and_the_same_bucket_does_not_star
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn rebuild_and_pair_from_a_laptop_name_the_running_registry_and_change_nothing() {
-    let Some((_server, endpoints)) = with_postgres("rebuild_and_pair").await else { return };
+    let (_server, endpoints) = with_postgres().await;
     let storage = endpoints.store();
     let mut production = eager(&storage).start().await;
     production.client().push_image("app", "v1", &image(1)).await;
@@ -97,11 +99,9 @@ async fn rebuild_and_pair_from_a_laptop_name_the_running_registry_and_change_not
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime, S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_clock_that_is_hours_ahead_does_not_make_a_running_registry_look_stopped() {
-    if let Err(reason) = wrong_clock::available() {
-        return skip("second_writer::a_clock_that_is_hours_ahead", &reason);
-    }
-    let Some((server, endpoints)) = with_postgres("a_clock_that_is").await else { return };
+    let (server, endpoints) = with_postgres().await;
     let storage = endpoints.store();
     let production = eager(&storage).start().await;
     let copy = copy_of(&server).await;
@@ -129,8 +129,9 @@ async fn alerts(registry: &Sandbox) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn staging_that_started_while_production_was_frozen_deletes_nothing_once_both_run() {
-    let Some((server, endpoints)) = with_postgres("staging_that_started").await else { return };
+    let (server, endpoints) = with_postgres().await;
     let storage = endpoints.store();
     let mut production = eager(&storage).tolerate_errors("another registry").start().await;
     production.client().push_image("app", "v1", &image(1)).await;

@@ -3,13 +3,12 @@
 
 use std::{
     net::{Ipv4Addr, TcpStream},
-    path::PathBuf,
     process::Command,
 };
 
 use tempfile::TempDir;
 
-use crate::{guardian, installed, port, process::Process, skip::find_program, wait};
+use crate::{guardian, needs, port, process::Process, wait};
 
 /// The source of the provider.
 const PROGRAM: &str = include_str!("provider.mjs");
@@ -28,16 +27,6 @@ pub struct OpenIdProvider {
 }
 
 impl OpenIdProvider {
-    /// Returns why the provider cannot be started here, if it cannot.
-    pub fn available() -> Result<(), String> {
-        find_program("node").ok_or("node is not installed")?;
-        let library = modules().join("node_modules/oidc-provider");
-        library
-            .is_dir()
-            .then_some(())
-            .ok_or_else(|| format!("{} is not installed", library.display()))
-    }
-
     /// Starts a provider that sends browsers back to `redirect`, and waits until it answers.
     pub async fn start(redirect: &str) -> Self {
         let mut provider = Self::prepare(redirect);
@@ -54,14 +43,15 @@ impl OpenIdProvider {
 
     /// Starts it, and waits until it answers.
     pub async fn spawn(&mut self) {
+        needs::installed("oidc/node_modules/oidc-provider");
         let program = self.directory.path().join("provider.mjs");
         std::fs::write(&program, PROGRAM).expect("the program");
-        let mut command = Command::new("node");
+        let mut command = Command::new(needs::program("node"));
         command
             .arg(program)
             .env("PORT", self.port.to_string())
             .env("REDIRECT", &self.redirect)
-            .env("MODULES", modules());
+            .env("MODULES", needs::services().join("oidc"));
         self.process = Some(Process::spawn(command, &self.directory.path().join("output.log")));
         wait::until("the OpenID provider answers", async || {
             TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok()
@@ -78,8 +68,4 @@ impl OpenIdProvider {
     pub fn kill(&mut self) {
         self.process = None;
     }
-}
-
-fn modules() -> PathBuf {
-    installed().join("oidc")
 }

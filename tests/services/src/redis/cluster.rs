@@ -5,7 +5,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::{pongs, query, room, spawn};
-use crate::{port, process::Process, wait};
+use crate::{needs, port, process::Process, wait};
 
 /// Three servers that share the keys.
 pub struct RedisCluster {
@@ -23,7 +23,7 @@ impl RedisCluster {
         for (port, _) in &cluster.servers {
             wait::until("the Redis server answers", async || pongs(*port)).await;
         }
-        let mut command = Command::new("redis-cli");
+        let mut command = Command::new(needs::program("redis-cli"));
         command.args(["--cluster", "create"]).args(cluster.addresses()).args([
             "--cluster-replicas",
             "0",

@@ -16,9 +16,8 @@ use tempfile::TempDir;
 
 use crate::{
     authority::{self, issue},
-    guardian, port,
+    guardian, needs, port,
     process::Process,
-    skip::find_program,
     wait,
 };
 pub use cluster::RedisCluster;
@@ -62,12 +61,12 @@ enum Mode {
 }
 
 impl Redis {
-    /// Returns why Redis cannot be started here, if it cannot.
+    /// Returns why the server cannot be started here, if it cannot. This is for the benchmark, which
+    /// then leaves out a scenario.
     pub fn available() -> Result<(), String> {
-        let missing = ["redis-server", "redis-cli"]
-            .into_iter()
-            .find(|program| find_program(program).is_none());
-        missing.map_or(Ok(()), |program| Err(format!("{program} is not installed")))
+        needs::find_program("redis-server")
+            .map(drop)
+            .ok_or_else(|| "redis-server is not installed".to_owned())
     }
 
     /// Starts a server and waits until it answers.
@@ -184,7 +183,7 @@ impl Mode {
 
 /// Spawns a server with `directory` as its working directory.
 fn spawn(directory: &Path, port: u16, options: &[&str]) -> Process {
-    let mut command = Command::new("redis-server");
+    let mut command = Command::new(needs::program("redis-server"));
     command.current_dir(directory).args([
         "--bind",
         "127.0.0.1",
@@ -220,7 +219,7 @@ fn pongs(port: u16) -> bool {
 
 /// Returns a server's answer to a command.
 fn query(port: u16, command: &[&str]) -> String {
-    let output = Command::new("redis-cli")
+    let output = Command::new(needs::program("redis-cli"))
         .arg("-p")
         .arg(port.to_string())
         .args(command)

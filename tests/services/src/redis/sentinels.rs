@@ -5,7 +5,7 @@ use std::{fs, process::Command};
 use tempfile::TempDir;
 
 use super::{pongs, query, room, spawn};
-use crate::{port, process::Process, wait};
+use crate::{needs, port, process::Process, wait};
 
 /// The primary's name at the sentinels.
 pub const MASTER_NAME: &str = "main";
@@ -95,7 +95,7 @@ fn sentinel(directory: &TempDir, port: u16, primary: u16) -> Process {
     ];
     let file = room.join("sentinel.conf");
     fs::write(&file, lines.join("\n")).expect("the sentinel's file");
-    let mut command = Command::new("redis-server");
+    let mut command = Command::new(needs::program("redis-server"));
     command.arg(&file).arg("--sentinel");
     Process::spawn(command, &room.join("output.log"))
 }
