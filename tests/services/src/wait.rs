@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::stall::missed_deadline;
+
 /// The pause between checks of a condition is a tenth of the time waited so far, within these
 /// limits. A check is often a request or a command, whose CPU time the other tests need.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -11,14 +13,18 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Waits until `condition` holds. After [`PATIENCE`], fails the test with `what`.
 pub async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
-    assert!(within(PATIENCE, condition).await, "waited {PATIENCE:?} in vain until {what}");
+    if !within(PATIENCE, condition).await {
+        missed_deadline(format!("waited {PATIENCE:?} in vain until {what}"));
+    }
 }
 
 /// Waits until `log` contains `text`. Processes write their logs in the background, so a line may
 /// appear after the response that it is about.
 pub async fn until_logged<L: ToString>(text: &str, mut log: impl FnMut() -> L) {
-    let is_logged = within(PATIENCE, async || log().to_string().contains(text)).await;
-    assert!(is_logged, "waited {PATIENCE:?} in vain for `{text}` in:\n{}", log().to_string());
+    if !within(PATIENCE, async || log().to_string().contains(text)).await {
+        let log = log().to_string();
+        missed_deadline(format!("waited {PATIENCE:?} in vain for `{text}` in:\n{log}"));
+    }
 }
 
 /// Returns whether `condition` holds within `time`.
