@@ -59,14 +59,14 @@ ARG PROFILE=dist
 ENV CARGO_INCREMENTAL=0
 # Dependencies first: this layer lasts until a manifest changes.
 COPY --from=skeleton /skeleton .
-RUN cargo build --profile "$PROFILE" --locked
+RUN cargo build --profile "$PROFILE" --locked -p zot --features multi-buffer-sha256
 COPY . .
 # The repository is not here, so the binary cannot find out its commit itself.
 ARG REVISION=unknown
 ENV ZOT_COMMIT=$REVISION
 # Sources must be younger than what was compiled of their skeleton.
 RUN find . -name '*.rs' -not -path './target/*' -exec touch {} + \
-    && cargo build --profile "$PROFILE" --locked \
+    && cargo build --profile "$PROFILE" --locked -p zot --features multi-buffer-sha256 \
     && cp target/*/zot /zot
 
 FROM base

@@ -145,7 +145,7 @@ sbom() {
   for name in $3; do cp -al "$work/$2/$name/." "$content"; done
   # Cargo.lock also has the crates of tests and of other systems.
   [ -f "$work/crates-$2" ] || cargo tree --quiet --locked --manifest-path "$source/Cargo.toml" --target "$2-unknown-linux-gnu" --package=zot \
-    --edges normal,no-proc-macro --prefix none >"$work/crates-$2"
+    --features multi-buffer-sha256 --edges normal,no-proc-macro --prefix none >"$work/crates-$2"
   awk 'NR == FNR { used["name = \"" $1 "\" version = \"" substr($2, 2) "\""]; next }
     FNR == 1 { print "version = 4\n" }
     ($2 " " $3) in used && $4 ~ /^source/ { print $0 "\n" }' "$work/crates-$2" RS= FS='\n' "$source/Cargo.lock" >"$content/Cargo.lock"
