@@ -42,4 +42,4 @@ jobs:
       - run: ${{ matrix.script }}
 
       - name: Keep only the dependencies for the cache
-        run: for profile in dev clusters; do cargo clean --workspace --profile "$profile"; done
+        run: cargo clean --workspace --profile clusters

@@ -36,7 +36,7 @@ jobs:
       - run: .ci/run --nightly
 
       - name: Keep only the dependencies for the cache
-        run: for profile in dev clusters; do cargo clean --workspace --profile "$profile"; done
+        run: cargo clean --workspace --profile clusters
 
   fuzz:
     runs-on: ubuntu-24.04
@@ -88,7 +88,7 @@ jobs:
         run: |
           cd /home/newcomer/zot
           runuser -u newcomer -- cargo run -- serve &
-          until curl --fail --silent http://127.0.0.1:5000/v2/; do
+          until curl --fail --silent http://127.0.0.1:8080/v2/; do
             kill -0 $!
             sleep 5
           done
