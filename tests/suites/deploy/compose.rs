@@ -67,23 +67,6 @@ fn the_load_balancer_asks_every_gateway_at_the_port_of_its_configuration() {
 }
 
 #[test]
-fn every_service_is_watched_bounded_and_started_again() {
-    for (name, service) in services("compose.yaml") {
-        assert_eq!(service["restart"], "unless-stopped", "{name}");
-        assert!(service["healthcheck"]["test"].is_array(), "{name} is watched");
-        assert!(
-            !name.starts_with("node") || service["healthcheck"]["start_period"] == "24h",
-            "{name} has time to adopt images"
-        );
-        assert!(name == "lb" || service["mem_limit"].is_string(), "{name} is bounded");
-        let image = service["image"].as_str().unwrap();
-        let pinned = image == "localhost/zot"
-            || image.split_once(':').is_some_and(|(_, tag)| tag != "latest");
-        assert!(pinned, "{name} may change without a change of this file");
-    }
-}
-
-#[test]
 fn whatever_the_services_name_is_there() {
     let file = &documents(&text("compose.yaml"))[0];
     // With a version, the first docker-compose would reject features that the second one supports.

@@ -8,21 +8,22 @@ use std::{
 };
 
 use tempfile::TempDir;
+use zot_services::needs;
 
-use super::{config, find, path, run, strings, text};
+use super::{config, path, run, strings, text};
 
-fn certificates(test: &str) -> Option<TempDir> {
-    find("openssl", test)?;
+fn certificates() -> TempDir {
+    needs::program("openssl");
     let directory = TempDir::new().unwrap();
     run(Command::new(path("certificates.sh")).arg(directory.path()));
-    Some(directory)
+    directory
 }
 
 #[test]
+#[ignore = "needs HAProxy and OpenSSL"]
 fn haproxy_takes_every_file() {
-    const TEST: &str = "haproxy::haproxy_takes_every_file";
-    let Some(haproxy) = find("haproxy", TEST) else { return };
-    let Some(certificates) = certificates(TEST) else { return };
+    let haproxy = needs::program("haproxy");
+    let certificates = certificates();
     let ours = ["haproxy.cfg", "haproxy.tls.cfg", "haproxy.passthrough.cfg"].map(path);
     let examples = ["cluster", "scale-out-cluster-cloud", "scale-out-cluster-local"];
     let examples = examples.map(|folder| path("../examples").join(folder).join("haproxy.cfg"));
@@ -41,10 +42,9 @@ fn at_hand(file: &Path, certificates: &TempDir) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn certificates_for_trying_out_are_taken_for_what_they_are_for_and_nothing_else() {
-    const TEST: &str =
-        "haproxy::certificates_for_trying_out_are_taken_for_what_they_are_for_and_nothing_else";
-    let Some(directory) = certificates(TEST) else { return };
+    let directory = certificates();
     let verifies = |authority: &str, purpose: &str, certificate: &str| {
         let mut command = Command::new("openssl");
         command.current_dir(&directory).args([
@@ -82,8 +82,9 @@ fn certificates_for_trying_out_are_taken_for_what_they_are_for_and_nothing_else(
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn certificates_that_are_there_stay() {
-    let Some(directory) = certificates("haproxy::certificates_that_are_there_stay") else { return };
+    let directory = certificates();
     let all = || {
         ["ca.pem", "server.key", "member.pem"]
             .map(|name| fs::read(directory.path().join(name)).unwrap())
@@ -94,11 +95,9 @@ fn certificates_that_are_there_stay() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn every_file_that_the_configuration_names_is_made() {
-    let Some(directory) = certificates("haproxy::every_file_that_the_configuration_names_is_made")
-    else {
-        return;
-    };
+    let directory = certificates();
     let named = text("config.tls.json");
     let named: Vec<&str> =
         named.split('"').filter_map(|text| text.strip_prefix("/etc/zot/certificates/")).collect();

@@ -11,9 +11,10 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zot_tests::{sandbox, skip::skip};
+use zot_services::needs;
+use zot_tests::sandbox;
 
-use super::{documents, find, installed, path, run, text};
+use super::{documents, installed, path, run, text};
 
 /// Values of a release of zot's own chart, with keys of today and of older versions.
 const OF_ZOTS_CHART: &str = r#"
@@ -97,9 +98,9 @@ struct Chart {
 }
 
 impl Chart {
-    fn new(test: &str) -> Option<Self> {
-        let helm = find("helm", &format!("helm::{test}"))?;
-        Some(Self { helm, directory: tempfile::tempdir().unwrap(), rendered: RefCell::default() })
+    fn new() -> Self {
+        let helm = needs::program("helm");
+        Self { helm, directory: tempfile::tempdir().unwrap(), rendered: RefCell::default() }
     }
 
     fn command(&self, action: &[&str], values: &str) -> Command {
@@ -146,12 +147,9 @@ fn assert_valid(mut objects: BTreeSet<String>, file: &Path) {
     if objects.is_empty() {
         return;
     }
-    let schemas = installed().join("schemas");
-    if !schemas.is_dir() {
-        return skip("deploy::helm", "kubeconform and its schemas are not installed");
-    }
+    let (kubeconform, schemas) = (installed("bin/kubeconform"), installed("schemas"));
     fs::write(file, Vec::from_iter(objects.iter().map(String::as_str)).join("\n---\n")).unwrap();
-    let said = run(Command::new(installed().join("bin/kubeconform"))
+    let said = run(Command::new(kubeconform)
         .args(["-strict", "-summary", "-n", "1", "-schema-location"])
         .arg(schemas.join("{{.ResourceKind}}{{.KindSuffix}}.json"))
         .arg(file));
@@ -164,10 +162,9 @@ fn of_kind<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn a_release_of_zots_chart_keeps_its_pods_and_volumes() {
-    let Some(chart) = Chart::new("a_release_of_zots_chart_keeps_its_pods_and_volumes") else {
-        return;
-    };
+    let chart = Chart::new();
     let objects = chart.objects(OF_ZOTS_CHART);
     let set = of_kind(&objects, "StatefulSet");
     // Kubernetes refuses to change any of these.
@@ -194,10 +191,9 @@ fn a_release_of_zots_chart_keeps_its_pods_and_volumes() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn a_cluster_gets_a_configuration_that_its_programs_accept() {
-    let Some(chart) = Chart::new("a_cluster_gets_a_configuration_that_its_programs_accept") else {
-        return;
-    };
+    let chart = Chart::new();
     let objects = chart.objects(OF_A_CLUSTER);
     let set = of_kind(&objects, "StatefulSet");
     assert_eq!(
@@ -234,8 +230,9 @@ fn a_cluster_gets_a_configuration_that_its_programs_accept() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn gateways_with_tls_are_probed_with_tls() {
-    let Some(chart) = Chart::new("gateways_with_tls_are_probed_with_tls") else { return };
+    let chart = Chart::new();
     let secured = OF_A_CLUSTER.replace("http: {", "http: {tls: {cert: /tls/cert, key: /tls/key}, ");
     for (values, scheme) in [(OF_A_CLUSTER, "HTTP"), (&secured, "HTTPS")] {
         let objects = chart.objects(values);
@@ -247,18 +244,18 @@ fn gateways_with_tls_are_probed_with_tls() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_linter_finds_nothing() {
-    let Some(chart) = Chart::new("the_linter_finds_nothing") else { return };
+    let chart = Chart::new();
     for values in ["", OF_ZOTS_CHART, OF_A_CLUSTER] {
         run(&mut chart.command(&["lint", "--strict"], values));
     }
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn a_copy_of_zots_default_values_runs_this_registry() {
-    let Some(chart) = Chart::new("a_copy_of_zots_default_values_runs_this_registry") else {
-        return;
-    };
+    let chart = Chart::new();
     let container = |objects: &[Value]| {
         of_kind(objects, "Deployment")["spec"]["template"]["spec"]["containers"][0].clone()
     };
@@ -279,8 +276,9 @@ fn a_copy_of_zots_default_values_runs_this_registry() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn gateways_and_nodes_are_spread_and_watched() {
-    let Some(chart) = Chart::new("gateways_and_nodes_are_spread_and_watched") else { return };
+    let chart = Chart::new();
     let placed = "topologySpreadConstraints: [{maxSkew: 2, topologyKey: rack, whenUnsatisfiable: DoNotSchedule}]
 affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: []}}}";
     for (more, key) in [("", "topology.kubernetes.io/zone"), (placed, "rack")] {
@@ -318,8 +316,9 @@ fn pod_ids(objects: &[Value]) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn openshift_assigns_user_and_group_ids() {
-    let Some(chart) = Chart::new("openshift_assigns_user_and_group_ids") else { return };
+    let chart = Chart::new();
     let openshift = ["--api-versions", "security.openshift.io/v1"];
     for (values, count) in [("", 3), (OF_A_CLUSTER, 7)] {
         for (options, more, count) in [
@@ -344,10 +343,9 @@ fn openshift_assigns_user_and_group_ids() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn updates_pause_between_nodes_on_older_kubernetes_too() {
-    let Some(chart) = Chart::new("updates_pause_between_nodes_on_older_kubernetes_too") else {
-        return;
-    };
+    let chart = Chart::new();
     for (version, needs_delay) in [("v1.33.5-eks-113cf36", true), ("v1.34.0-gke.1", false)] {
         let objects = chart.objects_with(&["--kube-version", version], OF_A_CLUSTER);
         let set = &of_kind(&objects, "StatefulSet")["spec"];
@@ -358,10 +356,9 @@ fn updates_pause_between_nodes_on_older_kubernetes_too() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn secret_files_are_data_so_that_an_upgrade_can_remove_one() {
-    let Some(chart) = Chart::new("secret_files_are_data_so_that_an_upgrade_can_remove_one") else {
-        return;
-    };
+    let chart = Chart::new();
     let objects = chart.objects(r#"{mountSecret: true, secretFiles: {users: "a\nb\n", none: ""}}"#);
     let secret = of_kind(&objects, "Secret");
     assert_eq!(secret["data"], json!({ "users": "YQpiCg==", "none": "" }));
@@ -369,8 +366,9 @@ fn secret_files_are_data_so_that_an_upgrade_can_remove_one() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn gateways_get_aws_credentials_of_their_own() {
-    let Some(chart) = Chart::new("gateways_get_aws_credentials_of_their_own") else { return };
+    let chart = Chart::new();
     let values = |gateway: &str| {
         let cluster = format!("{OF_A_CLUSTER}  credentialsSecret: bucket");
         cluster.replace("gateway: {autoscaling", &format!("gateway: {{{gateway}autoscaling"))
@@ -395,8 +393,9 @@ fn gateways_get_aws_credentials_of_their_own() {
 }
 
 #[test]
+#[ignore = "needs Helm and kubeconform"]
 fn nothing_is_open_by_mistake() {
-    let Some(chart) = Chart::new("nothing_is_open_by_mistake") else { return };
+    let chart = Chart::new();
     let without = |line: &str| {
         let kept = OF_A_CLUSTER.lines().filter(|each| !each.trim().starts_with(line));
         kept.collect::<Vec<_>>().join("\n")
@@ -414,10 +413,9 @@ fn nothing_is_open_by_mistake() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_files_for_kubernetes_are_made_from_the_chart() {
-    let Some(helm) = find("helm", "helm::the_files_for_kubernetes_are_made_from_the_chart") else {
-        return;
-    };
+    let helm = needs::program("helm");
     let made = tempfile::tempdir().unwrap();
     let programs = format!("{}:/usr/bin:/bin", helm.parent().unwrap().display());
     run(Command::new(path("manifests")).arg(made.path()).env("PATH", programs));

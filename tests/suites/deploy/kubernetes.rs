@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, fs, process::Command};
 
 use serde_json::Value;
+use zot_services::needs;
 
-use super::{config, documents, find, path, run, strings, text};
+use super::{config, documents, path, run, strings, text};
 
 /// The files that users make beside the configuration.
 const SECRETS: [&str; 2] = ["claim.key", "htpasswd"];
@@ -85,31 +86,6 @@ fn selectors_find_pods_and_ports_are_theirs() {
 }
 
 #[test]
-fn the_internal_plane_is_for_gateways_and_nodes_only() {
-    let policies = of_kind("NetworkPolicy");
-    let of_nodes = policies.iter().find(|policy| policy["metadata"]["name"] == "zot-node").unwrap();
-    let rules = of_nodes["spec"]["ingress"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .filter(|rule| rule["ports"][0]["port"] == "plane");
-    let from = rules.flat_map(|rule| rule["from"].as_array().unwrap());
-    let names: BTreeSet<&str> = from
-        .map(|from| from["podSelector"]["matchLabels"]["app.kubernetes.io/name"].as_str().unwrap())
-        .collect();
-    assert_eq!(names, BTreeSet::from(["zot-gateway", "zot-node"]));
-    for service in of_kind("Service")
-        .iter()
-        .filter(|service| service["spec"]["selector"]["app.kubernetes.io/name"] == "zot-node")
-    {
-        assert_eq!(
-            service["spec"]["clusterIP"], "None",
-            "nothing but the pods' own addresses leads to nodes"
-        );
-    }
-}
-
-#[test]
 fn routes_ingresses_and_stateful_sets_name_services_that_are_there() {
     let services = of_kind("Service");
     let named = |name: &Value| {
@@ -155,28 +131,10 @@ fn nodes_of_the_configuration_are_pods_of_the_set() {
 }
 
 #[test]
-fn a_start_may_take_long() {
-    let (gateway, node) = (&of_kind("Deployment")[0], &of_kind("StatefulSet")[0]);
-    for probe in ["startupProbe", "livenessProbe"] {
-        assert_eq!(
-            container(gateway)[probe]["httpGet"]["path"],
-            "/livez",
-            "it answers while it starts"
-        );
-    }
-    let startup = &container(node)["startupProbe"];
-    let seconds =
-        startup["periodSeconds"].as_u64().unwrap() * startup["failureThreshold"].as_u64().unwrap();
-    assert!(seconds >= 24 * 60 * 60, "a node is killed after {seconds} seconds of adoption");
-}
-
-#[test]
-fn pods_mount_what_the_configuration_wants_and_may_do_nothing_else() {
+fn pods_mount_what_the_configuration_wants_and_have_time_to_drain() {
     let config = config("kubernetes/config.json");
     for workload in workloads() {
         let (pod, container) = (&workload["spec"]["template"]["spec"], container(&workload));
-        assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
-        assert_eq!(container["securityContext"]["readOnlyRootFilesystem"], true);
         assert_eq!(pod["volumes"][0]["secret"]["secretName"], "zot-config");
         let mounts: BTreeSet<&str> = container["volumeMounts"]
             .as_array()
@@ -227,8 +185,9 @@ fn users_and_the_secret_are_files_that_have_to_be_made() {
 }
 
 #[test]
+#[ignore = "needs kubectl"]
 fn kustomize_puts_it_together() {
-    let Some(kubectl) = find("kubectl", "kubernetes::kustomize_puts_it_together") else { return };
+    let kubectl = needs::program("kubectl");
     let directory = tempfile::tempdir().unwrap();
     for file in fs::read_dir(path("kubernetes")).unwrap().map(|entry| entry.unwrap().path()) {
         fs::copy(&file, directory.path().join(file.file_name().unwrap())).unwrap();

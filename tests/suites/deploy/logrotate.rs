@@ -2,15 +2,15 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
+use zot_services::needs;
 use zot_tests::{Sandbox, wait};
 
-use super::{find, run, text};
+use super::{run, text};
 
 #[tokio::test]
+#[ignore = "needs logrotate"]
 async fn rotated_logs_go_on_in_new_files() {
-    let Some(logrotate) = find("logrotate", "logrotate::rotated_logs_go_on_in_new_files") else {
-        return;
-    };
+    let logrotate = needs::program("logrotate");
     let builder = Sandbox::builder();
     let directory = builder.directory();
     let logs = directory.join("logs");

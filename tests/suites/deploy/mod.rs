@@ -5,6 +5,7 @@ mod compose;
 mod haproxy;
 mod helm;
 mod image;
+mod installer;
 mod kubernetes;
 mod logrotate;
 mod monitoring;
@@ -12,18 +13,15 @@ mod release;
 mod systemd;
 mod workflow;
 
-use std::{
-    env, fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{env, fs, path::PathBuf, process::Command};
 
 use serde_json::Value;
-use zot_tests::skip::{find_program, skip};
+use zot_services::needs;
+use zot_tests::repository;
 
 /// Returns the path of a file in `deploy/`.
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(name)
+    repository().join("deploy").join(name)
 }
 
 /// Returns the content of a file in `deploy/`.
@@ -46,22 +44,17 @@ fn strings(list: &Value) -> Vec<&str> {
     list.as_array().unwrap().iter().map(|item| item.as_str().unwrap()).collect()
 }
 
-/// Returns the directory of `tests/install/clients.sh`.
-fn installed() -> PathBuf {
+/// Returns a path in the directory into which `tests/install/run` installs clients, or ends the
+/// test if it does not exist.
+#[track_caller]
+fn installed(name: &str) -> PathBuf {
+    needs::tools();
     let test = env::current_exe().unwrap();
-    test.ancestors().nth(3).unwrap().join("clients")
-}
-
-/// Finds `program`. If it is missing, reports that `test` is skipped, and returns `None`.
-fn find(program: &str, test: &str) -> Option<PathBuf> {
-    let elsewhere = [installed().join("bin"), "/usr/sbin".into()];
-    let found = find_program(program).or_else(|| {
-        elsewhere.iter().map(|directory| directory.join(program)).find(|path| path.is_file())
-    });
-    if found.is_none() {
-        skip(&format!("deploy::{test}"), &format!("{program} is not installed"));
+    let path = test.ancestors().nth(3).unwrap().join("clients").join(name);
+    if !path.exists() {
+        needs::missing(format!("{} is not installed", path.display()));
     }
-    found
+    path
 }
 
 /// Runs a command, which must succeed. Returns its output.

@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, fs};
 
 use serde_json::Value;
+use zot_services::needs;
 
-use super::{config, documents, find, path, run, strings, text};
+use super::{config, documents, path, run, strings, text};
 
 #[test]
 fn prometheus_reads_every_process_of_the_cluster() {
@@ -32,12 +33,9 @@ fn prometheus_reads_every_process_of_the_cluster() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn promtool_accepts_the_configuration_and_the_rules() {
-    let Some(promtool) =
-        find("promtool", "monitoring::promtool_accepts_the_configuration_and_the_rules")
-    else {
-        return;
-    };
+    let promtool = needs::program("promtool");
     run(std::process::Command::new(promtool)
         .args(["check", "config"])
         .arg(path("monitoring/prometheus.yml")));

@@ -9,9 +9,10 @@ use std::{
 };
 
 use tempfile::TempDir;
-use zot_tests::{sandbox, skip::skip};
+use zot_services::needs;
+use zot_tests::sandbox;
 
-use super::{find, installed, path, run};
+use super::{installed, path, run};
 
 /// A program that answers the questions of `deploy/release`, and is quick to compress.
 const SMALL_PROGRAM: &str = r#"
@@ -29,15 +30,11 @@ int main(int count, char **arguments) {
 struct ReleaseDirectory(TempDir);
 
 impl ReleaseDirectory {
-    fn new(test: &str) -> Option<Self> {
-        if !installed().join("release/bin/syft").is_file() || !installed().join("debs").is_dir() {
-            skip(&format!("deploy::release::{test}"), "the tools for a release are not installed");
-            return None;
-        }
+    fn new() -> Self {
         // `TMPDIR` may be below /dev/shm, which the sandbox of `tests/release` hides.
         let directory = Self(TempDir::new_in("/tmp").unwrap());
         fs::create_dir_all(directory.program("")).unwrap();
-        Some(directory)
+        directory
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -49,7 +46,7 @@ impl ReleaseDirectory {
     }
 
     fn command(&self, program: impl AsRef<Path>) -> Command {
-        let tools = installed().join("release/bin");
+        let tools = installed("release/bin");
         let mut command = Command::new(program.as_ref());
         command
             .env("PATH", format!("{}:{}", tools.display(), env::var("PATH").unwrap()))
@@ -75,22 +72,19 @@ impl ReleaseDirectory {
         command
             .args(["--fast", "--programs", "programs", "--processors", ARCH, "--output", output])
             .arg("--debs")
-            .arg(installed().join("debs"));
+            .arg(installed("debs"));
         command
     }
 }
 
 #[test]
+#[ignore = "needs root, Podman and the release tools"]
 fn each_file_of_a_release_is_installed_and_takes_an_image() {
-    const NAME: &str = "each_file_of_a_release_is_installed_and_takes_an_image";
-    let Some(directory) = ReleaseDirectory::new(NAME) else { return };
-    let is_missing = |program| find(program, &format!("release::{NAME}")).is_none();
-    if ["podman", "runc", "skopeo", "umoci", "unshare"].into_iter().any(is_missing) {
-        return;
+    needs::root();
+    for program in ["podman", "runc", "skopeo", "umoci", "unshare"] {
+        needs::program(program);
     }
-    if !rustix::process::geteuid().is_root() {
-        return skip(&format!("deploy::release::{NAME}"), "only root can install packages");
-    }
+    let directory = ReleaseDirectory::new();
     let built = sandbox::command().get_program().to_owned();
     run(Command::new("strip").arg("-o").arg(directory.program("zot")).arg(built));
     run(directory.command("cosign").arg("generate-key-pair"));
@@ -107,10 +101,9 @@ fn each_file_of_a_release_is_installed_and_takes_an_image() {
 }
 
 #[test]
+#[ignore = "needs the release tools"]
 fn the_same_programs_give_the_same_bytes() {
-    let Some(directory) = ReleaseDirectory::new("the_same_programs_give_the_same_bytes") else {
-        return;
-    };
+    let directory = ReleaseDirectory::new();
     directory.compile_small(&["zot", "trivy"], "1.2.3-rc.1");
     let [first, second] = [("first", "UTC"), ("second", "JST-9")].map(|(output, zone)| {
         run(directory
@@ -143,9 +136,9 @@ fn the_same_programs_give_the_same_bytes() {
 }
 
 #[test]
+#[ignore = "needs the release tools"]
 fn a_release_is_signed_later_unless_its_files_changed() {
-    let name = "a_release_is_signed_later_unless_its_files_changed";
-    let Some(directory) = ReleaseDirectory::new(name) else { return };
+    let directory = ReleaseDirectory::new();
     fs::create_dir(directory.at("made")).unwrap();
     fs::write(directory.at("made/zot-1.2.3.tgz"), "a chart").unwrap();
     run(directory.command("sh").args(["-c", "cd made && sha256sum zot* >SHA256SUMS"]));
@@ -167,8 +160,9 @@ fn a_release_is_signed_later_unless_its_files_changed() {
 }
 
 #[test]
+#[ignore = "needs the release tools"]
 fn mistakes_leave_no_release() {
-    let Some(directory) = ReleaseDirectory::new("mistakes_leave_no_release") else { return };
+    let directory = ReleaseDirectory::new();
     directory.compile_small(&["zot"], "1.2.3");
     fs::create_dir_all(directory.at("scripts").join(ARCH)).unwrap();
     fs::write(directory.at("scripts").join(ARCH).join("zot"), "#!/bin/sh").unwrap();
@@ -198,7 +192,11 @@ fn commit_small_workspace(checkout: &Path) {
     };
     let package = "[workspace.package]\nversion = \"0.1.0\"\n[profile.dist]\ninherits = \"dev\"";
     write("Cargo.toml", &format!("[workspace]\nmembers = [\"zot\"]\n{package}"));
-    write("zot/Cargo.toml", "[package]\nname = \"zot\"\nversion.workspace = true");
+    let features = "[features]\nmulti-buffer-sha256 = []";
+    write(
+        "zot/Cargo.toml",
+        &format!("[package]\nname = \"zot\"\nversion.workspace = true\n{features}"),
+    );
     write("zot/src/main.rs", r#"include!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/print.rs"));"#);
     let print = r#"fn main() { print!("{} {} {}", env!("CARGO_PKG_VERSION"), env!("ZOT_COMMIT"), file!()) }"#;
     write("zot/src/print.rs", print);
@@ -208,7 +206,9 @@ fn commit_small_workspace(checkout: &Path) {
 }
 
 #[test]
+#[ignore = "needs Bash"]
 fn programs_take_the_version_of_the_tag_and_no_path_of_the_machine() {
+    needs::program("bash");
     let directory = TempDir::new().unwrap();
     let checkout = directory.path().join("checkout");
     commit_small_workspace(&checkout);
@@ -232,11 +232,9 @@ fn programs_take_the_version_of_the_tag_and_no_path_of_the_machine() {
 }
 
 #[test]
+#[ignore = "needs actionlint and ShellCheck"]
 fn linters_accept_the_workflow_and_the_scripts() {
-    let Some(directory) = ReleaseDirectory::new("linters_accept_the_workflow_and_the_scripts")
-    else {
-        return;
-    };
+    let directory = ReleaseDirectory::new();
     let workflows = fs::read_dir(path("../.github/workflows")).unwrap();
     run(directory.command("actionlint").args(workflows.map(|file| file.unwrap().path())));
     let steps = ["compile", "debs", "image.sh", "programs.sh", "signing-tools"]
@@ -244,16 +242,19 @@ fn linters_accept_the_workflow_and_the_scripts() {
     run(directory
         .command("shellcheck")
         .args(["--external-sources", "release", "sign", "publish", "package"])
-        .args(["release", "kubernetes", "upgrade"].map(|name| format!("../tests/{name}")))
+        .args(
+            ["release", "kubernetes", "upgrade", "bench", "losses", "install/run"]
+                .map(|name| format!("../tests/{name}")),
+        )
         .args(["--check-sourced", "--source-path", ".."])
         .args(steps)
         .current_dir(path("")));
 }
 
 #[test]
+#[ignore = "needs cargo-deny and the network"]
 fn dependencies_have_permitted_licences_and_no_new_duplicates() {
-    let test = "release::dependencies_have_permitted_licences_and_no_new_duplicates";
-    let Some(deny) = find("cargo-deny", test) else { return };
+    let deny = needs::program("cargo-deny");
     run(Command::new(deny)
         .args(["--locked", "check", "--hide-inclusion-graph", "licenses", "bans", "sources"])
         .env("CARGO", env!("CARGO"))

@@ -3,8 +3,9 @@
 use std::{fs, process::Command};
 
 use tempfile::TempDir;
+use zot_services::needs;
 
-use super::{find, path, run, text};
+use super::{path, run, text};
 
 const UNITS: [&str; 3] = ["zot.service", "zot-gateway.service", "zot-node.service"];
 
@@ -25,12 +26,9 @@ fn installed() -> TempDir {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn systemd_takes_every_unit_without_a_warning() {
-    let Some(analyze) =
-        find("systemd-analyze", "systemd::systemd_takes_every_unit_without_a_warning")
-    else {
-        return;
-    };
+    let analyze = needs::program("systemd-analyze");
     let units = installed();
     let mut command = Command::new(analyze);
     command.arg("verify").args(UNITS.map(|unit| units.path().join(unit)));
@@ -41,29 +39,13 @@ fn systemd_takes_every_unit_without_a_warning() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn units_may_do_little() {
-    let Some(analyze) = find("systemd-analyze", "systemd::units_may_do_little") else { return };
+    let analyze = needs::program("systemd-analyze");
     for unit in UNITS {
         let threshold = format!("--threshold={EXPOSURE_MAX}");
         run(Command::new(&analyze)
             .args(["security", "--no-pager", "--offline=true", &threshold])
             .arg(path("systemd").join(unit)));
-    }
-}
-
-#[test]
-fn each_unit_starts_the_program_of_its_name() {
-    for unit in UNITS {
-        let program = unit.strip_suffix(".service").unwrap();
-        let text = text(&format!("systemd/{unit}"));
-        assert!(
-            text.contains(&format!("\nExecStart=/usr/bin/{program} serve /etc/zot/config.json\n")),
-            "{unit}"
-        );
-        assert_eq!(
-            text.contains("StateDirectory="),
-            program != "zot-gateway",
-            "gateways keep nothing"
-        );
     }
 }

@@ -1,10 +1,12 @@
-//! Checks that the release workflow keeps the signing key away from code that is not pinned.
+//! Checks that the workflows pin the code that they run, and keep the signing key away from the
+//! rest.
 
 use std::{fs, process::Command};
 
 use serde_json::Value;
+use zot_services::needs;
 
-use super::{documents, find, path, run, text};
+use super::{documents, path, run, text};
 
 fn workflow() -> Value {
     documents(&text("../.github/workflows/release.yml")).remove(0)
@@ -19,13 +21,24 @@ fn is_hex(text: &str, length: usize) -> bool {
 }
 
 #[test]
-fn actions_and_trivy_are_pinned() {
-    let workflow = workflow();
-    let all = || workflow["jobs"].as_object().unwrap().values().flat_map(steps);
-    for action in all().filter_map(|step| step["uses"].as_str()) {
+fn actions_are_pinned() {
+    let mut jobs =
+        vec![documents(&text("../.github/actions/prepare/action.yml"))[0]["runs"].take()];
+    for file in fs::read_dir(path("../.github/workflows")).unwrap() {
+        let workflow = documents(&fs::read_to_string(file.unwrap().path()).unwrap()).remove(0);
+        jobs.extend(workflow["jobs"].as_object().unwrap().values().cloned());
+    }
+    let actions = jobs.iter().flat_map(steps).filter_map(|step| step["uses"].as_str());
+    for action in actions.filter(|action| !action.starts_with("./")) {
         assert!(is_hex(action.rsplit_once('@').unwrap().1, 40), "{action} names no commit");
     }
-    let lines = all().filter_map(|step| step["run"].as_str()).flat_map(str::lines);
+}
+
+#[test]
+fn the_released_trivy_is_pinned() {
+    let workflow = workflow();
+    let all = workflow["jobs"].as_object().unwrap().values().flat_map(steps);
+    let lines = all.filter_map(|step| step["run"].as_str()).flat_map(str::lines);
     let reads_image = lines.map(str::trim).find(|line| line.starts_with("image=")).unwrap();
     let script = format!("{reads_image}; printf %s \"$image\"");
     let image = run(Command::new("sh").args(["-c", &script]).current_dir(path("..")));
@@ -63,22 +76,31 @@ fn jobs_with_secrets_or_write_permissions_run_only_pinned_code() {
     }
 }
 
-#[test]
-fn signing_tools_have_the_tested_versions_and_their_pinned_checksums() {
-    let (script, tools) = (text("release.d/signing-tools"), text("release.d/tools.yml"));
+/// Returns the conda packages that `signing-tools` pins by checksum.
+fn signing_packages() -> Vec<String> {
+    let script = text("release.d/signing-tools");
     let pins = script.lines().filter_map(|line| line.split_once(' '));
     let pins = pins.filter(|(checksum, _)| is_hex(checksum, 64));
-    let packages: Vec<&str> = pins.map(|(_, rest)| rest.split(' ').next().unwrap()).collect();
+    pins.map(|(_, rest)| rest.split(' ').next().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn signing_tools_have_the_tested_versions() {
+    let (packages, tools) = (signing_packages(), text("release.d/tools.yml"));
     assert_eq!(packages.len(), 3);
     for package in &packages {
         let (name, version) = package.rsplit_once('-').unwrap().0.rsplit_once('-').unwrap();
         assert!(tools.contains(&format!("- {name}={version}\n")), "{package} is not in tools.yml");
     }
+}
 
-    let test = "workflow::signing_tools_have_the_tested_versions_and_their_pinned_checksums";
-    if ["curl", "unzip", "zstd"].into_iter().any(|program| find(program, test).is_none()) {
-        return;
+#[test]
+#[ignore = "needs curl, unzip and zstd"]
+fn a_signing_tool_with_another_checksum_is_rejected() {
+    for program in ["curl", "unzip", "zstd"] {
+        needs::program(program);
     }
+    let packages = signing_packages();
     let mirror = tempfile::tempdir().unwrap();
     fs::create_dir(mirror.path().join("linux-64")).unwrap();
     fs::write(mirror.path().join(format!("linux-64/{}.conda", packages[0])), "replaced").unwrap();

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::{assert_nothing, cargo, root};
+use super::{assert_nothing, cargo, repository};
 
 /// Our crates, each with exactly those of our crates that it depends on.
 const ARROWS: &[(&str, &[&str])] = &[
@@ -43,6 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-macros",
             "zot-metrics",
             "zot-oci",
+            "zot-os",
             "zot-pages",
             "zot-process",
             "zot-project-service",
@@ -127,6 +128,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-macros",
             "zot-metrics",
             "zot-oci",
+            "zot-os",
             "zot-postgresql",
             "zot-process",
             "zot-projects",
@@ -203,6 +205,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-macros",
             "zot-metrics",
             "zot-oci",
+            "zot-runtime",
             "zot-storage",
             "zot-timing",
             "zot-traces",
@@ -236,10 +239,19 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-timing",
         ],
     ),
-    ("zot-graph", &["zot-contract", "zot-oci"]),
+    ("zot-graph", &["zot-contract", "zot-macros", "zot-oci"]),
     (
         "zot-archive",
-        &["zot-cluster", "zot-config", "zot-contract", "zot-graph", "zot-oci", "zot-runtime"],
+        &[
+            "zot-cluster",
+            "zot-config",
+            "zot-contract",
+            "zot-graph",
+            "zot-macros",
+            "zot-oci",
+            "zot-os",
+            "zot-runtime",
+        ],
     ),
     ("zot-aws", &["zot-http-client"]),
     ("zot-redis-stores", &["zot-config", "zot-contract", "zot-macros", "zot-redis", "zot-storage"]),
@@ -249,12 +261,16 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-config",
             "zot-contract",
             "zot-http-client",
+            "zot-macros",
             "zot-metrics",
             "zot-runtime",
             "zot-timing",
         ],
     ),
-    ("zot-scan", &["zot-config", "zot-contract", "zot-findings", "zot-oci"]),
+    (
+        "zot-scan",
+        &["zot-config", "zot-contract", "zot-findings", "zot-macros", "zot-oci", "zot-os"],
+    ),
     (
         "zot-storage",
         &[
@@ -263,6 +279,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-macros",
             "zot-metrics",
             "zot-oci",
+            "zot-os",
+            "zot-runtime",
             "zot-timing",
             "zot-traces",
         ],
@@ -286,7 +304,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "zot-rpc",
-        &["zot-cluster", "zot-contract", "zot-macros", "zot-oci", "zot-proto", "zot-runtime"],
+        &[
+            "zot-cluster",
+            "zot-contract",
+            "zot-macros",
+            "zot-oci",
+            "zot-os",
+            "zot-proto",
+            "zot-runtime",
+        ],
     ),
     ("zot-proto", &["zot-contract", "zot-oci"]),
     (
@@ -305,11 +331,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("zot-cluster", &["zot-oci"]),
     ("zot-macros", &[]),
     ("zot-redis", &["zot-config", "zot-metrics", "zot-timing"]),
-    ("zot-contract", &["zot-oci"]),
+    ("zot-contract", &["zot-macros", "zot-oci", "zot-os"]),
     ("zot-findings", &[]),
+    ("zot-os", &[]),
     ("zot-config", &[]),
-    ("zot-metrics", &["zot-traces"]),
-    ("zot-runtime", &["zot-metrics", "zot-timing"]),
+    ("zot-metrics", &["zot-os", "zot-traces"]),
+    ("zot-runtime", &["zot-macros", "zot-metrics", "zot-os", "zot-timing"]),
     ("zot-traces", &[]),
     ("zot-timing", &[]),
     ("zot-http-client", &[]),
@@ -318,6 +345,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     // These tests use the binary only from outside, like its users.
     ("zot-tests", &["zot-services"]),
     ("zot-services", &[]),
+    ("zot-test-features", &["zot-bucket", "zot-contract", "zot-storage"]),
     // As in the simulation, all its dependencies are dependencies of tests.
     ("zot-fuzz", &[]),
     // The whole crate is a test, so all its dependencies are dependencies of tests.
@@ -375,7 +403,7 @@ fn arrows_between_our_crates_are_those_of_the_table() {
 /// Dependencies of tests and build scripts count too.
 #[test]
 fn proto_depends_on_nothing_else_in_the_tree() {
-    let is_in_proto = |path: &str| Path::new(path).starts_with(root().join("proto"));
+    let is_in_proto = |path: &str| Path::new(path).starts_with(repository().join("proto"));
     let mut packages = packages();
     packages.retain(|package| is_in_proto(package["manifest_path"].as_str().unwrap()));
     assert!(packages.iter().any(|package| package["name"] == "zot-proto"));

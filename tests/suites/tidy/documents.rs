@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs};
 
-use super::{assert_nothing, files, root, sources, texts};
+use super::{assert_nothing, files, repository, sources, texts};
 
 /// Returns all documents with their paths in the workspace.
 fn documents() -> Vec<(String, String)> {
@@ -14,12 +14,13 @@ fn the_documents_a_newcomer_looks_for_are_there() {
     let wrong: Vec<String> = [
         "README.md",
         "ARCHITECTURE.md",
+        "CONTRIBUTING.md",
         "LICENSE",
         "docs/reference/configuration.md",
         "examples/README.md",
     ]
     .into_iter()
-    .filter(|name| !root().join(name).is_file())
+    .filter(|name| !repository().join(name).is_file())
     .map(str::to_owned)
     .collect();
     assert_nothing("missing documents", &wrong);
@@ -44,7 +45,7 @@ fn every_relative_link_leads_somewhere() {
 /// section in the link.
 fn leads_somewhere(path: &str, text: &str, target: &str) -> bool {
     let (file, section) = target.split_once('#').unwrap_or((target, ""));
-    let there = root().join(path).parent().unwrap().join(file);
+    let there = repository().join(path).parent().unwrap().join(file);
     if !file.is_empty() && !there.exists() {
         return false;
     }
@@ -74,18 +75,18 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn every_page_is_found_from_the_readme() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let architecture = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let linked: BTreeSet<&str> = links(&readme).chain(links(&architecture)).collect();
+    let indexes = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"]
+        .map(|name| fs::read_to_string(repository().join(name)).unwrap());
+    let linked: BTreeSet<&str> = indexes.iter().flat_map(|text| links(text)).collect();
     let pages =
         documents().into_iter().map(|(path, _)| path).filter(|path| path.starts_with("docs/"));
     let wrong: Vec<String> = pages.filter(|path| !linked.contains(path.as_str())).collect();
-    assert_nothing("pages that neither README.md nor ARCHITECTURE.md links to", &wrong);
+    assert_nothing("pages without a link in README.md, ARCHITECTURE.md or CONTRIBUTING.md", &wrong);
 }
 
 #[test]
 fn every_example_is_listed_and_every_listed_one_is_there() {
-    let directory = root().join("examples");
+    let directory = repository().join("examples");
     let listed = fs::read_to_string(directory.join("README.md")).unwrap();
     let is_example = |path: &&str| {
         path.rsplit('/')
@@ -123,7 +124,7 @@ fn sources_that_documents_name_exist() {
 /// All keys of a section are under one heading, so that readers find them in one place.
 #[test]
 fn every_key_of_the_configuration_is_documented() {
-    let page = fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap();
+    let page = fs::read_to_string(repository().join("docs/reference/configuration.md")).unwrap();
     let documented: Vec<BTreeSet<&str>> = page.split("\n#").map(rows).collect();
     let sources = sources()
         .into_iter()
@@ -145,7 +146,7 @@ fn every_key_of_the_configuration_is_documented() {
 
 #[test]
 fn every_metric_is_documented() {
-    let page = fs::read_to_string(root().join("docs/operations/monitoring.md")).unwrap();
+    let page = fs::read_to_string(repository().join("docs/operations/monitoring.md")).unwrap();
     let documented = rows(&page);
     let mut wrong = Vec::new();
     for (path, text) in sources().iter().filter(|(path, _)| !path.starts_with("tests/")) {

@@ -6,8 +6,8 @@ mod circles;
 mod documents;
 mod libraries;
 mod movers;
+mod portability;
 mod sources;
-mod words;
 
 use std::{
     fs,
@@ -15,14 +15,12 @@ use std::{
     process::Command,
 };
 
-/// Returns the workspace's directory.
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
-}
+use zot_tests::repository;
 
 /// Returns the output of cargo in the workspace.
 fn cargo(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO")).args(arguments).current_dir(root()).output().unwrap();
+    let output =
+        Command::new(env!("CARGO")).args(arguments).current_dir(repository()).output().unwrap();
     assert!(
         output.status.success(),
         "cargo {arguments:?}: {}",
@@ -51,8 +49,9 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 
 /// Returns all text files of the project with their paths in the workspace.
 fn texts() -> Vec<(String, String)> {
-    let relative = |path: &Path| path.strip_prefix(root()).unwrap().to_str().unwrap().to_owned();
-    files(root())
+    let relative =
+        |path: &Path| path.strip_prefix(repository()).unwrap().to_str().unwrap().to_owned();
+    files(repository())
         .iter()
         .filter_map(|path| Some((relative(path), fs::read_to_string(path).ok()?)))
         .collect()

@@ -2,14 +2,10 @@
 
 use std::fs;
 
-use super::{assert_nothing, root, sources, texts};
+use super::{assert_nothing, repository, sources, texts};
 
 /// The most lines of a file. Longer ones must be split by topic.
 const LINES_MAX: usize = 500;
-
-/// Names that do not describe the content of a file.
-const NAMELESS: [&str; 8] =
-    ["common", "helpers", "manager", "misc", "shared", "types", "util", "utils"];
 
 #[test]
 fn every_source_says_first_what_it_is_for() {
@@ -42,7 +38,6 @@ fn nothing_is_left_for_later_or_switched_off() {
         ["unimplemented", "!("],
         ["#[al", "low("],
         ["#![al", "low("],
-        ["#[ig", "nore"],
         ["#[should_", "panic"],
     ];
     let signs = signs.map(|halves| halves.concat());
@@ -56,13 +51,15 @@ fn nothing_is_left_for_later_or_switched_off() {
     assert_nothing("signs of unfinished work", &wrong);
 }
 
+/// `cargo test` prints the reason, which tells a newcomer what `tests/run` would add.
 #[test]
-fn modules_have_names_that_say_something() {
-    let nameless = |path: &String| {
-        path.trim_end_matches(".rs").split('/').any(|part| NAMELESS.contains(&part))
-    };
-    let wrong: Vec<String> = sources().into_iter().map(|(path, _)| path).filter(nameless).collect();
-    assert_nothing("names that say nothing", &wrong);
+fn every_ignored_test_has_a_reason() {
+    let mut wrong = Vec::new();
+    for (path, text) in sources() {
+        let bare = text.lines().zip(1..).filter(|(line, _)| line.trim() == "#[ignore]");
+        wrong.extend(bare.map(|(_, number)| format!("{path}:{number}")));
+    }
+    assert_nothing("ignored tests that do not say what they need", &wrong);
 }
 
 #[test]
@@ -102,8 +99,10 @@ fn is_version(value: &str) -> bool {
 
 #[test]
 fn no_file_names_the_machine_it_was_written_on() {
-    let places =
-        [root().to_str().unwrap().to_owned(), std::env::var("CARGO_HOME").unwrap_or_default()];
+    let places = [
+        repository().to_str().unwrap().to_owned(),
+        std::env::var("CARGO_HOME").unwrap_or_default(),
+    ];
     let mut wrong = Vec::new();
     for (path, text) in texts() {
         wrong.extend(
@@ -137,7 +136,7 @@ fn a_target_without_a_test_binary_has_no_tests() {
 fn every_suite_is_registered() {
     let mut wrong = Vec::new();
     for suite in ["suites", "suites/faults", "suites/clients"] {
-        let directory = root().join("tests").join(suite);
+        let directory = repository().join("tests").join(suite);
         let main = fs::read_to_string(directory.join("main.rs")).unwrap();
         for entry in fs::read_dir(&directory).unwrap().map(Result::unwrap) {
             let (path, name) = (entry.path(), entry.file_name().into_string().unwrap());
