@@ -9,18 +9,7 @@ use std::{array, mem, num::Wrapping};
 
 use fearless_simd::{Level, Simd, dispatch, prelude::*, u32x8};
 
-use crate::{
-    schedules::MessageSchedules,
-    word::{Block, LANES, Sha256Word},
-};
-
-/// The hash state of a stream between two blocks.
-pub(crate) type Words = [u32; 8];
-
-/// The hash state at the start of a stream.
-pub(crate) const START: Words = [
-    0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19,
-];
+use crate::{Block, LANES, Words, schedules::MessageSchedules, word::Sha256Word};
 
 /// The SIMD instructions to use.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@ use std::{array, ops::Index};
 
 use fearless_simd::{Simd, prelude::*, u32x4, u32x8};
 
-use crate::word::{Block, LANES, Sha256Word};
+use crate::{Block, LANES, word::Sha256Word};
 
 #[rustfmt::skip]
 const ROUNDS: [u32; 64] = [

@@ -2,10 +2,12 @@
 
 use std::{array, slice};
 
-use crate::{
-    kernel::{START, SimdInstructions, Words},
-    word::{Block, LANES},
-};
+use crate::{Block, LANES, SimdInstructions, Words};
+
+/// The hash state at the start of a stream.
+const START: Words = [
+    0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19,
+];
 
 /// The fewest streams for which hashing together is faster than one after another.
 const TOGETHER_MIN: usize = 3;

@@ -1,4 +1,4 @@
-//! The words and blocks that SHA-256 works on.
+//! The words that SHA-256 works on.
 
 use std::{
     num::Wrapping,
@@ -6,12 +6,6 @@ use std::{
 };
 
 use fearless_simd::{Simd, u32x8};
-
-/// The number of blocks that are processed together.
-pub const LANES: usize = 8;
-
-/// The unit of hashing.
-pub(crate) type Block = [u8; 64];
 
 /// A word of one stream, or the words of eight streams.
 pub(crate) trait Sha256Word:
