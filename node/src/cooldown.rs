@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use zot_contract::RegistryError;
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::{CooldownRecord, NewWait};
@@ -43,7 +44,7 @@ impl Job for WatchNewImages {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl CooldownRecords for RoutedRegistry {
     fn now_unix_ms(&self) -> u64 {
         self.default_store().content.now_unix_ms()

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::RegistryError;
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
 use zot_storage::TrimmedCopies;
@@ -43,7 +44,7 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler) {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DeletedImages for RoutedRegistry {
     async fn was_deleted(
         &self,

@@ -7,6 +7,7 @@ use parking_lot::RwLock;
 use tokio::time::sleep;
 use zot_config::Config;
 use zot_contract::{BoxError, RegistryError, TagProtection};
+use zot_macros::boxed;
 use zot_oci::{RepositoryName, Tag};
 use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
 use zot_storage::{Error, FORMAT, ImmutableTagRules};
@@ -90,7 +91,7 @@ fn unknown(error: RegistryError) -> Error {
     Error::unavailable("the list of immutable tag rules", RETRY_AFTER, error)
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ImmutableTagRules for NodeTagRules {
     async fn refresh(&self, is_destructive: bool) -> Result<(), Error> {
         let refreshed = if is_destructive {

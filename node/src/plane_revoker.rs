@@ -5,6 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use zot_cluster::{ClaimKeys, ClaimSealer, GrantedActions, GrantedRights};
 use zot_contract::{CallContext, LeaseRevocation, RegistryAdministration as _, SealedClaim};
+use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};
 use zot_storage::metadata::LeaseRevoker;
@@ -38,7 +39,7 @@ impl PlaneRevoker {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LeaseRevoker for PlaneRevoker {
     async fn revoke(
         &self,

@@ -2,9 +2,9 @@
 
 use std::{fmt::Debug, path::PathBuf, time::Duration};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use zot_cluster::{MemberStorage, UntrustedCaller, UsedStores};
+use zot_macros::boxed;
 
 use crate::{error::BoxError, store::BeforeWrites};
 
@@ -80,7 +80,7 @@ impl Default for ConsensusTimings {
 /// - A message may be lost, doubled or late; it is never altered.
 /// - The transport refuses messages without a valid proof. Consensus trusts every message that it
 ///   gets.
-#[async_trait]
+#[boxed]
 pub trait ConsensusTransport: Send + Sync + Debug {
     /// Sends a message to the node at an address and returns its response.
     async fn call(

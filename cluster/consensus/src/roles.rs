@@ -2,9 +2,9 @@
 
 use std::{fmt, time::Duration};
 
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use zot_macros::boxed;
 use zot_runtime::schedule::{BoxError, ProcessRoles, RenewableLease};
 
 use crate::{Consensus, JobLease};
@@ -37,7 +37,7 @@ impl ClusterRoles {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl ProcessRoles for ClusterRoles {
     async fn take(&self, job: &str) -> Result<Option<Box<dyn RenewableLease>>, BoxError> {
         let lease = self.consensus.lease(job, LENGTH).await?;
@@ -63,7 +63,7 @@ impl ClusterLease {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl RenewableLease for ClusterLease {
     fn epoch(&self) -> u64 {
         self.lease.lock().epoch

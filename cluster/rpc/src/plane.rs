@@ -10,9 +10,10 @@ use zot_cluster::{
     NodeId, UntrustedCaller,
 };
 use zot_contract::{BoxError, RegistryChanges};
+use zot_macros::boxed;
 
 /// A node's part of the cluster.
-#[async_trait::async_trait]
+#[boxed]
 pub trait ClusterPlane: Send + Sync + 'static {
     /// Decides by the proofs of a call whether a process of the cluster sent it. Runs before any
     /// other method. `caller` is for the log.

@@ -7,6 +7,7 @@ use zot_contract::{
     BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, CallEffect, FetchedBlob, RegistryError,
     Result, SegmentRole,
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
     segments,
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Blobs for ClusterRegistry {
     async fn stat_blob(
         &self,

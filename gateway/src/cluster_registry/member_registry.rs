@@ -5,16 +5,17 @@ use std::{sync::Arc, time::Duration};
 
 use zot_cluster::NodeId;
 use zot_contract::{CallContext, Registry, RegistryCall, RegistryGate, Result};
+use zot_macros::boxed;
 use zot_rpc::RemoteRegistry;
 
 /// The registry of a member.
-#[async_trait::async_trait]
+#[boxed]
 pub(super) trait MemberRegistry: Registry {
     /// Returns whether the member responds within a time, without using its stores.
     async fn responds_within(&self, within: Duration) -> bool;
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MemberRegistry for RemoteRegistry {
     async fn responds_within(&self, within: Duration) -> bool {
         Self::responds_within(self, within).await
@@ -38,7 +39,7 @@ impl RegistryGate for OwnNode {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MemberRegistry for OwnNode {
     async fn responds_within(&self, _: Duration) -> bool {
         true

@@ -6,6 +6,7 @@
 use std::{fmt, time::Duration};
 
 use zot_cluster::{ClaimKeys, ClusterView};
+use zot_macros::boxed;
 use zot_redis::{RedisConnection, RedisKey};
 use zot_runtime::telemetry::chain;
 
@@ -13,7 +14,7 @@ use zot_runtime::telemetry::chain;
 const REMEMBERED_FOR: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// A place where gateways leave their view for those that start later.
-#[async_trait::async_trait]
+#[boxed]
 pub trait ViewMemory: fmt::Debug + Send + Sync {
     /// Returns the last view that a gateway with the same configured nodes has left.
     async fn recall(&self) -> Option<ClusterView>;
@@ -39,7 +40,7 @@ impl RedisMemory {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ViewMemory for RedisMemory {
     async fn recall(&self) -> Option<ClusterView> {
         let sealed = self.redis.get(&self.key).await.inspect_err(|error| {

@@ -20,7 +20,7 @@ macro_rules! route_role {
         $method:ident($($argument:ident: $type:ty),*) -> $result:ty,
         $effect:ident, $scope:ident $(($key:ident))?;
     )*}) => {
-        #[async_trait::async_trait]
+        #[zot_macros::boxed]
         impl $role for ClusterRegistry {$(
             async fn $method(&self, cx: &CallContext, $($argument: $type),*) -> $result {
                 let cluster = self;

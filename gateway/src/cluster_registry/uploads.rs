@@ -10,12 +10,13 @@ use zot_contract::{
     Blobs as _, CallContext, CallEffect, CallRouting, OutOfReach, RegistryError, Result,
     UploadChunk, UploadId, UploadStatus, Uploads,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 use zot_rpc::UnreachablePeer;
 
 use super::{ClusterRegistry, failover_body::FailoverBody, members::MemberBackend, unavailable};
 
-#[async_trait::async_trait]
+#[boxed]
 impl Uploads for ClusterRegistry {
     async fn open_upload(
         &self,
@@ -113,7 +114,7 @@ impl ClusterRegistry {
         call: impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync,
     ) -> Result<T>
     where
-        T: Send,
+        T: Send + 'static,
         F: Future<Output = Result<T>> + Send,
     {
         match self.other_holder(cx, repository, upload).await? {

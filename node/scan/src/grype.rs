@@ -8,6 +8,7 @@ use std::{
 use serde::Deserialize;
 use zot_config::extensions::{CveConfig, SbomFormat};
 use zot_findings::{Severity, Vulnerability, VulnerablePackage};
+use zot_macros::boxed;
 
 use crate::{
     Scanner, add,
@@ -103,7 +104,7 @@ impl GrypeScanner {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl Scanner for GrypeScanner {
     fn name(&self) -> &'static str {
         PROGRAM

@@ -22,12 +22,13 @@ use std::{fmt::Debug, path::Path, sync::Arc};
 
 use zot_config::extensions::{CveConfig, SbomFormat, ScannerName};
 use zot_findings::{Vulnerability, VulnerablePackage};
+use zot_macros::boxed;
 
 pub use layout::{UnscannableImage, is_scannable, scannable, write};
 pub use program::{ProgramError, scratch};
 
 /// A scanner, with its database in a directory of its own.
-#[async_trait::async_trait]
+#[boxed]
 pub trait Scanner: Debug + Send + Sync {
     /// Its name for people.
     fn name(&self) -> &'static str;

@@ -8,6 +8,7 @@ use std::{
 use serde::Deserialize;
 use zot_config::extensions::{CveConfig, DetectionPriority, SbomFormat};
 use zot_findings::{Severity, Vulnerability, VulnerablePackage};
+use zot_macros::boxed;
 
 use crate::{
     Scanner, add,
@@ -161,7 +162,7 @@ impl TrivyScanner {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl Scanner for TrivyScanner {
     fn name(&self) -> &'static str {
         PROGRAM

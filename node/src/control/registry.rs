@@ -11,6 +11,7 @@ use tokio::{
 };
 use zot_config::Config;
 use zot_contract::Registry;
+use zot_macros::boxed;
 use zot_rpc::{
     NodeDialer, PlaneConnection, PlaneNetwork, PlaneServices, RemoteRegistry, serve_connections,
 };
@@ -66,7 +67,7 @@ struct ControlNetwork {
     directory: PathBuf,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PlaneNetwork for ControlNetwork {
     async fn connect(&self, _: &str) -> io::Result<PlaneConnection> {
         let stream = socket::connect(&self.directory).await?;

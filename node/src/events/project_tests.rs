@@ -11,6 +11,7 @@ use zot_contract::{
     suite::{SuiteClient, content::ManifestBuilder},
 };
 use zot_events::{CloudEvent, CloudEventSink, SendError};
+use zot_macros::boxed;
 use zot_oci::Digest;
 use zot_projects::{Project, ProjectDirectory, ProjectSnapshot, ProjectWebhook};
 use zot_runtime::tasks::BackgroundTasks;
@@ -118,7 +119,7 @@ async fn events_stay_queued_while_no_host_is_allowed() {
 #[derive(Debug, Default)]
 struct GoneOnce(Mutex<usize>);
 
-#[async_trait::async_trait]
+#[boxed]
 impl CloudEventSink for GoneOnce {
     async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
         let mut requests = self.0.lock();

@@ -6,6 +6,7 @@ use zot_config::{
 };
 use zot_contract::BoxError;
 use zot_events::OpenSinkError;
+use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
 use zot_storage::{EventQueue, EventRouter, EventType};
@@ -34,7 +35,7 @@ impl SinkFilter {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl EventRouter for FilteringRouter {
     async fn queues(&self, repository: &RepositoryName) -> Result<Vec<EventQueue>, BoxError> {
         let (name, mut queues) = (repository.as_str(), Vec::new());

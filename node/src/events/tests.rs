@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use tokio::{sync::Notify, time::timeout};
@@ -11,6 +10,7 @@ use zot_contract::{
     suite::{SuiteClient, content::ManifestBuilder},
 };
 use zot_events::{CloudEvent, CloudEventSink, SendError};
+use zot_macros::boxed;
 use zot_storage::Engine;
 
 use super::{delivery::EventDelivery, receiver::EventReceiver};
@@ -32,7 +32,7 @@ struct Prepared {
     taken: Mutex<Vec<CloudEvent>>,
 }
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for Prepared {
     async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let answer = self.answers.lock().pop().unwrap_or(Answer::Take);
@@ -51,7 +51,7 @@ impl CloudEventSink for Prepared {
 #[derive(Debug, Default)]
 struct Hanging(Notify);
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for Hanging {
     async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
         self.0.notify_one();
@@ -63,7 +63,7 @@ impl CloudEventSink for Hanging {
 #[derive(Debug, Default)]
 struct Choosy(Mutex<Vec<CloudEvent>>, Mutex<bool>);
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for Choosy {
     async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         if event.data["name"] != "z" && !*self.1.lock() {
@@ -81,7 +81,7 @@ struct Unwilling {
     is_gone: bool,
 }
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for Unwilling {
     async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
         *self.asked.lock() += 1;

@@ -15,6 +15,7 @@ use zot_cluster::{
 };
 use zot_consensus::{Consensus, ConsensusError, ConsensusTransport, TransportError};
 use zot_contract::RegistryChanges;
+use zot_macros::boxed;
 use zot_rpc::{ClusterPlane, PeerError, PeerTransport, PlaneError, views_of};
 use zot_runtime::version;
 
@@ -35,7 +36,7 @@ impl fmt::Debug for GrpcConsensusTransport {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ConsensusTransport for GrpcConsensusTransport {
     async fn call(
         &self,
@@ -118,7 +119,7 @@ impl ConsensusPlane {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ClusterPlane for ConsensusPlane {
     fn admit(
         &self,

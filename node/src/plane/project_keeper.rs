@@ -10,6 +10,7 @@ use zot_contract::{
     CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage, Registry,
     RegistryError, Result, SealedClaim, UserName,
 };
+use zot_macros::boxed;
 use zot_projects::wait_for_projects;
 use zot_rpc::{NodeDialer, RemoteRegistry};
 use zot_runtime::tasks::BackgroundTasks;
@@ -82,7 +83,7 @@ impl ProjectKeeper {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ProjectStorage for ProjectKeeper {
     async fn get_project_rows(
         &self,

@@ -11,6 +11,7 @@ use zot_contract::{
     BlobBody, BlobRequest, Blobs as _, CallContext, FetchedBlob, SealedClaim, SegmentRole,
     segment_number,
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_rpc::{NodeDialer, RemoteRegistry, UnreachablePeer};
 use zot_runtime::telemetry::chain;
@@ -88,7 +89,7 @@ impl ClusterPeers {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SegmentPeers for ClusterPeers {
     async fn read(&self, source: &SegmentSource, range: ByteRange) -> Option<BlobBody> {
         let mut nodes = source.nodes.iter().enumerate().rev();

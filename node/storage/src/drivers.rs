@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use zot_contract::{BoxError, UploadId};
+use zot_macros::boxed;
 
 use crate::{
     ListedBytes, Progress, Result, StoreIdentity, adoption::DistributionTree, backup::BackupFiles,
@@ -21,7 +22,7 @@ use crate::{
 };
 
 /// The bucket of a configuration, before it is opened.
-#[async_trait::async_trait]
+#[boxed]
 pub trait BucketDriver: Debug + Send + Sync {
     /// Opens the bucket, and checks that it can be used. Changes nothing there.
     async fn open(&self) -> std::result::Result<Arc<dyn ImageBucket>, OpenBucketError>;
@@ -42,7 +43,7 @@ pub enum BackupAccess {
 
 /// A bucket with the images of a store, which several processes may use: its bytes, its image
 /// layouts, and the notes that say to which metadata it belongs.
-#[async_trait::async_trait]
+#[boxed]
 pub trait ImageBucket: BlobStore + HeartbeatBucket {
     /// Returns the image layouts.
     fn image_layouts(&self) -> Arc<dyn LayoutStore>;
@@ -156,7 +157,7 @@ impl StdError for OpenBucketError {
 }
 
 /// The database of a configuration, before it is opened.
-#[async_trait::async_trait]
+#[boxed]
 pub trait DatabaseDriver: Debug + Send + Sync {
     /// Opens the metadata, and creates what is absent, such as tables. Fails with
     /// [`crate::Error::Unavailable`] if another attempt may succeed.

@@ -19,6 +19,7 @@ use zot_contract::{
     BlobRequest, Blobs as _, CallContext, FetchedBlob, Manifests as _, MemoryRegistry, Registry,
     suite::{SuiteClient, content::CONFIG, content::ManifestBuilder, content::describe},
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference};
 use zot_rpc::{
     NodeDialer, PlaneConnection, PlaneNetwork, PlaneServices, RemoteRegistry, serve_connections,
@@ -84,7 +85,7 @@ struct AnsweringNode {
     has_answered: AtomicBool,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PlaneNetwork for AnsweringNode {
     async fn connect(&self, _: &str) -> io::Result<PlaneConnection> {
         if self.has_answered.swap(true, Ordering::Relaxed) {

@@ -9,6 +9,7 @@ use zot_contract::{
     CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, LeaseStep, Registry,
     RegistryAdministration as _, RegistryCall, Result, SealedClaim,
 };
+use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};
 use zot_storage::{Engine, WallClock, metadata::LeaseRevoker};
@@ -33,7 +34,7 @@ pub(crate) struct Revoker {
     pub(crate) nodes: Mutex<BTreeMap<String, RemoteRegistry>>,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LeaseRevoker for Revoker {
     async fn revoke(&self, at: &str, name: &RepositoryName, revocation: LeaseRevocation) -> bool {
         let dial = || RemoteRegistry::dial(&self.dialer, at).unwrap();

@@ -19,6 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use zot_consensus::{Consensus, ConsensusTransport, TransportError};
+use zot_macros::boxed;
 use zot_rpc::PlaneConnection;
 
 use zot_services::SeededRandom;
@@ -103,7 +104,7 @@ impl Network {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ConsensusTransport for End {
     async fn call(
         &self,
@@ -136,7 +137,7 @@ impl ConsensusTransport for End {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl zot_rpc::PlaneNetwork for End {
     async fn connect(&self, address: &str) -> io::Result<PlaneConnection> {
         let Self { network, address: own } = self;

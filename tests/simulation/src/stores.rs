@@ -14,6 +14,7 @@ use futures::executor::block_on;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_oci::ByteRange;
 use zot_storage::{
     BlobAddress, BlobKey, Engine, Error, Result, WallClock,
@@ -226,7 +227,7 @@ struct Far {
     way: Way,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for Far {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.way.call(self.stores.metadata.get(key)).await
@@ -282,7 +283,7 @@ fn needs_no_condemnation(change: &RowChange) -> bool {
     )
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for Far {
     async fn save(
         &self,
@@ -331,7 +332,7 @@ impl Far {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for Far {
     fn staging(&self) -> StagingProperties {
         self.stores.blobs.staging()
@@ -376,7 +377,7 @@ impl BlobStore for Far {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl HeartbeatBucket for Far {
     async fn list_heartbeats(&self) -> Result<Vec<String>> {
         self.way.call(self.stores.heartbeats.list_heartbeats()).await
@@ -402,7 +403,7 @@ struct FarStaged {
     way: Way,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl StagedBytes for FarStaged {
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {
         self.way.call(self.inner.write(pieces)).await

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use zot_cluster::{ClusterView, MemberState, MemberStorage, NodeId, UsedStores};
+use zot_macros::boxed;
 
 /// How long anything may take before a test gives up. Time is simulated in most tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -78,7 +79,7 @@ impl Network {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ConsensusTransport for End {
     async fn call(
         &self,

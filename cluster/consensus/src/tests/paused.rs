@@ -15,7 +15,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use zot_cluster::{ClusterView, MemberState, MemberStorage, NodeId, UsedStores};
-use zot_services::stall::unless_stalled;
+use zot_macros::boxed;
+use zot_services::stall::{assert_in_time, missed_deadline, unless_stalled};
 
 use super::network::{PATIENCE, address, all_up, is};
 use crate::{
@@ -30,7 +31,7 @@ type Streets = Arc<Mutex<HashMap<String, (Handle, Consensus)>>>;
 #[derive(Debug)]
 struct Mail(Streets);
 
-#[async_trait::async_trait]
+#[boxed]
 impl ConsensusTransport for Mail {
     async fn call(
         &self,
@@ -125,7 +126,8 @@ impl Process {
             views.wait_for(|view| view.as_ref().is_some_and(|view| expected(view))),
         )
         .await;
-        found.expect("a view as expected").unwrap().clone().unwrap()
+        let found = found.unwrap_or_else(|_| missed_deadline("the expected view did not come"));
+        found.unwrap().clone().unwrap()
     }
 
     async fn leader(&self) -> Option<NodeId> {
@@ -155,7 +157,8 @@ async fn gives_up_its_lease_and_takes_nobody_for_down() {
     for process in &processes {
         process.until(|view| all_up(view, NODES)).await;
     }
-    let leader = processes[0].leader().await.unwrap();
+    let leader = processes[0].leader().await;
+    let leader = leader.unwrap_or_else(|| missed_deadline("an election has begun"));
     let (old, others): (Vec<&Process>, Vec<&Process>) =
         processes.iter().partition(|process| process.consensus.id() == leader);
     let (old, heir) = (old[0], others[0]);
@@ -170,7 +173,7 @@ async fn gives_up_its_lease_and_takes_nobody_for_down() {
             Ok(Some(lease)) => break lease,
             _ => sleep(Duration::from_millis(50)).await,
         }
-        assert!(begun.elapsed() < PATIENCE);
+        assert_in_time(begun.elapsed() < PATIENCE, "no other node got the lease");
     };
     assert!(won.epoch > lease.epoch && !lease.is_valid());
     // When the node continues, it may be elected again like any other.
@@ -178,10 +181,9 @@ async fn gives_up_its_lease_and_takes_nobody_for_down() {
 
     old.go_on();
     let back = heir.until(|view| view.number > without.number && all_up(view, NODES)).await;
-    assert_eq!(
-        back.number,
-        without.number + 1,
-        "nobody but the one that was stopped was ever down"
+    assert_in_time(
+        back.number == without.number + 1,
+        "a node that was not stopped counted as down",
     );
     assert_eq!(old.consensus.renew(&lease).await.unwrap(), None);
     assert!(heir.consensus.renew(&won).await.unwrap().is_some());

@@ -7,7 +7,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use async_trait::async_trait;
 use aws_lc_rs::hmac;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use reqwest::{
@@ -18,6 +17,7 @@ use rustls::ClientConfig;
 use url::Url;
 use zot_config::extensions::{EventCredentials, EventSink, SinkFormat};
 use zot_http_client::{ProxyUse, client_builder};
+use zot_macros::boxed;
 
 use crate::{
     BoxError, CloudEvent, CloudEventSink, OpenSinkError, SendError,
@@ -159,7 +159,7 @@ impl HttpSink {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for HttpSink {
     async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let (headers, body) = self.encode(event).map_err(SendError::Failed)?;

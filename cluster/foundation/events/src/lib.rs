@@ -23,11 +23,11 @@ mod tls;
 
 use std::{error::Error, fmt::Debug, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use zot_config::{
     RepositoryPatternList,
     extensions::{EventSink, SinkKind},
 };
+use zot_macros::boxed;
 use zot_runtime::tls::TlsError;
 
 pub use address::{identifier, place};
@@ -47,7 +47,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A receiver of events.
-#[async_trait]
+#[boxed]
 pub trait CloudEventSink: Debug + Send + Sync {
     /// Sends an event, and returns a status such as `200 OK` when the sink has it. If it fails, the
     /// sink may have it nevertheless.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use tokio::sync::Mutex;
 use zot_config::extensions::EventSink;
+use zot_macros::boxed;
 use zot_runtime::file_watch::FileWatch;
 
 use crate::{CloudEvent, CloudEventSink, OpenSinkError, SendError, prepare};
@@ -37,7 +37,7 @@ impl RenewedSink {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for RenewedSink {
     async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let sink = self.current().await.map_err(SendError::failed)?;

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use rustls::ClientConfig;
 use tokio::sync::{Semaphore, oneshot};
@@ -21,6 +20,7 @@ use zot_config::{
     projects::ProjectWebhook,
 };
 use zot_http_client::ProxyUse;
+use zot_macros::boxed;
 
 use crate::{
     BoxError, CloudEvent, CloudEventSink, SendError,
@@ -87,7 +87,7 @@ fn restricted(settings: &EventSink, hosts: &WebhookHosts) -> Result<HttpSink, &'
 #[derive(Debug)]
 struct UnusableSink(&'static str);
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for UnusableSink {
     async fn send(&self, _: &CloudEvent) -> Result<String, SendError> {
         Err(SendError::failed(PublicFailure(self.0.to_owned())))

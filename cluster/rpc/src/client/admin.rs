@@ -6,13 +6,14 @@ use zot_contract::{
     RegistryAdministration, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
     WebhookDelivery,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_proto::v1::{self, admin_service_client::AdminServiceClient};
 
 use super::RemoteRegistry;
 use crate::legacy_paths::{AdminClient, with_fallback};
 
-#[async_trait::async_trait]
+#[boxed]
 impl RegistryAdministration for RemoteRegistry {
     async fn answer_site(
         &self,

@@ -8,6 +8,7 @@ use tonic::Streaming;
 use zot_contract::{
     BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, FetchedBlob, RegistryError, Result,
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_proto::{
     convert::{MalformedMessage, parse},
@@ -17,7 +18,7 @@ use zot_proto::{
 use super::RemoteRegistry;
 use crate::{READ_IDLE_MAX, status};
 
-#[async_trait::async_trait]
+#[boxed]
 impl Blobs for RemoteRegistry {
     async fn stat_blob(
         &self,

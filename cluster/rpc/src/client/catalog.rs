@@ -2,13 +2,14 @@
 
 use tokio::time::timeout;
 use zot_contract::{CallContext, Catalog, ListPage, PageRequest, Result};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 use zot_proto::v1;
 
 use super::RemoteRegistry;
 use crate::status;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Catalog for RemoteRegistry {
     async fn list_repositories(
         &self,

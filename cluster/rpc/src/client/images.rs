@@ -4,12 +4,13 @@ use bytes::Bytes;
 use zot_contract::{
     CallContext, DescribedImage, Images, ListPage, PageRequest, PastTag, Result, TaggedImage,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_proto::v1;
 
 use super::RemoteRegistry;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Images for RemoteRegistry {
     async fn list_images(
         &self,

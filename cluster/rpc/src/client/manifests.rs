@@ -4,13 +4,14 @@ use zot_contract::{
     CallContext, ManifestCollisionPolicy, ManifestInfo, ManifestPush, Manifests, PushedManifest,
     RegistryError, Result, StoredManifest, TagPush, TagRule,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, InvalidManifest, ManifestReference, RepositoryName};
 use zot_proto::v1::{self, lane_request::Kind as Question};
 
 use super::RemoteRegistry;
 use crate::MANIFEST_BYTES_MAX;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Manifests for RemoteRegistry {
     async fn stat_manifest(
         &self,

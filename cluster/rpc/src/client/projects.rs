@@ -6,6 +6,7 @@ use zot_contract::{
     CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage,
     RegistryError, Result, UserName,
 };
+use zot_macros::boxed;
 use zot_proto::v1::{self, project_service_client::ProjectServiceClient};
 
 use super::RemoteRegistry;
@@ -38,7 +39,7 @@ impl RemoteRegistry {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ProjectStorage for RemoteRegistry {
     async fn get_project_rows(
         &self,

@@ -10,6 +10,7 @@ use tonic::Response;
 use zot_contract::{
     BoxError, CallContext, RegistryError, Result, UploadChunk, UploadId, UploadStatus, Uploads,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 use zot_proto::{
     convert::{ChunkHeader, causes, parse},
@@ -22,7 +23,7 @@ use crate::{
     status::{self, RpcResult},
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Uploads for RemoteRegistry {
     async fn open_upload(
         &self,

@@ -4,11 +4,12 @@ use zot_contract::{
     CallContext, FoundUser, ListPage, PageRequest, Result, UserName, UserRecord, UserRevision,
     Users,
 };
+use zot_macros::boxed;
 use zot_proto::v1;
 
 use super::RemoteRegistry;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Users for RemoteRegistry {
     async fn find_user(&self, cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
         let message = v1::FindUserRequest { context: Some(cx.into()), user: user.to_string() };

@@ -23,6 +23,7 @@ use zot_contract::{
     BlobBody, CallContext, FetchedBlob, MemoryRegistry, Registry, RegistryError, Result,
     suite::SuiteClient,
 };
+use zot_macros::boxed;
 use zot_oci::Digest;
 use zot_proto::v1;
 
@@ -53,7 +54,7 @@ impl fmt::Debug for Acted {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PlaneNetwork for Acted {
     async fn connect(&self, _: &str) -> io::Result<PlaneConnection> {
         let (near, far) = duplex(WINDOW_BYTES);

@@ -12,6 +12,7 @@ use tokio::{
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 use zot_cluster::ClaimKeys;
+use zot_macros::boxed;
 use zot_runtime::{lookup, tls::TlsSource};
 
 use super::{
@@ -48,7 +49,7 @@ enum DialMethod {
 }
 
 /// A way to connect that is not this machine's network, such as a simulated one.
-#[async_trait::async_trait]
+#[boxed]
 pub trait PlaneNetwork: Send + Sync + Debug {
     /// Connects to `address`, as `host:port`.
     async fn connect(&self, address: &str) -> io::Result<PlaneConnection>;

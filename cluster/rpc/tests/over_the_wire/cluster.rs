@@ -18,6 +18,7 @@ use zot_cluster::{
     NodeId, RemovalForecast, RepositoryRemovals, UntrustedCaller, UpstreamActivity,
 };
 use zot_contract::RegistryChanges;
+use zot_macros::boxed;
 use zot_rpc::{
     ClusterClient, ClusterPlane, NodeDialer, PeerError, PeerTransport, PlaneError, RemoteRegistry,
     ServeOutcome, updates,
@@ -140,7 +141,7 @@ fn refused<T>(reason: String) -> Result<T, PlaneError> {
     Err(PlaneError::Refused { reason })
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ClusterPlane for Echo {
     fn admit(
         &self,

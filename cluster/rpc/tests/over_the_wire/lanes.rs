@@ -25,6 +25,7 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of},
     },
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest};
 use zot_rpc::{
     NodeDialer, PlaneConnection, PlaneNetwork, PlaneServices, RemoteRegistry, serve_connections,
@@ -47,7 +48,7 @@ impl fmt::Debug for Pipes {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PlaneNetwork for Pipes {
     async fn connect(&self, _: &str) -> io::Result<PlaneConnection> {
         let (near, far) = duplex(WINDOW_BYTES);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use zot_config::Secret;
+use zot_macros::boxed;
 
 use super::UserRecordStore;
 use crate::identity::{CredentialVerdict, PasswordSource};
@@ -23,7 +24,7 @@ impl GroupRecorder {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for GroupRecorder {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         let verdict = self.source.check(user, password).await;
@@ -52,7 +53,7 @@ mod tests {
     #[derive(Debug)]
     struct Directory;
 
-    #[async_trait::async_trait]
+    #[zot_macros::boxed]
     impl PasswordSource for Directory {
         async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
             if password.reveal() != "right" {

@@ -2,6 +2,7 @@
 //! a revoked or mistyped one.
 
 use zot_config::Secret;
+use zot_macros::boxed;
 
 use super::secret;
 use crate::identity::{CredentialVerdict, PasswordSource};
@@ -11,7 +12,7 @@ use crate::identity::{CredentialVerdict, PasswordSource};
 pub struct ApiKeyFilter<S>(pub S);
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
+#[boxed]
 impl<S: PasswordSource> PasswordSource for ApiKeyFilter<S> {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         if secret::has_key_format(password) {
@@ -35,7 +36,7 @@ mod tests {
     #[derive(Debug)]
     struct Anything;
 
-    #[async_trait::async_trait]
+    #[zot_macros::boxed]
     impl PasswordSource for Anything {
         async fn check(&self, user: &str, _: &Secret) -> CredentialVerdict {
             CredentialVerdict::Proved(AuthenticatedUser::of_user(user, CredentialKind::Ldap))

@@ -280,7 +280,7 @@ impl ApiKeys {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for ApiKeys {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         let (Some(hash), Ok(user)) = (KeyHash::of(password), user.parse::<UserName>()) else {

@@ -198,7 +198,7 @@ fn download_context(path: &str) -> Vec<u8> {
     format!("download of {path}").into_bytes()
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl TokenSource for PublicKeyLogins {
     async fn check(&self, token: &Secret) -> CredentialVerdict {
         self.check_sealed(TOKEN_CONTEXT, token).await

@@ -5,6 +5,7 @@ use std::time::Duration;
 use zot_contract::{
     BoxError, CallContext, FoundUser, MemoryRegistry, RegistryError, UserRevision, Users,
 };
+use zot_macros::boxed;
 
 use super::*;
 use crate::authz::RepositoryAction;
@@ -180,7 +181,7 @@ struct LowerCase {
     answers: bool,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl CanonicalNameLookup for LowerCase {
     async fn own_spelling(&self, name: &str) -> std::result::Result<Option<String>, BoxError> {
         if self.answers { Ok(Some(name.to_lowercase())) } else { Err("connection refused".into()) }

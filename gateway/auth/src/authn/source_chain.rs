@@ -1,6 +1,7 @@
 //! Several sources of passwords, tried one after the other.
 
 use zot_config::Secret;
+use zot_macros::boxed;
 
 use crate::identity::{CredentialVerdict, PasswordSource};
 
@@ -8,7 +9,7 @@ use crate::identity::{CredentialVerdict, PasswordSource};
 #[derive(Debug)]
 pub struct PasswordSourceChain(pub Vec<Box<dyn PasswordSource>>);
 
-#[async_trait::async_trait]
+#[boxed]
 #[deny(clippy::missing_trait_methods)]
 impl PasswordSource for PasswordSourceChain {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {

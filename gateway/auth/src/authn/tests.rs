@@ -2,6 +2,7 @@
 
 use http::{HeaderMap, HeaderValue, header::AUTHORIZATION};
 use zot_config::{Secret, http::auth::MutualTls};
+use zot_macros::boxed;
 
 use super::*;
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
 #[derive(Debug)]
 struct Knows(Option<(&'static str, &'static str)>);
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for Knows {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         match self.0 {

@@ -5,11 +5,12 @@ use std::{fmt::Debug, sync::Arc};
 use serde_json::Value;
 use zot_config::Secret;
 use zot_contract::BoxError;
+use zot_macros::boxed;
 
 use super::{CredentialKind, CredentialRights, StaleGroups};
 
 /// Checks passwords, or API keys in their place.
-#[async_trait::async_trait]
+#[boxed]
 pub trait PasswordSource: Debug + Send + Sync {
     /// Whether `password` is one of `user`'s.
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict;
@@ -21,7 +22,7 @@ pub trait PasswordSource: Debug + Send + Sync {
 }
 
 /// Checks tokens.
-#[async_trait::async_trait]
+#[boxed]
 pub trait TokenSource: Debug + Send + Sync {
     /// Whether `token` is good.
     async fn check(&self, token: &Secret) -> CredentialVerdict;

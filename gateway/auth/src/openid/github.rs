@@ -8,6 +8,7 @@ use openidconnect::{
 use serde::{Deserialize, de::DeserializeOwned};
 use url::Url;
 use zot_config::Secret;
+use zot_macros::boxed;
 
 use super::{
     error::LoginProviderFailure,
@@ -165,7 +166,7 @@ impl GitHub {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LoginProvider for GitHub {
     async fn authorize(
         &self,

@@ -9,6 +9,7 @@ use openidconnect::{
 };
 use url::Url;
 use zot_config::Secret;
+use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
 
 use super::{
@@ -49,7 +50,7 @@ pub(super) struct OpenIdConnect {
     pub(super) requires_verified_email: Option<bool>,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LoginProvider for OpenIdConnect {
     async fn authorize(
         &self,

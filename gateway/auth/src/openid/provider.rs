@@ -5,11 +5,13 @@ use std::fmt::Debug;
 use openidconnect::{AuthorizationCode, Nonce, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl};
 use url::Url;
 
+use zot_macros::boxed;
+
 use super::error::LoginProviderFailure;
 use crate::sessions::IdToken;
 
 /// A service at which users log in.
-#[async_trait::async_trait]
+#[boxed]
 pub(super) trait LoginProvider: Debug + Send + Sync {
     /// The URL at which the browser logs in.
     async fn authorize(&self, asking: AuthorizationParameters)

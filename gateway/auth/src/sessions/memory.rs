@@ -8,6 +8,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use zot_macros::boxed;
+
 use super::{SessionStore, StoreError, StoreKey};
 
 /// The maximum number of unfinished logins in one process.
@@ -56,7 +58,7 @@ impl MemorySessionEntries {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for MemoryStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
         let mut kept = self.kept.lock();

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{GatewayValue, UserName, UserRecord};
+use zot_macros::boxed;
 use zot_timing::now_unix_ms;
 
 use super::{SessionStore, StoreError, StoreKey};
@@ -74,7 +75,7 @@ fn make_room(values: &mut Vec<GatewayValue>, needed: usize, bytes_max: usize) {
     values.drain(..surplus);
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for RecordStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
         const ACT: &str = "save a session";

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use zot_macros::boxed;
 use zot_redis::{RedisConnection, RedisKey, RedisKeyGroup};
 
 use super::{SessionStore, StoreError, StoreKey};
@@ -24,7 +25,7 @@ impl RedisStore {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for RedisStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
         self.connection
@@ -57,7 +58,7 @@ mod tests {
     use std::sync::Arc;
 
     use zot_config::{Secret, redis::RedisConfig as Settings};
-    use zot_services::{Redis, skip::skip};
+    use zot_services::Redis;
 
     use super::*;
 
@@ -76,19 +77,15 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs Redis"]
     async fn it_is_a_store_of_sessions() {
-        if let Err(reason) = Redis::available() {
-            return skip("sessions::redis::it_is_a_store_of_sessions", &reason);
-        }
         let (_server, store) = start().await;
         super::super::suite::suite(Arc::new(store)).await;
     }
 
     #[tokio::test]
+    #[ignore = "needs Redis"]
     async fn a_server_that_is_away_says_nothing_about_its_sessions_and_an_empty_one_has_none() {
-        if let Err(reason) = Redis::available() {
-            return skip("sessions::redis::a_server_that_is_away", &reason);
-        }
         let (mut server, store) = start().await;
         let key = StoreKey::new([1; 32]);
         store.create(&key, b"value", LIFE).await.unwrap();
@@ -108,10 +105,8 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs Redis"]
     async fn ten_thousand_sessions_are_as_quick_as_one() {
-        if let Err(reason) = Redis::available() {
-            return skip("sessions::redis::ten_thousand_sessions", &reason);
-        }
         let (_server, store) = start().await;
         let key = |number: u16| {
             StoreKey::new([[0; 30].as_slice(), &number.to_be_bytes()].concat().try_into().unwrap())

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_config::Secret;
+use zot_macros::boxed;
 
 use super::{SessionStore, StoreError, StoreKey};
 use crate::aead_cipher::AeadCipher;
@@ -44,7 +45,7 @@ impl SealedStore {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for SealedStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
         self.store.create(key, &self.seal(key, value)?, life).await

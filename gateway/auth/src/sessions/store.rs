@@ -3,6 +3,7 @@
 use std::{fmt, fmt::Debug, time::Duration};
 
 use zot_contract::BoxError;
+use zot_macros::boxed;
 
 /// Stores values for a limited time.
 ///
@@ -11,7 +12,7 @@ use zot_contract::BoxError;
 /// - "Found", "absent" and "failed" are three results. A store that cannot tell returns an error.
 /// - If several calls remove a value at the same time, exactly one gets it.
 /// - A store may lose values early. It never invents or mixes them up.
-#[async_trait::async_trait]
+#[boxed]
 pub trait SessionStore: Debug + Send + Sync {
     /// Stores `value` for `life`. The key must be new.
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError>;

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use http::header::COOKIE;
 use zot_contract::MemoryRegistry;
+use zot_macros::boxed;
 use zot_timing::now_unix_ms;
 
 use super::*;
@@ -15,7 +16,7 @@ const LIFE_MS: u64 = SESSION_LIFE.as_secs() * 1000;
 #[derive(Debug)]
 struct Away;
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for Away {
     async fn create(&self, _: &StoreKey, _: &[u8], _: Duration) -> Result<(), StoreError> {
         Err(StoreError::new("save a session", "connection refused"))

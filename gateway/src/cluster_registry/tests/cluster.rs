@@ -23,6 +23,7 @@ use zot_cluster::{
     HashKey, Member, MemberState, MemberStorage, NodeId, RepositoryPlacement, UntrustedCaller,
 };
 use zot_contract::{MemoryRegistry, Registry, RegistryChanges};
+use zot_macros::boxed;
 use zot_node::OwnedRegistry;
 use zot_oci::RepositoryName;
 use zot_rpc::{ClusterPlane, NodeDialer, PlaneError, PlaneServices, serve, updates};
@@ -55,7 +56,7 @@ pub(super) struct Node {
 /// The part of a node that sends its view. It serves nothing else about the cluster.
 struct Told(watch::Sender<ClusterView>);
 
-#[async_trait::async_trait]
+#[boxed]
 impl ClusterPlane for Told {
     fn admit(
         &self,

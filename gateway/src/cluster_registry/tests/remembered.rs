@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use zot_cluster::{ClusterId, ClusterView, MemberStorage};
+use zot_macros::boxed;
 use zot_rpc::NodeDialer;
 use zot_services::wait;
 
@@ -17,7 +18,7 @@ use super::{
 #[derive(Debug, Default)]
 struct Notes(Mutex<Option<ClusterView>>);
 
-#[async_trait::async_trait]
+#[boxed]
 impl ViewMemory for Notes {
     async fn recall(&self) -> Option<ClusterView> {
         self.0.lock().clone()

@@ -17,6 +17,7 @@ use zot_config::{
     http::{AccessControl, access_control},
 };
 use zot_contract::{BoxError, MemoryRegistry};
+use zot_macros::boxed;
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::sandbox::{GatewaySandbox, SandboxResponse, SandboxSettings};
@@ -27,7 +28,7 @@ const PATH: &str = "/zot/auth/apikey";
 #[derive(Debug)]
 struct Names;
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for Names {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         if user == password.reveal() {
@@ -41,7 +42,7 @@ impl PasswordSource for Names {
 /// A directory that writes all names in lower case.
 struct LowerCase;
 
-#[async_trait::async_trait]
+#[boxed]
 impl CanonicalNameLookup for LowerCase {
     async fn own_spelling(&self, name: &str) -> Result<Option<String>, BoxError> {
         Ok(Some(name.to_lowercase()))

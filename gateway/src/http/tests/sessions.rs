@@ -14,6 +14,7 @@ use zot_auth::{
 };
 use zot_config::Secret;
 use zot_contract::{CallSubject, MemoryRegistry, Registry};
+use zot_macros::boxed;
 
 use crate::sandbox::{
     GatewaySandbox, RecordingRegistry, SandboxResponse, SandboxSettings, SimulatedAnswer,
@@ -29,7 +30,7 @@ const LOGOUT: &str = "/zot/auth/logout";
 #[derive(Debug)]
 struct Alice;
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for Alice {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         if (user, password.reveal()) == ("alice", "secret") {
@@ -44,7 +45,7 @@ impl PasswordSource for Alice {
 #[derive(Debug)]
 struct Away;
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for Away {
     async fn create(
         &self,

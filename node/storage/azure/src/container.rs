@@ -20,6 +20,7 @@ use zot_bucket::{
     BucketListEntry, ListingProgress, MultipartCompletion, MultipartUpload, MultipartsPage,
     ObjectResponse, ObjectStore, RequestCounts, RequestKind, ResendableBody,
 };
+use zot_macros::boxed;
 use zot_oci::ByteRange;
 use zot_storage::{Error, Result};
 
@@ -174,7 +175,7 @@ fn failed(act: &str, key: &str) -> impl FnOnce(AzureFailure) -> Error {
     move |failure| failure.into_error(act)
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ObjectStore for AzureContainer {
     async fn put(&self, key: &str, body: ResendableBody) -> Result<()> {
         match self.put_blob(key, body.clone()).await {

@@ -124,7 +124,7 @@ impl AzureDriver {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BucketDriver for AzureDriver {
     async fn open(&self) -> std::result::Result<Arc<dyn ImageBucket>, OpenBucketError> {
         Ok(Arc::new(self.open_blobs(BucketLimits::default()).await?))

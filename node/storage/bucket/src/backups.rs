@@ -206,7 +206,7 @@ async fn gather(buffer: &mut UploadBuffer, content: &mut Pieces, bytes: u64) -> 
     Ok(true)
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BackupFiles for BucketBackups {
     async fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
         let (prefix, mut files) = (self.key(&format!("{folder}/")), Vec::new());

@@ -219,7 +219,7 @@ impl BucketBlobs {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for BucketBlobs {
     fn staging(&self) -> StagingProperties {
         // The pieces are copied at once, which frees the buffers they came in.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, DigestAlgorithm, DigestHasher};
 use zot_storage::{
     BlobKey, Result,
@@ -102,7 +103,7 @@ impl BucketTree {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DistributionTree for BucketTree {
     fn place(&self) -> String {
         format!("{} in the bucket", self.key("docker/registry/v2"))

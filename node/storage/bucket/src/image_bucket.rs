@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use uuid::Uuid;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_storage::{
     ListedBytes, Result,
     adoption::DistributionTree,
@@ -17,7 +18,7 @@ use zot_timing::unix_ms;
 
 use crate::{BucketBlobs, PlacedBlob, distribution::BucketTree, keys::WRITERS};
 
-#[async_trait::async_trait]
+#[boxed]
 impl ImageBucket for BucketBlobs {
     fn image_layouts(&self) -> Arc<dyn LayoutStore> {
         Arc::new(self.layouts())
@@ -60,7 +61,7 @@ impl ImageBucket for BucketBlobs {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl HeartbeatBucket for BucketBlobs {
     async fn list_heartbeats(&self) -> Result<Vec<String>> {
         let prefix = self.store().keys.of(WRITERS);

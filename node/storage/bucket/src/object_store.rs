@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use http_body::Body;
+use zot_macros::boxed;
 use zot_oci::ByteRange;
 use zot_storage::Result;
 
@@ -35,7 +36,7 @@ const PAGE_KEYS: usize = 1000;
 ///
 /// No implementation needs conditional writes, renames or copies of objects: the metadata rows
 /// decide which objects count.
-#[async_trait::async_trait]
+#[boxed]
 pub trait ObjectStore: Debug + Send + Sync {
     /// Stores an object.
     async fn put(&self, key: &str, body: ResendableBody) -> Result<()>;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use zot_config::storage::DynamoDb;
+use zot_macros::boxed;
 use zot_storage::{Progress, Result, drivers::DatabaseDriver, metadata::MetadataStore};
 
 use crate::{DynamoMetadata, DynamoOptions};
@@ -20,7 +21,7 @@ impl DynamoDriver {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DatabaseDriver for DynamoDriver {
     async fn open(&self) -> Result<Arc<dyn MetadataStore>> {
         Ok(Arc::new(DynamoMetadata::open(&self.0, DynamoOptions::default()).await?))

@@ -141,7 +141,7 @@ impl DynamoMetadata {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for DynamoMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.row(key).await

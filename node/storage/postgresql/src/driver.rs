@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_config::postgresql::PostgresConfig;
+use zot_macros::boxed;
 use zot_storage::{
     Progress, Result, drivers::DatabaseDriver, metadata::MetadataStore,
     sessions::UploadSessionStore,
@@ -23,7 +24,7 @@ impl PostgresDriver {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DatabaseDriver for PostgresDriver {
     async fn open(&self) -> Result<Arc<dyn MetadataStore>> {
         Ok(Arc::new(PostgresMetadata::open(&self.0, PostgresOptions::default()).await?))

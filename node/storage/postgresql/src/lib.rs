@@ -143,7 +143,7 @@ impl PostgresMetadata {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for PostgresMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         Ok(self.rows(std::slice::from_ref(key)).await?.into_values().next())

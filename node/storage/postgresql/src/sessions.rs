@@ -11,6 +11,7 @@ use tokio_postgres::{Row, types::Type};
 use uuid::Uuid;
 use zot_config::postgresql::{PostgresConfig, PostgresDeployment};
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_storage::{
     Error, Result,
     metadata::CommitOutcome,
@@ -62,7 +63,7 @@ impl PostgresSessions {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for PostgresSessions {
     async fn save(
         &self,

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_config::redis::RedisConfig;
+use zot_macros::boxed;
 use zot_redis::RedisConnection;
 use zot_storage::{
     Error, Progress, Result, drivers::DatabaseDriver, metadata::MetadataStore,
@@ -34,7 +35,7 @@ impl RedisDriver {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DatabaseDriver for RedisDriver {
     async fn open(&self) -> Result<Arc<dyn MetadataStore>> {
         Ok(Arc::new(RedisMetadata::open(self.connection()?, &*self.store).await?))

@@ -203,7 +203,7 @@ impl RedisMetadata {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for RedisMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         Ok(self.get_many(std::slice::from_ref(key)).await?.pop().flatten())

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_redis::{RedisConnection, RedisKey, RedisKeyGroup, VersionedValue};
 use zot_storage::{
     Error, Result,
@@ -65,7 +66,7 @@ impl RedisSessions {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for RedisSessions {
     async fn save(
         &self,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use zot_bucket::{BucketBackups, BucketLimits};
 use zot_config::storage::S3Config;
+use zot_macros::boxed;
 use zot_storage::{
     Result,
     backup::BackupFiles,
@@ -25,7 +26,7 @@ impl S3Driver {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BucketDriver for S3Driver {
     async fn open(&self) -> std::result::Result<Arc<dyn ImageBucket>, OpenBucketError> {
         Ok(Arc::new(open_s3_bucket(&self.0, BucketLimits::default()).await?))

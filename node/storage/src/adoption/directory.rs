@@ -14,6 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, DigestHasher, NAME_LENGTH_MAX};
 use zot_timing::unix_ms;
 
@@ -225,7 +226,7 @@ fn walk(directory: &Path, prefix: &str, start: &str) -> Result<Vec<TreeFile>> {
     Ok(below)
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DistributionTree for DistributionDirectory {
     fn place(&self) -> String {
         self.root.join("docker/registry/v2").display().to_string()

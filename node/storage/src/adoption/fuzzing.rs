@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm};
 
 use super::{
@@ -61,7 +62,7 @@ fn read_only<T>() -> Result<T> {
     Err(Error::remote("change the tree", "a survey only reads"))
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl DistributionTree for MemoryTree {
     fn place(&self) -> String {
         "memory".to_owned()

@@ -16,6 +16,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
 use crate::{BlobKey, Result};
@@ -54,7 +55,7 @@ pub struct TreeFile {
 /// - Only the two methods that remove change the tree.
 /// - A failure is an error, never an absent file or a shorter list.
 /// - Results are in the order of the arguments.
-#[async_trait::async_trait]
+#[boxed]
 pub trait DistributionTree: Debug + Send + Sync {
     /// Returns the location of the tree, for people.
     fn place(&self) -> String;

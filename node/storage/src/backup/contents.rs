@@ -250,7 +250,7 @@ impl RepositoryListing<'_> {
 }
 
 /// The manifests that the scan has missed.
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for RepositoryListing<'_> {
     type Error = Error;
 

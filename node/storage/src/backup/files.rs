@@ -5,6 +5,7 @@ use std::{fmt::Debug, path::PathBuf, sync::Arc};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestHasher};
 
 use crate::{Error, Result, blobs::Pieces};
@@ -14,7 +15,7 @@ use crate::{Error, Result, blobs::Pieces};
 /// # Contract
 /// - A file has all of its bytes or does not exist. Writing it again replaces it as a whole.
 /// - After [`BackupFiles::sync`], everything that was written before survives a power cut.
-#[async_trait::async_trait]
+#[boxed]
 pub trait BackupFiles: Debug + Send + Sync {
     /// Lists the files in a folder, with their sizes. A folder that does not exist has none.
     async fn list(&self, folder: &str) -> Result<Vec<(String, u64)>>;

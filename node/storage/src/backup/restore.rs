@@ -335,7 +335,7 @@ impl RepositoryRestore<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for RepositoryRestore<'_> {
     type Error = RestoreFailure;
 
@@ -353,7 +353,7 @@ impl GraphSource for RepositoryRestore<'_> {
 
 /// Content of the backup counts as present only after this restore has checked it: the metadata may
 /// have it although its bytes are lost.
-#[async_trait::async_trait]
+#[boxed]
 impl<S: GraphSource<Error = RestoreFailure>> GraphDestination<S> for RepositoryRestore<'_> {
     type Error = RestoreFailure;
 

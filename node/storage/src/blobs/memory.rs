@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use zot_contract::{BlobUrl, UploadId};
+use zot_macros::boxed;
 use zot_oci::ByteRange;
 
 use super::{BlobStore, Opened, PIECE_BYTES, Pieces, StagedBytes, StagingProperties, opened};
@@ -71,7 +72,7 @@ impl MemoryBlobs {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for MemoryBlobs {
     fn staging(&self) -> StagingProperties {
         StagingProperties {
@@ -179,7 +180,7 @@ impl MemoryState {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl StagedBytes for MemoryStaged {
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {
         self.state.lock().bytes(self.id)?.extend(pieces.concat());

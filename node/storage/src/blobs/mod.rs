@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream::BoxStream};
 use zot_contract::{BlobPiece, BlobUrl, UploadId};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, RepositoryName};
 
 use crate::{BlobAddress, BlobKey, Error, Result};
@@ -53,7 +54,7 @@ pub fn in_memory(opened: Opened) -> Pieces {
 ///   process.
 /// - Two processes that share a store may stage the same upload for a while. Bytes of one never
 ///   become part of what the other commits; committing may fail instead.
-#[async_trait::async_trait]
+#[boxed]
 pub trait BlobStore: Debug + Send + Sync {
     /// Returns how the store handles staged bytes.
     fn staging(&self) -> StagingProperties;
@@ -192,7 +193,7 @@ pub struct StagingProperties {
 }
 
 /// The bytes of an upload before they have a digest.
-#[async_trait::async_trait]
+#[boxed]
 pub trait StagedBytes: Debug + Send + Sync {
     /// Appends bytes. A failure may be reported by a later call.
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()>;

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The immutable tag rules of all repositories.
-#[async_trait::async_trait]
+#[boxed]
 pub trait ImmutableTagRules: Debug + Send + Sync {
     /// Brings the rules up to date. Before a change that `is_destructive`, they must include every
     /// rule that was saved so far. Otherwise, they may be a few seconds old.

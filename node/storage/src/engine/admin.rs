@@ -6,11 +6,12 @@ use zot_contract::{
     PageRequest, QuotaStatus, RegistryAdministration, RegistryError, Result, RetentionPreview,
     TagStatus, UpstreamAccess, UpstreamProbe, WebhookDelivery,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::Engine;
 
-#[async_trait::async_trait]
+#[boxed]
 impl RegistryAdministration for Engine {
     async fn answer_site(
         &self,

@@ -6,6 +6,7 @@ use zot_contract::{
     BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, FetchedBlob, RegistryError, Result,
     UploadId,
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{
@@ -23,7 +24,7 @@ use crate::{
     },
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Blobs for Engine {
     async fn stat_blob(
         &self,

@@ -4,6 +4,7 @@
 use zot_contract::{
     CallContext, Catalog, ListPage, PageRequest, ReferrersPage, RegistryError, Result,
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
 use super::Engine;
@@ -12,7 +13,7 @@ use crate::metadata::{RowKey, RowRange};
 /// The most referrers read at a time: at most 8 MiB of rows, and more than most images have.
 const REFERRERS_AT_A_TIME: usize = 128;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Catalog for Engine {
     async fn list_repositories(
         &self,

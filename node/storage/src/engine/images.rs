@@ -7,6 +7,7 @@ use zot_contract::{
     DESCRIBED_REFERRERS_MAX, DESCRIPTIONS_BYTES_MAX, DescribedImage, Images, ListPage,
     PAST_TAGS_MAX, PageRequest, PastTag, RegistryError, Result, TaggedImage, described_referrer,
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
 use super::Engine;
@@ -32,7 +33,7 @@ const MANIFESTS_MAX: usize = 500;
 /// Images described at a time. Each may read its content from a remote store.
 const AT_A_TIME: usize = 16;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Images for Engine {
     async fn list_images(
         &self,

@@ -8,6 +8,7 @@ use zot_contract::{
     CallContext, ListPage, PROJECT_READS_MAX, ProjectRow, ProjectRowCondition, ProjectRowRange,
     ProjectRowWrite, ProjectStorage, Result, UserName, project_rows_that_fit,
 };
+use zot_macros::boxed;
 use zot_timing::ExponentialBackoff;
 
 use super::Engine;
@@ -58,7 +59,7 @@ impl Engine {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ProjectStorage for Engine {
     async fn get_project_rows(
         &self,

@@ -5,6 +5,7 @@ use zot_contract::{
     CallContext, FoundUser, ListPage, PageRequest, RegistryError, Result, UserName, UserRecord,
     UserRevision, Users,
 };
+use zot_macros::boxed;
 
 use super::{Engine, catalog::entries};
 use crate::metadata::{
@@ -12,7 +13,7 @@ use crate::metadata::{
     rows::user::{UserRow, record},
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Users for Engine {
     async fn find_user(&self, _cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
         let key = RowKey::User(user.clone());

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use uuid::Uuid;
 use zot_contract::{BoxError, ClientRequest};
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
 pub use crate::metadata::rows::event::EventType;
@@ -84,7 +85,7 @@ pub enum EventKind {
 }
 
 /// Decides which sinks get the events of a repository.
-#[async_trait::async_trait]
+#[boxed]
 pub trait EventRouter: Debug + Send + Sync {
     /// Returns the queues for a change that is about to be made. An error stops the change.
     async fn queues(&self, repository: &RepositoryName) -> Result<Vec<EventQueue>, BoxError>;
@@ -100,7 +101,7 @@ pub struct EventQueue {
 }
 
 /// The sinks with these identifiers get all events.
-#[async_trait::async_trait]
+#[boxed]
 impl EventRouter for Vec<u64> {
     async fn queues(&self, _: &RepositoryName) -> Result<Vec<EventQueue>, BoxError> {
         Ok(self.iter().map(|id| EventQueue { id: *id, types: None }).collect())

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
 use super::{FOUND_INDEX_FILE, LayoutBlob, LayoutChange, LayoutContent, LayoutStore};
@@ -29,7 +30,7 @@ impl MemoryLayouts {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LayoutStore for MemoryLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
         let mut repositories = self.repositories.lock();

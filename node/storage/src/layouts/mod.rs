@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
 pub use crate::layout::FOUND_INDEX_FILE;
@@ -30,7 +31,7 @@ pub const OCI_LAYOUT: &[u8] = br#"{"imageLayoutVersion":"1.0.0"}"#;
 /// - An index is replaced as a whole or not at all.
 /// - When [`LayoutStore::sync`] returns, everything written before it is durable.
 /// - A layout is never the only copy of anything: its content is also in rows or in the blob store.
-#[async_trait::async_trait]
+#[boxed]
 pub trait LayoutStore: Debug + Send + Sync {
     /// Adds content to the layout of a repository or removes it, in order.
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()>;

@@ -2,6 +2,8 @@
 
 use std::fmt::Debug;
 
+use zot_macros::boxed;
+
 use super::{CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Transaction};
 use crate::Result;
 
@@ -19,7 +21,7 @@ pub trait CommitHook: Debug + Send + Sync {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
+#[boxed]
 impl<H: CommitHook> MetadataStore for H {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.wrapped().get(key).await

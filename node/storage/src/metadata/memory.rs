@@ -7,6 +7,8 @@ use std::{
 
 use parking_lot::Mutex;
 
+use zot_macros::boxed;
+
 use super::{
     CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, RowWrite, Transaction,
     WALKED_ROWS, walked,
@@ -61,7 +63,7 @@ struct MemoryRows {
     version: u64,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for MemoryMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         Ok(self.state.lock().rows.get(&key.encode()).cloned())

@@ -21,6 +21,8 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 
+use zot_macros::boxed;
+
 use crate::Result;
 pub(crate) use cache::CachedReads;
 pub use cache::{LEASE_ROWS, LeaseRevoker, MetadataCache, MetadataCacheOptions};
@@ -64,7 +66,7 @@ fn walked(rows: Vec<(RowKey, Row)>) -> (Vec<(RowKey, Row)>, Option<RowCursor>) {
 ///   every later read sees them.
 /// - A row gets a new version with each write; no version is ever used twice for one key.
 /// - A failed read is an error, never an absent row.
-#[async_trait::async_trait]
+#[boxed]
 pub trait MetadataStore: Debug + Send + Sync {
     /// Returns a row, or `None` if it does not exist.
     async fn get(&self, key: &RowKey) -> Result<Option<Row>>;

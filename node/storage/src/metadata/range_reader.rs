@@ -1,5 +1,6 @@
 //! Reads all rows of a range, one result page at a time.
 
+use zot_macros::boxed;
 use zot_oci::RepositoryName;
 
 use super::{MetadataStore, Row, RowKey, RowRange};
@@ -19,7 +20,7 @@ pub(crate) struct RangeReader<'a, T> {
 }
 
 /// An entry of a scan: a row with its key, or only the key.
-#[async_trait::async_trait]
+#[boxed]
 pub(crate) trait RangeEntry: Sized + Send {
     async fn read_page(
         metadata: &dyn MetadataStore,
@@ -108,7 +109,7 @@ fn after(range: &RowRange, last: &RowKey) -> Result<RowRange> {
     })
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl RangeEntry for (RowKey, Row) {
     async fn read_page(
         metadata: &dyn MetadataStore,
@@ -123,7 +124,7 @@ impl RangeEntry for (RowKey, Row) {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl RangeEntry for RowKey {
     async fn read_page(
         metadata: &dyn MetadataStore,

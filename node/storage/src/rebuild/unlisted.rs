@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use zot_graph::{GraphManifest, GraphOptions, GraphSource, walk_graph};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName};
 
 use crate::{
@@ -32,7 +33,7 @@ pub(super) async fn unlisted_children(
     Ok(source.found.into_inner())
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for UnreadContent<'_> {
     type Error = Error;
 

@@ -5,6 +5,7 @@ use std::{collections::HashMap, fs, io, path::Path, sync::Arc, time::SystemTime}
 use parking_lot::Mutex;
 use prost::Message;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 
 use super::{SessionRecord, UploadSessionStore};
 use crate::{
@@ -50,7 +51,7 @@ fn remove_unfinished(uploads: &Path) -> Result<()> {
     Ok(())
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for FilesystemSessions {
     async fn save(
         &self,

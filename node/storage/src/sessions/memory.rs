@@ -4,6 +4,7 @@ use std::{collections::HashMap, time::SystemTime};
 
 use parking_lot::Mutex;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 
 use super::{SessionRecord, UploadSessionStore};
 use crate::{Result, metadata::CommitOutcome};
@@ -22,7 +23,7 @@ impl MemorySessions {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for MemorySessions {
     async fn save(
         &self,

@@ -10,6 +10,7 @@ use std::{fmt::Debug, time::SystemTime};
 use bytes::Bytes;
 use prost::Message;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 
 use crate::{Result, metadata::CommitOutcome};
 pub use filesystem::FilesystemSessions;
@@ -23,7 +24,7 @@ pub use memory::MemorySessions;
 /// - If several processes save from the same revision, one succeeds and the others conflict.
 /// - A session is read as it was saved, or not at all. A failed read is an error, never an absent
 ///   session.
-#[async_trait::async_trait]
+#[boxed]
 pub trait UploadSessionStore: Debug + Send + Sync {
     /// Saves a session if the stored one has the revision `previous`, or, for `None`, if none is
     /// stored. Otherwise it conflicts. A session with an unchanged revision only gets a new time of

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use zot_macros::boxed;
+
 use super::process_address::ProcessAddress;
 use crate::{
     Result,
@@ -24,7 +26,7 @@ const ROWS_PAGE: usize = 1000;
 pub type StoreRoutes = BTreeMap<String, String>;
 
 /// The port for the heartbeats in a bucket: one small object for each process.
-#[async_trait::async_trait]
+#[boxed]
 pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
     /// Lists the processes that have a heartbeat.
     async fn list_heartbeats(&self) -> Result<Vec<String>>;

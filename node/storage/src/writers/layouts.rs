@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
 use super::WriterGuard;
@@ -29,7 +30,7 @@ impl WriterGuard {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
+#[boxed]
 impl LayoutStore for GuardedLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
         self.guard.expect_sole_writer().await?;

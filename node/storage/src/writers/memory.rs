@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use zot_macros::boxed;
+
 use super::HeartbeatBucket;
 use crate::Result;
 
@@ -20,7 +22,7 @@ impl MemoryHeartbeats {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl HeartbeatBucket for MemoryHeartbeats {
     async fn list_heartbeats(&self) -> Result<Vec<String>> {
         Ok(self.0.lock().keys().cloned().collect())

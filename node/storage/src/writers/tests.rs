@@ -8,6 +8,8 @@ use std::sync::{
 use bytes::Bytes;
 use tokio::time::sleep;
 
+use zot_macros::boxed;
+
 use super::*;
 use crate::{
     Engine,
@@ -39,7 +41,7 @@ impl BucketLink {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl HeartbeatBucket for BucketLink {
     async fn list_heartbeats(&self) -> Result<Vec<String>> {
         self.reach(&self.reads)?.list_heartbeats().await

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName};
 
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
 };
 
 /// The repository that receives a copy from a source of type `S`.
-#[async_trait::async_trait]
+#[boxed]
 pub trait GraphDestination<S: GraphSource + ?Sized>: Send + Sync {
     /// The error of a copy.
     type Error: From<S::Error> + Send;

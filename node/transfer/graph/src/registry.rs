@@ -4,6 +4,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use zot_contract::{
     BlobBody, CallContext, PageRequest, Registry, RegistryError, Result, UploadChunk, list_pages,
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName};
 
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
 const PAGE_ENTRIES: usize = 1000;
 
 /// A source whose blobs a destination can read as streams.
-#[async_trait::async_trait]
+#[boxed]
 pub trait BlobSource: GraphSource {
     /// Opens a blob, if the source has it.
     async fn open_blob(
@@ -66,7 +67,7 @@ impl<'a> RegistryRepository<'a> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for RegistryRepository<'_> {
     type Error = RegistryError;
 
@@ -97,14 +98,14 @@ impl GraphSource for RegistryRepository<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobSource for RegistryRepository<'_> {
     async fn open_blob(&self, digest: &Digest) -> Result<Option<BlobBody>> {
         found(self.registry.read_blob(&self.cx, self.name, digest, None).await)
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl<S: BlobSource<Error = RegistryError> + ?Sized> GraphDestination<S> for RegistryRepository<'_> {
     type Error = RegistryError;
 

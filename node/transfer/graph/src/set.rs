@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest};
 
 use crate::{
@@ -51,7 +52,7 @@ impl FromIterator<GraphManifest> for ManifestSet {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for ManifestSet {
     type Error = GraphError;
 

@@ -13,6 +13,7 @@ use zot_contract::{
         content::{CONFIG, LAYER, ManifestBuilder, describe},
     },
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, media_types};
 
 use super::*;
@@ -100,7 +101,7 @@ impl RecordingDestination {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl<S: BlobSource<Error = RegistryError>> GraphDestination<S> for RecordingDestination {
     type Error = RegistryError;
 
@@ -275,7 +276,7 @@ fn invented_manifests() -> Vec<Descriptor> {
     (0..=MANIFESTS_MAX).map(|number| describe(media_type.as_str(), &number.to_be_bytes())).collect()
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for EndlessSource {
     type Error = GraphError;
 

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest};
 
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
 pub const MANIFEST_BYTES_MAX: usize = 128 << 20;
 
 /// The manifests of one repository. A lookup that fails is an error, never `None` or an empty list.
-#[async_trait::async_trait]
+#[boxed]
 pub trait GraphSource: Send + Sync {
     /// The error of a lookup.
     type Error: From<GraphError> + Send;

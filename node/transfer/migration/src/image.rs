@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use zot_archive::RegistryAccess;
 use zot_contract::{OriginalPush, TagRule};
 use zot_graph::{DestinationState, GraphDestination, GraphManifest, GraphSource};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName};
 use zot_sync::{PeerError, SourceClient, SourceManifest};
 
@@ -97,7 +98,7 @@ impl ImageTransfer<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for ImageTransfer<'_> {
     type Error = PeerError;
 
@@ -119,7 +120,7 @@ impl GraphSource for ImageTransfer<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl<S: GraphSource<Error = PeerError>> GraphDestination<S> for ImageTransfer<'_> {
     type Error = PeerError;
 

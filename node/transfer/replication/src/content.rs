@@ -11,6 +11,7 @@ use zot_graph::{
     DestinationState, GraphDestination, GraphManifest, GraphOptions, GraphSource,
     RegistryRepository, RootWrite, copy_graph,
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName};
 use zot_storage::KnownChange;
 use zot_sync::PeerError;
@@ -74,7 +75,7 @@ impl ChangeFetch<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for ChangeFetch<'_> {
     type Error = PeerError;
 
@@ -87,7 +88,7 @@ impl GraphSource for ChangeFetch<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl<S: GraphSource<Error = PeerError>> GraphDestination<S> for ChangeFetch<'_> {
     type Error = PeerError;
 

@@ -12,6 +12,7 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until};
+use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::ContentStore;
@@ -31,7 +32,7 @@ pub(super) const BACKOFF: ExponentialBackoff =
     ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// A site or a target that gets changes.
-#[async_trait::async_trait]
+#[boxed]
 pub(super) trait ChangeRecipient: Send + Sync {
     fn peer(&self) -> &ReplicationPeer;
 

@@ -8,6 +8,7 @@ use tokio::{
 };
 use zot_config::extensions::{PullAtOnce, ReplicationDirection, ReplicationSite};
 use zot_contract::BoxError;
+use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName, TextValue};
 use zot_sync::{PeerError, SiteLink};
 
@@ -173,7 +174,7 @@ impl Replicator {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ChangeRecipient for OtherSite {
     fn peer(&self) -> &ReplicationPeer {
         &self.peer

@@ -21,7 +21,7 @@ macro_rules! declare_calls {
         // 1. The roles as they are written in the table, and their sum.
         $(
             $(#[doc = $role_doc])*
-            #[async_trait::async_trait]
+            #[zot_macros::boxed]
             pub trait $role: Send + Sync {$(
                 $(#[doc = $doc])*
                 async fn $method(&self, cx: &CallContext $(, $argument: $type)*) -> $result;
@@ -113,7 +113,7 @@ macro_rules! declare_calls {
 
         // 4. Every gate has all roles.
         $(
-            #[async_trait::async_trait]
+            #[zot_macros::boxed]
             impl<G: RegistryGate> $role for G {$(
                 async fn $method(&self, cx: &CallContext $(, $argument: $type)*) -> $result {
                     RegistryGate::$method(self, cx $(, $argument)*).await

@@ -1,6 +1,7 @@
 //! Administration calls. A store is not a replication site and has no upstream.
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::MemoryRegistry;
@@ -10,7 +11,7 @@ use crate::{
     UpstreamProbe, WebhookDelivery,
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl RegistryAdministration for MemoryRegistry {
     async fn answer_site(
         &self,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::{Stream, stream};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{MemoryRegistry, MemoryRepository};
@@ -12,7 +13,7 @@ use crate::{
 /// The size of the pieces of a blob, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Blobs for MemoryRegistry {
     async fn stat_blob(
         &self,

@@ -6,12 +6,13 @@ use std::{
     ops::Bound::{self, Excluded, Unbounded},
 };
 
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
 use super::{MemoryManifest, MemoryRegistry};
 use crate::{CallContext, Catalog, ListPage, PAGE_ENTRIES_MAX, PageRequest, ReferrersPage, Result};
 
-#[async_trait::async_trait]
+#[boxed]
 impl Catalog for MemoryRegistry {
     async fn list_repositories(
         &self,

@@ -1,6 +1,7 @@
 //! Descriptions of images, in memory. Pushes and pulls are not remembered.
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::{
@@ -13,7 +14,7 @@ use crate::{
     TaggedImage, described_referrer,
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Images for MemoryRegistry {
     async fn list_images(
         &self,

@@ -1,5 +1,6 @@
 //! Manifests and tags in memory.
 
+use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
 
 use super::{MemoryManifest, MemoryRegistry, MemoryRepository, RegistryState};
@@ -8,7 +9,7 @@ use crate::{
     PushedManifest, RegistryError, Result, StoredManifest, TagPush, TagRule,
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Manifests for MemoryRegistry {
     async fn stat_manifest(
         &self,

@@ -4,13 +4,15 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use zot_macros::boxed;
+
 use super::MemoryRegistry;
 use crate::{
     CallContext, ListPage, ProjectRow, ProjectRowRange, ProjectRowWrite, ProjectStorage, Result,
     UserName, project_rows_that_fit,
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl ProjectStorage for MemoryRegistry {
     async fn get_project_rows(
         &self,

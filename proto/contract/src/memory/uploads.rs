@@ -3,6 +3,7 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::StreamExt as _;
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
 use super::{MemoryRegistry, RegistryState};
@@ -21,7 +22,7 @@ pub(super) struct MemoryUpload {
     written: Option<LastUploadWrite>,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl Uploads for MemoryRegistry {
     /// Ignores the algorithm: all bytes are in memory at the end and are hashed then.
     async fn open_upload(

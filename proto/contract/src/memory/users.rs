@@ -1,5 +1,7 @@
 //! Users, in memory.
 
+use zot_macros::boxed;
+
 use super::{
     MemoryRegistry,
     catalog::{after, cut},
@@ -9,7 +11,7 @@ use crate::{
     UserRevision, Users,
 };
 
-#[async_trait::async_trait]
+#[boxed]
 impl Users for MemoryRegistry {
     async fn find_user(&self, _: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
         Ok(self.state.lock().users.get(user).cloned())

@@ -17,6 +17,7 @@ use zot_contract::{
     BlobBody, Blobs as _, CallContext, CallSubject, PAGE_ENTRIES_MAX, PageRequest, Registry,
     RegistryError, RequestId, UploadChunk, Uploads as _,
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Descriptor, Digest, RepositoryName};
 use zot_replication::{PeerError, SiteLink};
 use zot_services::SeededRandom;
@@ -101,7 +102,7 @@ impl SimulatedLink {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SiteLink for SimulatedLink {
     async fn exchange(
         &self,

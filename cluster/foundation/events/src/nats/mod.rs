@@ -11,9 +11,9 @@ pub mod fuzzing;
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use tokio::{sync::Mutex, time::timeout};
 use zot_config::extensions::EventSink;
+use zot_macros::boxed;
 
 use crate::{CloudEvent, CloudEventSink, OpenSinkError, SendError, tls};
 use connection::{NatsConnection, NatsPublishError, NatsServer};
@@ -67,7 +67,7 @@ impl NatsSink {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl CloudEventSink for NatsSink {
     async fn send(&self, event: &CloudEvent) -> Result<String, SendError> {
         let message = event.structured().map_err(SendError::failed)?;

@@ -16,6 +16,7 @@ use zot_contract::{
     CallContext, ListPage, MemoryRegistry, ProjectRow, ProjectRowRange, ProjectRowWrite,
     ProjectStorage, RegistryError, Result, UserName,
 };
+use zot_macros::boxed;
 
 use crate::{
     rows::{StoredRows, range_of, unavailable},
@@ -68,7 +69,7 @@ impl TestDatabase {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ProjectStorage for TestDatabase {
     async fn get_project_rows(
         &self,

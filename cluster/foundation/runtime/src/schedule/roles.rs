@@ -2,12 +2,12 @@
 
 use std::{fmt::Debug, future::pending};
 
-use async_trait::async_trait;
+use zot_macros::boxed;
 
 use super::BoxError;
 
 /// Decides which jobs and repositories belong to this process.
-#[async_trait]
+#[boxed]
 pub trait ProcessRoles: Send + Sync + Debug {
     /// Takes the lease of a job that one process of the cluster runs at a time. Returns `None` if
     /// another process has it.
@@ -21,7 +21,7 @@ pub trait ProcessRoles: Send + Sync + Debug {
 }
 
 /// The lease of a job: permission to run it, as long as it is kept.
-#[async_trait]
+#[boxed]
 pub trait RenewableLease: Send + Sync + Debug {
     /// The epoch of the lease, greater than that of all earlier leases of the job.
     fn epoch(&self) -> u64;
@@ -41,7 +41,7 @@ pub trait RenewableLease: Send + Sync + Debug {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StandaloneRoles;
 
-#[async_trait]
+#[boxed]
 impl ProcessRoles for StandaloneRoles {
     async fn take(&self, _: &str) -> Result<Option<Box<dyn RenewableLease>>, BoxError> {
         Ok(Some(Box::new(Self)))
@@ -56,7 +56,7 @@ impl ProcessRoles for StandaloneRoles {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl RenewableLease for StandaloneRoles {
     fn epoch(&self) -> u64 {
         0

@@ -5,10 +5,10 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
+use zot_macros::boxed;
 
 use super::*;
 use crate::telemetry::{LogLevel, tests::TestLog};
@@ -114,7 +114,7 @@ struct Contender(Arc<Contest>);
 #[derive(Debug)]
 struct Lease(Arc<Contest>, u64);
 
-#[async_trait]
+#[boxed]
 impl ProcessRoles for Contender {
     async fn take(&self, _: &str) -> Result<Option<Box<dyn RenewableLease>>, BoxError> {
         if self.0.held.swap(true, Ordering::Relaxed) {
@@ -133,7 +133,7 @@ impl ProcessRoles for Contender {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl RenewableLease for Lease {
     fn epoch(&self) -> u64 {
         self.1
@@ -287,7 +287,7 @@ impl Placed {
 #[derive(Clone, Debug)]
 struct Process(usize, Arc<Placed>);
 
-#[async_trait]
+#[boxed]
 impl ProcessRoles for Process {
     async fn take(&self, _: &str) -> Result<Option<Box<dyn RenewableLease>>, BoxError> {
         Ok(None)

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_config::{Secret, http::auth::BearerConfig};
+use zot_macros::boxed;
 use zot_runtime::{file_watch::RELOAD_POLL, tasks::BackgroundTasks};
 
 use super::{
@@ -124,7 +125,7 @@ impl RegistryTokens {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl TokenSource for RegistryTokens {
     async fn check(&self, token: &Secret) -> CredentialVerdict {
         match self.verify(token.reveal()) {

@@ -16,6 +16,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use zot_config::{ConfigProblem, KeyPath, Secret, http::auth::HtpasswdConfig, text::to_utf8};
+use zot_macros::boxed;
 use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chain};
 
 use self::users::{HtpasswdUsers, InvalidHtpasswdLine};
@@ -159,7 +160,7 @@ fn contents(path: &Path) -> Result<Vec<u8>, HtpasswdError> {
     )))
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for HtpasswdFile {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         let users = self.0.users.load_full();

@@ -18,6 +18,7 @@ use std::{
 use arc_swap::ArcSwap;
 use zot_config::{ConfigError, ConfigProblem, KeyPath, Secret, http::auth::LdapConfig as Settings};
 use zot_contract::BoxError;
+use zot_macros::boxed;
 use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chain, tls::TlsError};
 
 use self::{connector::LdapConnector, directory::LdapDirectory, query::LdapUserQuery};
@@ -182,7 +183,7 @@ fn directory(
     ))
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for Arc<LdapUsers> {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         if is_docker_hub_token(password) {
@@ -200,7 +201,7 @@ impl PasswordSource for Arc<LdapUsers> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl CanonicalNameLookup for LdapUsers {
     async fn own_spelling(&self, name: &str) -> Result<Option<String>, BoxError> {
         tokio::time::timeout(LOGIN_TIMEOUT, self.find_name(name))
@@ -209,7 +210,7 @@ impl CanonicalNameLookup for LdapUsers {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GroupLookup for LdapUsers {
     async fn groups_of(&self, name: &str) -> Result<Vec<String>, BoxError> {
         let _turn = self.turns.take().await?;

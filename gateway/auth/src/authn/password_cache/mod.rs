@@ -7,6 +7,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use parking_lot::Mutex;
 use sha2::Sha256;
 use zot_config::Secret;
+use zot_macros::boxed;
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
 use zot_timing::ExpiringCache;
 
@@ -118,7 +119,7 @@ impl PasswordCacheState {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 #[deny(clippy::missing_trait_methods)]
 impl PasswordSource for PasswordCache {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use futures::{FutureExt as _, future::join_all};
 use tokio::sync::Semaphore;
 
+use zot_macros::boxed;
+
 use super::*;
 use crate::identity::CredentialKind;
 
@@ -22,7 +24,7 @@ struct Source {
 #[derive(Debug)]
 struct Reached(Arc<Source>);
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for Reached {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         self.0.asked.fetch_add(1, Ordering::Relaxed);

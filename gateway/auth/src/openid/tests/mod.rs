@@ -9,6 +9,7 @@ use std::time::Duration;
 use http::header::COOKIE;
 use parking_lot::Mutex;
 use zot_contract::{BoxError, MemoryRegistry};
+use zot_macros::boxed;
 
 use super::{error::LoginProviderFailure, provider::ProviderUser, *};
 use crate::sessions::{IdToken, MemoryStore, SessionLookup, SessionStore, StoreError, StoreKey};
@@ -22,7 +23,7 @@ struct Trusting {
     away: bool,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LoginProvider for Arc<Trusting> {
     async fn authorize(
         &self,
@@ -303,7 +304,7 @@ async fn groups_are_those_of_the_last_login() {
 #[derive(Debug)]
 struct Away;
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for Away {
     async fn create(&self, _: &StoreKey, _: &[u8], _: Duration) -> Result<(), StoreError> {
         Err(StoreError::new("keep a login", BoxError::from("connection refused")))

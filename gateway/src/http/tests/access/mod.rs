@@ -19,6 +19,7 @@ use zot_auth::{
     robots::RobotLogins,
 };
 use zot_config::{Config, Secret};
+use zot_macros::boxed;
 use zot_projects::ProjectDirectory;
 
 use crate::sandbox::{GatewaySandbox, SandboxResponse, SandboxSettings};
@@ -88,7 +89,7 @@ fn scopes(text: &str) -> Option<CredentialRights> {
     ))
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl PasswordSource for Known {
     async fn check(&self, user: &str, password: &Secret) -> CredentialVerdict {
         let proof = AuthenticatedUser::of_user(user, CredentialKind::Htpasswd);
@@ -104,7 +105,7 @@ impl PasswordSource for Known {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl TokenSource for Known {
     async fn check(&self, token: &Secret) -> CredentialVerdict {
         match scopes(token.reveal()) {

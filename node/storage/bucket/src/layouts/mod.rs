@@ -18,6 +18,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, DigestHasher, RepositoryName};
 use zot_storage::{
     BlobKey, Error, Result,
@@ -181,7 +182,7 @@ impl BucketLayouts {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LayoutStore for BucketLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
         *self.listed.lock() = None;

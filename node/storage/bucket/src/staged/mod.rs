@@ -33,6 +33,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt, future::try_join_all, stream};
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_storage::{
     BlobKey, Error, Result,
     blobs::{PIECE_BYTES, Pieces, StagedBytes},
@@ -257,7 +258,7 @@ impl StagedUpload {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl StagedBytes for StagedUpload {
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {
         self.ensure_not_failed()?;

@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::TryStreamExt;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_storage::{
     BlobAddress,
     blobs::{BlobStore, StagedBytes},
@@ -252,7 +253,7 @@ struct LateSessions {
     uploads: Mutex<Vec<UploadId>>,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for LateSessions {
     async fn save(
         &self,

@@ -34,6 +34,7 @@ use zot_bucket::{
     ObjectStore, RequestCounters, RequestCounts, ResendableBody,
 };
 use zot_http_client::SigningClock;
+use zot_macros::boxed;
 use zot_oci::ByteRange;
 use zot_storage::{Error, Result};
 
@@ -253,7 +254,7 @@ impl S3Bucket {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ObjectStore for S3Bucket {
     async fn put(&self, key: &str, body: ResendableBody) -> Result<()> {
         self.put_object(key, body).await

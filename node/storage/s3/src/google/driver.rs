@@ -82,7 +82,7 @@ impl GcsDriver {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BucketDriver for GcsDriver {
     async fn open(&self) -> std::result::Result<Arc<dyn ImageBucket>, OpenBucketError> {
         Ok(Arc::new(self.open_blobs(BucketLimits::default()).await?))

@@ -10,6 +10,7 @@ use zot_contract::{
     BlobUrl, DigestCheck, DigestCheckError, OpenedSegment, SEGMENT_BYTES, UploadId,
     first_segment_of, read_segments,
 };
+use zot_macros::boxed;
 use zot_metrics::MeasuredCache;
 use zot_oci::{ByteRange, RepositoryName};
 use zot_timing::ExpiringCache;
@@ -152,7 +153,7 @@ impl CachedBlobs {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for CachedBlobs {
     fn staging(&self) -> StagingProperties {
         self.remote.staging()

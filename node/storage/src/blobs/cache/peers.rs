@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use zot_contract::{BlobBody, CallContext};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use crate::{Error, blobs::Opened};
@@ -23,7 +24,7 @@ pub struct SegmentSource {
 }
 
 /// Reads segments from other nodes.
-#[async_trait::async_trait]
+#[boxed]
 pub trait SegmentPeers: Debug + Send + Sync {
     /// Reads a range of a blob from its source. Returns nothing if that fails.
     async fn read(&self, source: &SegmentSource, range: ByteRange) -> Option<BlobBody>;

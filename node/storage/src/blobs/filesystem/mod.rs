@@ -19,6 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_oci::ByteRange;
 
 use super::{BlobStore, Opened, Pieces, StagedBytes, StagingProperties};
@@ -89,7 +90,7 @@ pub(crate) fn size(path: &Path) -> Result<Option<u64>> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for FilesystemBlobs {
     fn staging(&self) -> StagingProperties {
         // Large, because each call goes to another thread.
@@ -194,6 +195,7 @@ impl BlobStore for FilesystemBlobs {
 mod tests {
     use super::*;
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn a_file_system_that_cannot_sync_directories_is_used_all_the_same() {
         // Linux refuses it for `/proc` as it does for shared folders of VirtualBox.

@@ -41,7 +41,7 @@ pub(crate) use rows::PushRows;
 /// index last.
 const INDEXED_LATER_MS: u64 = 24 * 60 * 60 * 1000;
 
-#[async_trait::async_trait]
+#[boxed]
 impl Manifests for Engine {
     async fn stat_manifest(
         &self,

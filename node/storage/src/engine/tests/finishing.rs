@@ -1,5 +1,7 @@
 //! A finish that was refused, and is tried again.
 
+use zot_macros::boxed;
+
 use super::*;
 use crate::metadata::{Row, RowCursor, RowKey, RowKind, RowRange, Transaction};
 
@@ -19,7 +21,7 @@ impl FailingMetadata {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for FailingMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.metadata.get(key).await

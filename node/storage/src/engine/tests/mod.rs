@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_contract::{Blobs, CallContext, RegistryError, UploadChunk, UploadId, Uploads};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, DigestAlgorithm, RepositoryName};
 
 use super::Engine;
@@ -42,7 +43,7 @@ struct FailingSessions {
     fails: Switch,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for FailingSessions {
     async fn save(
         &self,
@@ -117,7 +118,7 @@ impl FailingBlobs {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for FailingBlobs {
     fn staging(&self) -> StagingProperties {
         self.blobs.staging()
@@ -161,7 +162,7 @@ impl BlobStore for FailingBlobs {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl StagedBytes for FailingStaged {
     /// Succeeds at first, as if it continued in the background.
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 
 use super::{IndexStamp, LayoutBlob, LayoutChange, LayoutContent, LayoutStore, OCI_LAYOUT};
@@ -167,7 +168,7 @@ impl FilesystemLayouts {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LayoutStore for FilesystemLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
         let name = repository.clone();

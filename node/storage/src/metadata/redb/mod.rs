@@ -23,6 +23,8 @@ use tokio::{
     time::Instant,
 };
 
+use zot_macros::boxed;
+
 use super::{
     CommitOutcome, KeyReader, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange,
     Transaction, WALKED_ROWS, walked,
@@ -166,7 +168,7 @@ fn row(stored: &[u8]) -> Result<Row> {
     Ok(Row { version: u64::from_le_bytes(*version), value: value.to_vec().into() })
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for RedbMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         read(&*self.database.opened().await?, |rows| rows.map_or(Ok(None), |rows| get(rows, key)))

@@ -2,6 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
+use zot_macros::boxed;
+
 use super::{
     CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Rows, Transaction,
     WALKED_ROWS, get, rows_in, walked,
@@ -17,7 +19,7 @@ impl RowsSnapshot {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for RowsSnapshot {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.0.as_deref().map_or(Ok(None), |rows| get(rows, key))

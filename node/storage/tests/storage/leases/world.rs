@@ -16,6 +16,7 @@ use zot_contract::{
     UploadChunk, Uploads as _,
     suite::content::{self, CONFIG, ManifestBuilder, describe},
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, ManifestReference, RepositoryName};
 use zot_storage::{
     Engine, Error, FormatCheck, Result,
@@ -54,7 +55,7 @@ impl DatabaseConnection {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for DatabaseConnection {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.call(self.rows.get(key)).await
@@ -97,7 +98,7 @@ impl MetadataStore for DatabaseConnection {
 #[derive(Default)]
 pub(super) struct RevocationNetwork(pub(crate) Mutex<BTreeMap<String, Engine>>);
 
-#[async_trait::async_trait]
+#[boxed]
 impl LeaseRevoker for RevocationNetwork {
     async fn revoke(&self, at: &str, name: &RepositoryName, revocation: LeaseRevocation) -> bool {
         let node = self.0.lock().get(at).cloned();

@@ -11,6 +11,7 @@ use std::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use zot_contract::UploadId;
+use zot_macros::boxed;
 use zot_storage::{
     Error, Result,
     metadata::{
@@ -54,7 +55,7 @@ impl FaultySessions {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl UploadSessionStore for FaultySessions {
     async fn save(
         &self,
@@ -157,7 +158,7 @@ impl std::fmt::Debug for EventfulMetadata {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for EventfulMetadata {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         if matches!(self.before, InjectionPoint::Read { .. }) {

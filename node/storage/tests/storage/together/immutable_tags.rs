@@ -15,6 +15,7 @@ use zot_contract::{
     CallContext, ManifestPush, RegistryError, TagProtection, TagPush, TagRule,
     suite::{SuiteClient, content},
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_storage::{
     ComparedTag, Engine, Error, ImmutableTagRules, LocalEngine, LocalOptions, Result,
@@ -31,7 +32,7 @@ use super::{
 #[derive(Debug)]
 struct ByPrefix;
 
-#[async_trait::async_trait]
+#[boxed]
 impl ImmutableTagRules for ByPrefix {
     async fn refresh(&self, _: bool) -> Result<()> {
         Ok(())
@@ -55,7 +56,7 @@ struct StaleRules {
     is_refreshed: AtomicBool,
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ImmutableTagRules for StaleRules {
     async fn refresh(&self, _: bool) -> Result<()> {
         self.is_refreshed.store(true, Ordering::Relaxed);

@@ -19,6 +19,7 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of, describe},
     },
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 use zot_storage::{
     BlobKey, Engine, Error, Mine, RebuildResult, Result, SharedStores, WallClock,
@@ -282,7 +283,7 @@ impl EventfulLayouts {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl LayoutStore for EventfulLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
         let hides = changes.iter().any(|change| matches!(change, LayoutChange::Remove(_)));

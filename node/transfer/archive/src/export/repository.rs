@@ -8,6 +8,7 @@ use zot_graph::{
     GraphManifest, GraphOptions, GraphSource, ImageGraph, OmissionReason, OmittedContent,
     walk_graph,
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName, Tag};
 
 use super::{LeftOutContent, selection::ChosenImages};
@@ -273,7 +274,7 @@ impl StoredRepository<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for StoredRepository<'_> {
     type Error = RegistryError;
 

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use zot_contract::BlobBody;
 use zot_graph::{GraphManifest, GraphOptions, GraphSource, OmissionReason, walk_graph};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestKind, ManifestReference, MediaType, Tag, media_types};
 use zot_storage::StampedChange;
 use zot_sync::{OutgoingBlob, PeerError, TargetState, is_absence};
@@ -178,7 +179,7 @@ fn nested_indexes(index: &GraphManifest) -> Vec<Descriptor> {
 }
 
 /// The manifests at the target.
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for RepositoryPush<'_> {
     type Error = PeerError;
 

@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use zot_graph::{
     DestinationState, GraphDestination, GraphManifest, GraphOptions, RegistryRepository, copy_graph,
 };
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, Manifest};
 use zot_sync::{OutgoingBlob, PeerError, TargetState, is_absence};
 
@@ -46,7 +47,7 @@ impl<'a> TargetCopy<'a> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl<'s> GraphDestination<RegistryRepository<'s>> for TargetCopy<'_> {
     type Error = PeerError;
 

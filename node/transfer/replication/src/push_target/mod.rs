@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, OnceCell};
 use zot_config::extensions::{ReplicationAction, ReplicationTarget};
 use zot_contract::BoxError;
 use zot_graph::{GraphOptions, RegistryRepository, RootWrite};
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue, natural_order};
 use zot_storage::{ChangeCursor, ContentStore, KnownChange, StampedChange};
 use zot_sync::{PeerError, TargetClient, TargetState};
@@ -80,7 +81,7 @@ impl PushTarget {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl ChangeRecipient for PushTarget {
     fn peer(&self) -> &ReplicationPeer {
         &self.peer

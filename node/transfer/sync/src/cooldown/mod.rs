@@ -30,6 +30,7 @@ use bytes::Bytes;
 use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::RegistryError;
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_timing::{milliseconds, printable_time};
 use zot_trust::SignatureVerifier;
@@ -58,7 +59,7 @@ pub struct StoredCooldown {
 }
 
 /// Stores how long images have waited. All processes with the same repositories share the records.
-#[async_trait::async_trait]
+#[boxed]
 pub trait CooldownRecords: Send + Sync {
     /// The time of day, in milliseconds since the Unix epoch.
     fn now_unix_ms(&self) -> u64;

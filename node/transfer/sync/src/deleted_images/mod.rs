@@ -4,10 +4,11 @@
 mod lookup;
 
 use zot_contract::RegistryError;
+use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
 /// Knows what copies must not undo: deletions by clients, and immutable tags.
-#[async_trait::async_trait]
+#[boxed]
 pub trait DeletedImages: Send + Sync {
     /// Whether a client pushed a manifest here, and a client deleted it, or the tag that pointed to
     /// it. What exists again does not count as deleted.

@@ -13,6 +13,7 @@ use serde_json::json;
 use tokio::{runtime::Handle, sync::watch, task::block_in_place};
 use zot_config::extensions::{CooldownNewTags, SyncContent};
 use zot_contract::{Manifests as _, PageRequest, RegistryCall, RegistryMethod, StoredManifest};
+use zot_macros::boxed;
 use zot_oci::{Manifest, Tag};
 
 use super::{
@@ -47,7 +48,7 @@ impl RememberedCooldowns {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl CooldownRecords for RememberedCooldowns {
     fn now_unix_ms(&self) -> u64 {
         self.now_unix_ms.load(Ordering::Relaxed)

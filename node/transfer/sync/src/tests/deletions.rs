@@ -1,13 +1,14 @@
 //! Images that clients deleted here do not come back from a registry that only copied it.
 
 use zot_contract::{Catalog as _, Manifests as _, PageRequest};
+use zot_macros::boxed;
 
 use super::*;
 
 /// The history of a registry in which clients deleted everything.
 struct AllDeleted;
 
-#[async_trait::async_trait]
+#[boxed]
 impl DeletedImages for AllDeleted {
     async fn was_deleted(
         &self,

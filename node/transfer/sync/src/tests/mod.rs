@@ -33,6 +33,7 @@ use futures::TryStreamExt as _;
 use tempfile::TempDir;
 use zot_config::extensions::SyncConfig;
 use zot_contract::{Blobs as _, CallContext, MemoryRegistry, Registry, RegistryError};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, ManifestReference, RepositoryName};
 use zot_runtime::tasks::BackgroundTasks;
 
@@ -45,7 +46,7 @@ use crate::{DeletedImages, HeldBackImages, PullThrough};
 /// The history of a registry in which clients deleted nothing.
 struct NothingDeleted;
 
-#[async_trait::async_trait]
+#[boxed]
 impl DeletedImages for NothingDeleted {
     async fn was_deleted(
         &self,

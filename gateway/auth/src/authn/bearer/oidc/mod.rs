@@ -13,6 +13,7 @@ use zot_config::{
     http::auth::{BearerConfig, BearerOidc},
 };
 use zot_contract::BoxError;
+use zot_macros::boxed;
 
 use self::{mapping::CompiledClaimMapping, provider::IdentityTokenIssuer};
 use super::{
@@ -125,7 +126,7 @@ impl IdentityTokens {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl TokenSource for IdentityTokens {
     async fn check(&self, token: &Secret) -> CredentialVerdict {
         match self.identify(token.reveal()).await {

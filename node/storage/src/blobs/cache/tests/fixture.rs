@@ -11,6 +11,7 @@ use futures::{StreamExt, TryStreamExt};
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use zot_contract::{DigestCheck, UploadId};
+use zot_macros::boxed;
 use zot_oci::Digest;
 
 use super::super::*;
@@ -51,7 +52,7 @@ impl Remote {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BlobStore for Remote {
     fn staging(&self) -> StagingProperties {
         self.blobs.staging()

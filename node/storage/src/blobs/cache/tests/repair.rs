@@ -6,6 +6,7 @@ use zot_contract::{
     BlobBody, BlobRequest, Blobs as _, CallContext, FetchedBlob, Registry, SEGMENT_BYTES,
     SegmentRole, suite::SuiteClient,
 };
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{
@@ -24,7 +25,7 @@ const SIZE: u64 = SEGMENT_BYTES + 1000;
 #[derive(Debug)]
 struct OtherNode(Engine);
 
-#[async_trait::async_trait]
+#[boxed]
 impl SegmentPeers for OtherNode {
     async fn read(&self, _: &SegmentSource, _: ByteRange) -> Option<BlobBody> {
         None

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::atomic::Ordering};
 use parking_lot::Mutex;
 use zot_contract::{CallContext, RegistryError, Result};
 use zot_graph::{DestinationState, GraphDestination, GraphManifest, GraphSource};
+use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest};
 
 use super::{ImageCopies, TagComparison, TagCopyOutcome};
@@ -45,7 +46,7 @@ impl<'a> UpstreamGraph<'a> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl GraphSource for UpstreamGraph<'_> {
     type Error = RegistryError;
 
@@ -98,7 +99,7 @@ impl GraphSource for UpstreamGraph<'_> {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl<S: GraphSource<Error = RegistryError>> GraphDestination<S> for ImageCopies<'_> {
     type Error = RegistryError;
 

@@ -9,6 +9,7 @@ use zot_config::{
     extensions::{ReplicationSite, SyncRegistry},
 };
 use zot_contract::{BlobBody, Registry};
+use zot_macros::boxed;
 use zot_oci::{ByteRange, Descriptor, Digest, RepositoryName};
 use zot_runtime::tasks::BackgroundTasks;
 
@@ -33,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// The connection to another site.
-#[async_trait::async_trait]
+#[boxed]
 pub trait SiteLink: fmt::Debug + Send + Sync {
     /// Sends a message about a repository, and returns the response.
     async fn exchange(
@@ -158,7 +159,7 @@ fn settings(site: &ReplicationSite) -> SyncRegistry {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SiteLink for SiteClient {
     async fn exchange(
         &self,

@@ -21,7 +21,12 @@ pub fn commit(_: TokenStream) -> TokenStream {
 /// Otherwise the compiler translates the body of an `async fn` where it is first awaited, together
 /// with all that it awaits itself: in each binary and in each test. Use this for functions that
 /// other crates await and that do much.
+///
+/// On a trait and on its `impl` blocks, it boxes every `async fn`, so that the trait can be used
+/// with `dyn`.
 #[proc_macro_attribute]
-pub fn boxed(_: TokenStream, function: TokenStream) -> TokenStream {
-    boxed::expand(function)
+pub fn boxed(_: TokenStream, item: TokenStream) -> TokenStream {
+    boxed::expand(syn::parse_macro_input!(item))
+        .unwrap_or_else(syn::Error::into_compile_error)
+        .into()
 }
