@@ -11,6 +11,7 @@ use std::{
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 use zot_cluster::{AuditedChange, CHANGES_MAX};
+use zot_runtime::tasks::spawn_blocking;
 
 use crate::cluster_registry::ClusterRegistry;
 
@@ -63,7 +64,7 @@ async fn state(file: &Path) -> Option<(u64, SystemTime)> {
 
 /// Reads the recent entries in the log, newest first. There are none if it cannot be read.
 pub(crate) async fn read_last_changes(log: PathBuf) -> Vec<AuditedChange> {
-    let read = tokio::task::spawn_blocking(move || last_changes(&log)).await;
+    let read = spawn_blocking(move || last_changes(&log)).await;
     read.ok().and_then(Result::ok).unwrap_or_default()
 }
 

@@ -25,7 +25,7 @@ use zot_redis::RedisConnection;
 use zot_rpc::NodeDialer;
 use zot_runtime::{
     file_watch::{FileWatch, RELOAD_POLL},
-    tasks::BackgroundTasks,
+    tasks::{BackgroundTasks, spawn},
     telemetry::chain,
     tls::TlsSource,
 };
@@ -151,7 +151,7 @@ impl GatewayServer {
             HttpServer::bind(&http.listen_address(), tls(process)?, Arc::clone(&gateway), &options)
                 .await?;
         let (address, stop) = (server.address(), CancellationToken::new());
-        let serving = tokio::spawn(server.serve(stop.clone()));
+        let serving = spawn(server.serve(stop.clone()));
         Ok(Self { gateway, address, serving, stop })
     }
 
@@ -221,7 +221,7 @@ impl GatewayServer {
 
     /// Logs how to reach the registry, as soon as it can be used.
     fn announce(&self, process: &ServerProcess) {
-        let announcement = Announcement::of(&process.config.http, self.address);
+        let announcement = Announcement::of(&process.config, self.address);
         if self.gateway.health().is_ready() {
             return announcement.make();
         }

@@ -11,7 +11,7 @@ use zot_cluster::{
 use zot_macros::boxed;
 use zot_metrics::DiskSpace;
 use zot_oci::RepositoryName;
-use zot_runtime::{schedule::JobRuns, telemetry::chain};
+use zot_runtime::{schedule::JobRuns, tasks::spawn_blocking, telemetry::chain};
 use zot_storage::QuotaUsage;
 use zot_sync::{RegistryCopier, TrafficTotals};
 use zot_timing::{milliseconds, unix_ms};
@@ -110,7 +110,7 @@ impl StorageNode {
     /// Returns the space on the disks of this process, and in quotas.
     async fn limited_spaces(&self) -> Vec<LimitedSpace> {
         let disks = self.disks().to_vec();
-        let measured = tokio::task::spawn_blocking(move || {
+        let measured = spawn_blocking(move || {
             disks.iter().filter_map(|directory| disk(directory)).collect::<Vec<_>>()
         });
         let mut spaces = measured.await.unwrap_or_default();

@@ -6,7 +6,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use zot_config::Config;
 use zot_metrics::DiskSpace;
-use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
+use zot_runtime::{
+    schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler},
+    tasks::spawn_blocking,
+};
 
 use crate::{StorageNode, disks, metrics};
 
@@ -51,7 +54,7 @@ impl Job for MeasureStores {
 
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let disks = self.disks.clone();
-        tokio::task::spawn_blocking(move || DiskSpace::show(&disks)).await??;
+        spawn_blocking(move || DiskSpace::show(&disks)).await??;
         self.measure_repositories().await.map(|()| JobReport::nothing())
     }
 }

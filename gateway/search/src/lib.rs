@@ -43,6 +43,7 @@ use tokio::{
 };
 use zot_contract::{CallContext, Registry, RegistryError, UserName, UserRecord};
 use zot_oci::RepositoryName;
+use zot_runtime::tasks::spawn_blocking;
 use zot_trust::SignatureVerifier;
 
 use self::{
@@ -220,7 +221,7 @@ impl ImageSearch {
         change: impl FnOnce(&mut SearchIndex) + Send + 'static,
     ) -> zot_contract::Result<Vec<RepositoryName>> {
         let search = Arc::clone(self);
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = spawn_blocking(move || {
             let mut index = search.index.write();
             change(&mut index);
             search.note_room(index.is_full());
@@ -239,9 +240,7 @@ impl ImageSearch {
             return Ok(look_up(&index));
         }
         let search = Arc::clone(self);
-        tokio::task::spawn_blocking(move || look_up(&search.index.read()))
-            .await
-            .map_err(RegistryError::internal)
+        spawn_blocking(move || look_up(&search.index.read())).await.map_err(RegistryError::internal)
     }
 
     /// Notes whether the index has no room for all images, and logs if that changes.

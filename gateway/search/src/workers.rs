@@ -4,6 +4,7 @@ use std::{sync::Arc, thread::available_parallelism};
 
 use tokio::sync::Semaphore;
 use zot_contract::RegistryError;
+use zot_runtime::tasks::spawn_blocking;
 
 use crate::SearchUnavailable;
 
@@ -23,7 +24,7 @@ impl SearchWorkers {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let turn = Arc::clone(&self.0).acquire_owned().await.ok()?;
-        let done = tokio::task::spawn_blocking(move || {
+        let done = spawn_blocking(move || {
             // The job goes on if its client disconnects, and counts until it ends.
             let _turn = turn;
             job()

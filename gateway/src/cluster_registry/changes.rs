@@ -13,6 +13,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use zot_contract::RegistryChanges;
 use zot_rpc::{ClusterClient, NodeDialer, PlaneError};
+use zot_runtime::tasks::spawn;
 
 use super::{ClusterRegistry, owner_directory::OwnerDirectory};
 
@@ -30,7 +31,7 @@ impl ClusterRegistry {
     /// Reports everything that the members change from now on.
     pub fn changes(&self) -> BoxStream<'static, RegistryChanges> {
         let (reports, mut received) = mpsc::channel(REPORTS_WAITING_MAX);
-        let following = AbortOnDropHandle::new(tokio::spawn(follow_all(
+        let following = AbortOnDropHandle::new(spawn(follow_all(
             Arc::clone(&self.directory),
             self.members.dialer().clone(),
             reports,
@@ -60,7 +61,7 @@ async fn follow_all(
             let has_left = followed.len() < before;
             for member in members {
                 followed.entry(member.address.clone()).or_insert_with(|| {
-                    AbortOnDropHandle::new(tokio::spawn(follow(
+                    AbortOnDropHandle::new(spawn(follow(
                         dialer.clone(),
                         member.address.clone(),
                         reports.clone(),

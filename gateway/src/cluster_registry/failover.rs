@@ -1,6 +1,6 @@
 //! Routes a call to the member that can serve it.
 
-use std::{future, sync::Arc, time::Duration};
+use std::{any::Any, future, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, select_all};
 use tokio::time::{Instant, sleep};
@@ -52,8 +52,15 @@ pub(super) struct MemberCandidate {
     prospect: MemberHealth,
 }
 
-/// The members that have not responded yet.
-type Asked<'a, T> = Vec<BoxFuture<'a, (Result<T>, Arc<MemberBackend>)>>;
+/// A response of any type. Failover is compiled once, and not for each of the forty calls.
+type AnyResponse = Box<dyn Any + Send>;
+
+/// A call to one member, which yields its response and the member.
+type MemberAttempt<'a> = BoxFuture<'a, (Result<AnyResponse>, Arc<MemberBackend>)>;
+
+/// Starts the attempts of a call.
+type MemberCall<'a> =
+    dyn Fn(Arc<MemberBackend>, CallContext) -> MemberAttempt<'a> + Send + Sync + 'a;
 
 impl ClusterRegistry {
     /// Returns the response of the owner, or of the next member if the owner cannot be reached. If
@@ -70,10 +77,19 @@ impl ClusterRegistry {
         call: impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync,
     ) -> Result<T>
     where
-        T: Send,
+        T: Send + 'static,
         F: Future<Output = Result<T>> + Send,
     {
-        let about = about.into();
+        self.try_owner(cx, about.into(), act, &erase(&call)).await.map(downcast)
+    }
+
+    async fn try_owner(
+        &self,
+        cx: &CallContext,
+        about: OwnerKey<'_>,
+        act: CallEffect,
+        call: &MemberCall<'_>,
+    ) -> Result<AnyResponse> {
         let placement = self.directory.placement()?;
         let cx = &match act {
             CallEffect::Change if placement.view().storage == MemberStorage::Shared => {
@@ -84,7 +100,7 @@ impl ClusterRegistry {
         let begun = Instant::now();
         let moved = loop {
             let candidates = self.candidates_for(cx, &placement, about, act)?;
-            match self.call_candidates(&placement, cx, candidates, act, &call).await {
+            match self.try_candidates(&placement, cx, candidates, act, call).await {
                 Err(RegistryError::Moved { view })
                     if view < placement.view().number && begun.elapsed() < NEWS_WITHIN =>
                 {
@@ -99,7 +115,7 @@ impl ClusterRegistry {
         // The move is followed once. If the repository moves again, any member that reaches the
         // stores serves it.
         candidates.iter_mut().for_each(|candidate| candidate.failover = true);
-        match self.call_candidates(&newer, &cx.clone().again(), candidates, act, &call).await {
+        match self.try_candidates(&newer, &cx.clone().again(), candidates, act, call).await {
             Err(RegistryError::Moved { .. }) => {
                 Err(unavailable("the repository or user has moved twice during the request"))
             }
@@ -124,11 +140,22 @@ impl ClusterRegistry {
         call: &(impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync),
     ) -> Result<T>
     where
-        T: Send,
+        T: Send + 'static,
         F: Future<Output = Result<T>> + Send,
     {
+        self.try_candidates(placement, cx, candidates, act, &erase(call)).await.map(downcast)
+    }
+
+    async fn try_candidates(
+        &self,
+        placement: &RepositoryPlacement,
+        cx: &CallContext,
+        candidates: Vec<MemberCandidate>,
+        act: CallEffect,
+        call: &MemberCall<'_>,
+    ) -> Result<AnyResponse> {
         let mut failed = unavailable("no storage node can own repositories at the moment");
-        let mut asked = Asked::new();
+        let mut asked = Vec::new();
         let mut candidates = candidates.into_iter();
         let mut cx = cx.clone();
         loop {
@@ -143,9 +170,7 @@ impl ClusterRegistry {
             if let Some(MemberCandidate { backend, failover, .. }) = next {
                 let routed =
                     cx.clone().routed(CallRouting { view: placement.view().number, failover });
-                asked.push(Box::pin(
-                    async move { (call(Arc::clone(&backend), routed).await, backend) },
-                ));
+                asked.push(call(backend, routed));
                 cx = cx.again();
             }
             let silence = silence(newest, act);
@@ -278,9 +303,34 @@ impl ClusterRegistry {
     }
 }
 
+/// Hides the type of a call's response, which [`downcast`] restores.
+fn erase<'a, T, F>(
+    call: &'a (impl Fn(Arc<MemberBackend>, CallContext) -> F + Sync),
+) -> impl Fn(Arc<MemberBackend>, CallContext) -> MemberAttempt<'a> + Send + Sync
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T>> + Send,
+{
+    move |backend, cx| {
+        Box::pin(async move {
+            let response = call(Arc::clone(&backend), cx).await;
+            (response.map(|response| Box::new(response) as AnyResponse), backend)
+        })
+    }
+}
+
+fn downcast<T: 'static>(response: AnyResponse) -> T {
+    match response.downcast() {
+        Ok(response) => *response,
+        Err(_) => unreachable!("`erase` boxed a response of this type"),
+    }
+}
+
 /// Returns the first response, or `None` if no member was asked. There are few members, so polling
 /// all of them is cheaper than `FuturesUnordered`, which wakes another thread for each.
-async fn first<T>(asked: &mut Asked<'_, T>) -> Option<(Result<T>, Arc<MemberBackend>)> {
+async fn first(
+    asked: &mut Vec<MemberAttempt<'_>>,
+) -> Option<(Result<AnyResponse>, Arc<MemberBackend>)> {
     if asked.is_empty() {
         return None;
     }

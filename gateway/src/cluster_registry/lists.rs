@@ -20,7 +20,7 @@ impl ClusterRegistry {
         list: impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync,
     ) -> Result<ListPage<T>>
     where
-        T: Ord + Clone + Send,
+        T: Ord + Clone + Send + 'static,
         F: Future<Output = Result<ListPage<T>>> + Send,
     {
         let placement = self.directory.placement()?;
@@ -47,7 +47,7 @@ impl ClusterRegistry {
         list: &(impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync),
     ) -> Result<ListPage<T>>
     where
-        T: Send,
+        T: Send + 'static,
         F: Future<Output = Result<ListPage<T>>> + Send,
     {
         let mut owners: Vec<_> = placement.view().owners().collect();
@@ -65,7 +65,7 @@ impl ClusterRegistry {
         read: &(impl Fn(Arc<MemberBackend>, CallContext) -> F + Send + Sync),
     ) -> Result<Vec<T>>
     where
-        T: Send,
+        T: Send + 'static,
         F: Future<Output = Result<T>> + Send,
     {
         let mut asked = Vec::new();

@@ -33,6 +33,7 @@ use zot_process::{ServerProcess, ShutdownStep};
 use zot_rpc::{NodeDialer, PeerTransport, PlaneServices, ServeError, ServeOutcome, serve};
 use zot_runtime::{
     schedule::{ProcessRoles, StandaloneRoles},
+    tasks::spawn,
     telemetry::chain,
 };
 use zot_storage::metadata::MetadataCache;
@@ -164,7 +165,7 @@ impl ClusteredNode {
             stop.clone(),
         );
         let over = served.clone().drop_guard();
-        let serving = tokio::spawn(async move {
+        let serving = spawn(async move {
             let _over = over;
             serving.await
         });

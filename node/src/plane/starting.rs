@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 use zot_rpc::serve_start;
-use zot_runtime::{listening, tls::TlsSource};
+use zot_runtime::{listening, tasks::spawn, tls::TlsSource};
 
 use super::address::NodeEndpoint;
 
@@ -38,7 +38,7 @@ impl StartingPlane {
             Arc::new(move || shared.lock().to_string()),
             stop.clone(),
         );
-        Ok(Self { place, listener, doing, answering: tokio::spawn(answering), stop })
+        Ok(Self { place, listener, doing, answering: spawn(answering), stop })
     }
 
     /// Sets the current step of the start.

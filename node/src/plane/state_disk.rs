@@ -5,6 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use zot_consensus::BeforeWrites;
 use zot_metrics::DiskSpace;
+use zot_runtime::tasks::spawn_blocking;
 use zot_storage::blobs::BlobCache;
 
 /// The free space that a node needs. It is more than the state takes up.
@@ -45,7 +46,7 @@ impl StateDisk {
         loop {
             let disk = self.clone();
             // If the disk cannot be measured, the error of the first write says more.
-            if tokio::task::spawn_blocking(move || disk.has_space()).await.unwrap_or(true) {
+            if spawn_blocking(move || disk.has_space()).await.unwrap_or(true) {
                 return;
             }
             if logged.is_none_or(|logged| logged.elapsed() > LOG_EVERY) {

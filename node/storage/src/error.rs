@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use zot_contract::{BoxError, OutOfReach};
+use zot_runtime::tasks::spawn_blocking;
 
 use crate::writers::conflict::WriterConflict;
 
@@ -214,7 +215,7 @@ impl From<Error> for zot_contract::RegistryError {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Error::Interrupted(error.into()))?
+    spawn_blocking(work).await.map_err(|error| Error::Interrupted(error.into()))?
 }
 
 /// The error and all its causes, in one line.

@@ -1,4 +1,5 @@
 //! How a node waits for its disk: simulations do it differently.
+use zot_runtime::tasks::spawn_blocking;
 
 use super::Result;
 
@@ -23,7 +24,7 @@ impl DiskThread {
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
         match self {
-            Self::Apart => tokio::task::spawn_blocking(work).await?,
+            Self::Apart => spawn_blocking(work).await?,
             Self::OnTheSpot => {
                 // Lets other tasks run first, as they would during real disk work.
                 tokio::task::yield_now().await;

@@ -6,8 +6,9 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use tokio::{sync::Semaphore, task::spawn_blocking};
+use tokio::sync::Semaphore;
 
+use crate::tasks::spawn_blocking;
 use crate::tasks::{BackgroundTasks, DeduplicatedTasks};
 
 /// The maximum number of lookups at a time. While no name server responds, each keeps a thread for

@@ -2,6 +2,7 @@
 //! time or more.
 
 use std::{num::NonZeroUsize, thread::available_parallelism};
+use zot_runtime::tasks::spawn_blocking;
 
 use super::check_limit::{PasswordCheckLimit, PasswordQueueFull};
 
@@ -40,7 +41,7 @@ impl PasswordHashPool {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, HashingError> {
         let turn = self.0.take().await?;
-        let hashed = tokio::task::spawn_blocking(move || {
+        let hashed = spawn_blocking(move || {
             let _turn = turn;
             work()
         });

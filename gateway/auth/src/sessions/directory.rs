@@ -17,7 +17,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use zot_runtime::tasks::BackgroundTasks;
+use zot_macros::boxed;
+use zot_runtime::tasks::{BackgroundTasks, spawn_blocking};
 
 use super::{SessionStore, StoreError, StoreKey};
 
@@ -61,7 +62,7 @@ impl DirectoryStore {
         tasks.spawn("sweep-sessions", async move {
             while stop.run_until_cancelled(tokio::time::sleep(SWEEP_PERIOD)).await.is_some() {
                 let Some(room) = swept.upgrade() else { return };
-                match tokio::task::spawn_blocking(move || room.sweep()).await {
+                match spawn_blocking(move || room.sweep()).await {
                     Ok(Ok(())) | Err(_) => {}
                     Ok(Err(error)) => tracing::warn!(%error, "could not remove old sessions"),
                 }
@@ -76,13 +77,13 @@ impl DirectoryStore {
         function: impl FnOnce(&SessionDirectory) -> io::Result<T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let room = Arc::clone(&self.0);
-        let done = tokio::task::spawn_blocking(move || function(&room)).await;
+        let done = spawn_blocking(move || function(&room)).await;
         done.map_err(|error| StoreError::new(act, error))?
             .map_err(|error| StoreError::new(act, error))
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl SessionStore for DirectoryStore {
     async fn create(&self, key: &StoreKey, value: &[u8], life: Duration) -> Result<(), StoreError> {
         let (name, value) = (key.to_string(), value.to_vec());

@@ -17,6 +17,7 @@ use tokio_util::{
 use zot_contract::{BlobBody, RegistryError};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
+use zot_runtime::tasks::spawn_blocking;
 
 use self::{
     layer::{InvalidLayer, LayerEntry},
@@ -153,7 +154,7 @@ impl ImageSearch {
             .map_err(io::Error::other)
             .boxed();
         let reader = SyncIoBridge::new(StreamReader::new(bytes));
-        let read = tokio::task::spawn_blocking(move || layer::read(reader, files_max, &stop)).await;
+        let read = spawn_blocking(move || layer::read(reader, files_max, &stop)).await;
         read.map_err(RegistryError::internal)?.map_err(|error| match error {
             InvalidLayer::Long => FileComparisonError::Many,
             InvalidLayer::Large | InvalidLayer::Unwanted => FileComparisonError::Slow,

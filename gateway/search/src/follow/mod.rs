@@ -16,7 +16,7 @@ use futures::{
 use tokio::time::{Instant, sleep_until};
 use zot_contract::{RegistryChanges, RegistryError};
 use zot_macros::boxed;
-use zot_runtime::telemetry::chain;
+use zot_runtime::{tasks::spawn, telemetry::chain};
 
 use self::{
     queue::{IndexingQueue, IndexingTask},
@@ -48,9 +48,7 @@ impl ImageSearch {
             {
                 let (search, leaves_out) = (Arc::clone(&self), queue.is_stuck(&task));
                 // In a task of its own, so that several cores work on it.
-                reading.push(tokio::spawn(
-                    async move { (search.read(&task, leaves_out).await, task) },
-                ));
+                reading.push(spawn(async move { (search.read(&task, leaves_out).await, task) }));
             }
             self.note_progress(queue.left());
             tokio::select! {

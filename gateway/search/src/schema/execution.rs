@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::{sync::Notify, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 use zot_macros::boxed;
+use zot_runtime::tasks::spawn;
 
 use super::{
     GraphqlContext, GraphqlOutcome, GraphqlQuery, GraphqlResponse,
@@ -144,7 +145,7 @@ impl Wake for WakeNotifier {
 pub(super) async fn spawned<T: Send + 'static>(
     io: impl Future<Output = super::Result<T>> + Send + 'static,
 ) -> super::Result<T> {
-    AbortOnDropHandle::new(tokio::spawn(io)).await.map_err(|_| SearchUnavailable::Interrupted)?
+    AbortOnDropHandle::new(spawn(io)).await.map_err(|_| SearchUnavailable::Interrupted)?
 }
 
 /// Counts each value of a response while it is resolved.

@@ -16,9 +16,9 @@ use zot_contract::{
 };
 use zot_node::AuthorizedRegistry;
 use zot_oci::{ByteRange, Digest, DigestAlgorithm};
-use zot_services::stall::unless_stalled;
+use zot_services::stall::assert_in_time;
 
-use super::{HANG, STALL, cluster::Cluster, until};
+use super::{HANG, cluster::Cluster, unless_stalled, until, within};
 use crate::sandbox::{RecordingRegistry, SimulatedAnswer};
 
 const NAME: &str = "app";
@@ -224,13 +224,14 @@ async fn a_dead_disk_is_not_an_empty_one() {
 
 #[tokio::test]
 async fn a_frozen_owner_is_passed_over() {
-    unless_stalled(STALL, async || {
+    unless_stalled(async || {
         let (cluster, client, owner) = owned(MemberStorage::Shared).await;
         client.push_image(1, &["v1"]).await;
         let thaw = cluster.nodes[owner].freeze().await;
         // Pings find the frozen node long before the call times out.
-        let resolved = timeout(Duration::from_secs(20), client.resolve("v1")).await;
-        assert!(resolved.expect("another member answers").is_some());
+        let resolved =
+            within(Duration::from_secs(20), "another member answers", client.resolve("v1"));
+        assert!(resolved.await.is_some());
         drop(thaw);
     })
     .await;
@@ -386,11 +387,14 @@ fn assert_all_failover(routes: &[Option<CallRouting>]) {
 
 #[tokio::test]
 async fn calls_say_which_view_they_go_by_and_who_was_passed_over() {
-    unless_stalled(STALL, async || {
+    unless_stalled(async || {
         let (mut cluster, client, recordings, owner) = recorded(SimulatedAnswer::Given).await;
         assert!(!client.has_blob(&Digest::sha256(b"")).await);
-        assert_eq!(recordings[owner].calls.lock().len(), 1, "the owner is asked, and nobody else");
-        assert_eq!(routes(&recordings), [Some(CallRouting { view: 1, failover: false })]);
+        let (calls, first_routes) = (recordings[owner].calls.lock().len(), routes(&recordings));
+        let has_failed_over = first_routes.iter().flatten().any(|route| route.failover);
+        assert_in_time(!has_failed_over, "the healthy owner was passed over");
+        assert_eq!(calls, 1, "the owner is asked, and nobody else");
+        assert_eq!(first_routes, [Some(CallRouting { view: 1, failover: false })]);
         cluster.nodes[owner].kill();
         assert!(!client.has_blob(&Digest::sha256(b"")).await);
         assert_all_failover(&routes(&recordings));
@@ -400,13 +404,11 @@ async fn calls_say_which_view_they_go_by_and_who_was_passed_over() {
 
 #[tokio::test]
 async fn an_owner_that_froze_is_asked_last_and_first_again_once_it_thaws() {
-    unless_stalled(STALL, async || {
+    unless_stalled(async || {
         let (cluster, client, recordings, owner) = recorded(SimulatedAnswer::Given).await;
         let thaw = cluster.nodes[owner].freeze().await;
         assert!(
-            !timeout(HANG, client.has_blob(&Digest::sha256(b"")))
-                .await
-                .expect("another member answers")
+            !within(HANG, "another member answers", client.has_blob(&Digest::sha256(b""))).await
         );
         assert_all_failover(&routes(&recordings));
         // Changes do not wait for it either, because it is known not to respond.

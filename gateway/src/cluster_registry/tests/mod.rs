@@ -7,7 +7,13 @@ mod moves;
 mod own_node;
 mod remembered;
 
-use std::time::Duration;
+use std::{
+    panic::{AssertUnwindSafe, resume_unwind},
+    time::Duration,
+};
+
+use futures::FutureExt as _;
+use zot_services::stall::{self, missed_deadline};
 
 /// The timeout of every test. It is generous, because nothing here measures speed.
 const HANG: Duration = Duration::from_secs(60);
@@ -16,6 +22,26 @@ const HANG: Duration = Duration::from_secs(60);
 /// than the half second after which nodes are checked.
 const STALL: Duration = Duration::from_millis(400);
 
+/// Repeats a test that misses a deadline during a [`STALL`]. A call that fails as unavailable has
+/// missed one, because healthy nodes count as silent then. `SuiteClient` panics with that error.
+async fn unless_stalled(mut test: impl AsyncFnMut()) {
+    stall::unless_stalled(STALL, async || {
+        if let Err(panic) = AssertUnwindSafe(test()).catch_unwind().await {
+            match panic.downcast_ref::<String>() {
+                Some(message) if message.contains("Unavailable {") => missed_deadline(message),
+                _ => resume_unwind(panic),
+            }
+        }
+    })
+    .await;
+}
+
+/// Awaits `future`, which misses its deadline after `limit`.
+async fn within<T>(limit: Duration, what: &str, future: impl Future<Output = T>) -> T {
+    let output = tokio::time::timeout(limit, future).await;
+    output.unwrap_or_else(|_| missed_deadline(format!("waited {limit:?} in vain until {what}")))
+}
+
 /// Waits until a condition holds.
 async fn until(condition: impl AsyncFn() -> bool) {
     let holds = async {
@@ -23,5 +49,5 @@ async fn until(condition: impl AsyncFn() -> bool) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(HANG, holds).await.expect("the condition holds in the end");
+    within(HANG, "the condition holds", holds).await;
 }

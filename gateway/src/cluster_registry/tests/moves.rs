@@ -15,13 +15,12 @@ use zot_contract::{
     suite::{SuiteClient, content::blob_of},
 };
 use zot_oci::Digest;
-use zot_services::stall::unless_stalled;
 
-use super::{STALL, cluster::Cluster, until};
+use super::{HANG, cluster::Cluster, unless_stalled, until, within};
 
 #[tokio::test]
 async fn a_move_is_followed_once_the_new_view_is_published() {
-    unless_stalled(STALL, async || {
+    unless_stalled(async || {
         let cluster = Cluster::start(MemberStorage::Local).await;
         let (before, after) = (cluster.view(1, &[]), cluster.view(2, &[2]));
         let name = cluster.moving(&before, &after);
@@ -148,7 +147,7 @@ async fn push_and_read(client: SuiteClient, stop: Arc<AtomicBool>) -> BTreeSet<S
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_fails_and_nothing_is_missing_while_members_come_and_go() {
-    unless_stalled(STALL, async || {
+    unless_stalled(async || {
         let cluster = Cluster::start(MemberStorage::Shared).await;
         let stop = Arc::new(AtomicBool::new(false));
         let mut pushing = Vec::new();
@@ -169,7 +168,7 @@ async fn nothing_fails_and_nothing_is_missing_while_members_come_and_go() {
         }
         stop.store(true, Ordering::Relaxed);
         for (client, pushed) in pushing {
-            let acknowledged = tokio::time::timeout(super::HANG, pushed).await.unwrap().unwrap();
+            let acknowledged = within(HANG, "the pushes end", pushed).await.unwrap();
             let listed: BTreeSet<String> = client.tags().await.into_iter().collect();
             assert_eq!(listed, acknowledged);
         }
@@ -263,10 +262,7 @@ async fn a_member_that_leaves_may_have_changed_anything() {
     let cluster = Cluster::start(MemberStorage::Shared).await;
     let mut changes = cluster.registry().await.changes();
     let mut told = async || {
-        tokio::time::timeout(super::HANG, futures::StreamExt::next(&mut changes))
-            .await
-            .unwrap()
-            .unwrap()
+        tokio::time::timeout(HANG, futures::StreamExt::next(&mut changes)).await.unwrap().unwrap()
     };
     // For each member, the gateway says once that anything may have changed, and the member of
     // these tests says it again.

@@ -9,6 +9,7 @@ use zot_contract::{
     CallContext, ManifestInfo, ManifestOrigin, ManifestPush, PushedManifest, RegistryError, TagRule,
 };
 use zot_oci::{Digest, ErrorCode, ManifestReference, MediaType, RepositoryName, Tag, media_types};
+use zot_runtime::tasks::spawn_blocking;
 
 use super::{last_modified, pulls, runtimes};
 use crate::http::{
@@ -252,6 +253,6 @@ async fn digest_of(bytes: Bytes) -> Result<Digest, RegistryError> {
     if bytes.len() <= HASHED_INLINE_BYTES_MAX {
         return Ok(Digest::sha256(&bytes));
     }
-    let hashed = tokio::task::spawn_blocking(move || Digest::sha256(&bytes));
+    let hashed = spawn_blocking(move || Digest::sha256(&bytes));
     hashed.await.map_err(RegistryError::internal)
 }

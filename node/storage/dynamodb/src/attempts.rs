@@ -7,6 +7,7 @@ use aws_sdk_dynamodb::error::{ProvideErrorMetadata, SdkError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use zot_metrics::MeasuredStore;
+use zot_runtime::tasks::spawn;
 use zot_storage::{Error, Result};
 use zot_timing::{ExponentialBackoff, jitter};
 
@@ -70,7 +71,7 @@ impl<'a> DynamoCallAttempts<'a> {
             }
             Some((signed_ahead, begun, made))
         };
-        let ended = AbortOnDropHandle::new(tokio::spawn(zot_traces::carry(admitted))).await;
+        let ended = AbortOnDropHandle::new(spawn(zot_traces::carry(admitted))).await;
         let Some((signed_ahead, begun, made)) =
             ended.map_err(|error| Error::Interrupted(error.into()))?
         else {

@@ -10,6 +10,7 @@ use tokio_postgres::Row;
 use tokio_util::task::AbortOnDropHandle;
 use zot_config::postgresql::PostgresDeployment;
 use zot_metrics::MeasuredStore;
+use zot_runtime::tasks::spawn;
 use zot_storage::{Error, Result, metadata::OutageDetector};
 use zot_timing::{ExponentialBackoff, jitter};
 
@@ -101,7 +102,7 @@ impl PostgresDatabase {
             _ => self.options.attempt_timeout,
         };
         let pool = self.pool.clone();
-        let attempt = tokio::spawn(async move {
+        let attempt = spawn(async move {
             let leased = timeout_at(give_up, pool.lease(call.is_change)).await;
             let mut lease = leased.unwrap_or(Err(PostgresFailure::Crowded))?;
             timeout(longest, lease.make(&call))

@@ -2,9 +2,8 @@
 //! because tokens expire and certificates are renewed.
 
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 use zot_config::{Secret, postgresql::PostgresDeployment};
-use zot_runtime::telemetry::chain;
+use zot_runtime::{tasks::spawn_blocking, telemetry::chain};
 use zot_storage::{Error, Result};
 
 use crate::tls::PostgresTlsConnector;

@@ -17,6 +17,7 @@ use tokio_postgres::{
     error::SqlState,
     types::{FromSqlOwned, ToSql, Type},
 };
+use zot_runtime::tasks::spawn;
 
 use crate::{failure::PostgresFailure, history::PostgresTimeline};
 
@@ -76,7 +77,7 @@ impl PostgresLink {
     {
         let has_not_waited = Arc::new(AtomicBool::new(false));
         let noted = has_not_waited.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 match poll_fn(|cx| connection.poll_message(cx)).await {
                     Some(Ok(AsyncMessage::Notice(notice))) => {

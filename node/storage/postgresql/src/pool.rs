@@ -12,6 +12,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_postgres::Row;
+use zot_runtime::tasks::spawn;
 
 use crate::{
     dialer::PostgresDialer,
@@ -133,7 +134,7 @@ impl PostgresPool {
                 "PostgreSQL rejects a new connection; calls wait for the open ones"
             );
         }
-        tokio::spawn(async move {
+        spawn(async move {
             sleep(SHRUNK_FOR).await;
             drop(permit);
         });

@@ -13,6 +13,7 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use zot_oci::{Descriptor, Digest, DigestAlgorithm, RepositoryName};
+use zot_runtime::tasks::spawn;
 
 use super::{
     BackupFiles, ContentPart, KeptBytes,
@@ -284,7 +285,7 @@ impl BackupWriter {
 
     /// Copies in a task of its own, so that several cores hash.
     fn begin_copy(&mut self, copy: impl Future<Output = Result<CopiedFile>> + Send + 'static) {
-        let copying = tokio::spawn(copy);
+        let copying = spawn(copy);
         self.copying.push(
             async move { copying.await.map_err(|error| Error::Interrupted(error.into()))? }.boxed(),
         );

@@ -7,6 +7,7 @@ use zot_contract::{
     CachedPulls, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, StoredManifest,
 };
 use zot_oci::{ManifestReference, RepositoryName};
+use zot_runtime::tasks::spawn;
 
 use super::Engine;
 use crate::{
@@ -53,7 +54,7 @@ impl Engine {
         let (cache, engine) = (self.metadata_cache.as_ref()?, self.cached(cx, repository)?);
         // In a task, so that a slow database does not delay the response to a revocation.
         let name = repository.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             for pulled in pulls {
                 if let Err(error) = engine.count_cached_pulls(&name, pulled).await {
                     tracing::debug!(repository = %name, error = %chain(&error), "some pulls are missing from the statistics");

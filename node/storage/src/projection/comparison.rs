@@ -29,6 +29,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use zot_oci::RepositoryName;
+use zot_runtime::tasks::spawn;
 use zot_timing::ExponentialBackoff;
 
 use super::{PAUSE_AFTER_ERROR, POLL_EVERY, Projector};
@@ -118,7 +119,7 @@ impl Projector {
             let (this, name) = (self.clone(), name.clone());
             // In a task of its own: if the client disconnects, the repository must not stay half
             // read.
-            let taking = tokio::spawn(async move {
+            let taking = spawn(async move {
                 this.compare_one(&name, IndexComparisonDepth::Quick).await.is_ok()
             });
             timeout(COMPARED_WITHIN, taking).await.is_ok_and(|ended| ended.unwrap_or_default())

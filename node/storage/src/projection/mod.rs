@@ -38,6 +38,7 @@ use std::{
 
 use tokio::sync::{Mutex, Notify};
 use zot_oci::RepositoryName;
+use zot_runtime::tasks::spawn;
 
 use crate::{
     Error, Result,
@@ -144,7 +145,7 @@ impl Projector {
         let (this, name) = (self.clone(), name.clone());
         // Runs in a task of its own: if the client disconnects, the repository must not stay half
         // read.
-        let found = tokio::spawn(async move {
+        let found = spawn(async move {
             if this.changes.take_over(&name, IndexComparisonDepth::Quick).await?.any {
                 // Clients may have pulled its images every day where they were before.
                 forget_pulls(this.metadata.as_ref()).await?;

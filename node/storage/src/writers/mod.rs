@@ -40,6 +40,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use zot_macros::boxed;
+use zot_runtime::tasks::spawn;
 
 use crate::{Error, Result};
 pub use conflict::WriterConflict;
@@ -94,7 +95,7 @@ struct HeartbeatTask(AbortHandle);
 
 impl HeartbeatTask {
     fn spawn(task: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(tokio::spawn(task).abort_handle())
+        Self(spawn(task).abort_handle())
     }
 }
 

@@ -37,9 +37,18 @@ pub(crate) fn describe<T: Setting>(
     text: &str,
     default: &T,
 ) {
-    let mut schema = T::schema();
+    insert_key(keys, names, text, T::schema(), default.show());
+}
+
+/// The part of [`describe`] that is compiled once for all types.
+fn insert_key(
+    keys: &mut Map<String, Value>,
+    names: &[&str],
+    text: &str,
+    mut schema: Value,
+    default: Value,
+) {
     schema["description"] = text.trim().into();
-    let default = default.show();
     let says_nothing = match &default {
         Value::Null | Value::Object(_) => true,
         Value::String(text) => text.is_empty(),

@@ -40,21 +40,23 @@ impl<'a> ConfigSection<'a> {
     /// Reads the value of a key, or returns `default` if it is absent or invalid. `keys` lists the
     /// key and then its older names.
     pub(crate) fn take<T: Setting>(&mut self, keys: &[&'static str], default: T) -> T {
+        let Some((value, path)) = self.take_value(keys) else { return default };
+        T::read(&ConfigValue { value, path: &path, report: self.report }).unwrap_or(default)
+    }
+
+    /// The part of [`Self::take`] that is compiled once for all types.
+    fn take_value(&mut self, keys: &[&'static str]) -> Option<(&'a Value, KeyPath)> {
         let given: Vec<&Value> = keys
             .iter()
             .filter_map(|key| self.entries.remove(&fold(key)))
             .map(|(_, value)| value)
             .collect();
         self.known.extend(keys);
-        let Some(key) = keys.first() else { return default };
-        let path = self.path.key(key);
+        let path = self.path.key(keys.first()?);
         if given.len() > 1 {
             self.report.problem(&path, format!("given more than once, as {}", quoted(keys)));
         }
-        given
-            .first()
-            .and_then(|value| T::read(&ConfigValue { value, path: &path, report: self.report }))
-            .unwrap_or(default)
+        Some((given.first()?, path))
     }
 
     /// Accepts keys that have no effect.

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::fingerprint::FileSetFingerprint;
+use crate::tasks::spawn_blocking;
 
 /// The pause between two checks. Polling works on every file system, and misses nothing when a
 /// folder or a link is replaced.
@@ -55,7 +56,7 @@ impl FileWatch {
         let mut seen = self.tried.lock().clone();
         while stop.run_until_cancelled(tokio::time::sleep(poll)).await.is_some() {
             let (watch, changed, before) = (Arc::clone(&self), Arc::clone(&changed), seen.clone());
-            let checked = tokio::task::spawn_blocking(move || watch.check(&before, &*changed));
+            let checked = spawn_blocking(move || watch.check(&before, &*changed));
             match checked.await {
                 Ok(now) => seen = now,
                 Err(error) => tracing::error!(%error, "could not check watched files for changes"),

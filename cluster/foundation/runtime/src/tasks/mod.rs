@@ -2,6 +2,7 @@
 //! stop.
 
 mod deduplicated;
+mod spawn;
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -20,6 +21,7 @@ use tracing::{Instrument, Span, info_span};
 
 use crate::telemetry::panic_text;
 pub use deduplicated::{DeduplicatedTasks, SharedTask};
+pub use spawn::{BlockingTask, spawn, spawn_blocking};
 
 /// The tasks of a process; clones share them.
 #[derive(Clone, Default)]

@@ -12,6 +12,7 @@ use std::{
 };
 
 use zot_metrics::MeasuredCache;
+use zot_runtime::tasks::spawn_blocking;
 
 use super::BlobCache;
 use zot_metrics::DiskSpace;
@@ -96,7 +97,7 @@ pub(super) async fn monitor(cache: Weak<BlobCache>) {
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let Some(cache) = cache.upgrade() else { return };
-        let checked = tokio::task::spawn_blocking(move || check_free_space(&cache)).await;
+        let checked = spawn_blocking(move || check_free_space(&cache)).await;
         if checked.is_err() {
             return;
         }

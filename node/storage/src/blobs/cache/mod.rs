@@ -35,6 +35,7 @@ use tokio::{
 use zot_contract::{GrowingFile, SEGMENT_BYTES};
 use zot_metrics::MeasuredCache;
 use zot_oci::ByteRange;
+use zot_runtime::tasks::{spawn, spawn_blocking};
 use zot_timing::ExpiringCache;
 
 use super::{Opened, filesystem::read};
@@ -129,8 +130,8 @@ impl BlobCache {
             adapting: Mutex::default(),
         });
         let loading = cache.clone();
-        tokio::task::spawn_blocking(move || loading.load());
-        tokio::spawn(disk::monitor(Arc::downgrade(&cache)));
+        spawn_blocking(move || loading.load());
+        spawn(disk::monitor(Arc::downgrade(&cache)));
         Ok(cache)
     }
 
@@ -195,7 +196,7 @@ impl BlobCache {
             SegmentLookup::Follow(flight) => flight,
             SegmentLookup::Fetch(fetch, flight, evicted) => {
                 let cache = self.clone();
-                tokio::spawn(async move {
+                spawn(async move {
                     cache.remove_files(evicted).await;
                     fetch.run(source).await;
                 });
@@ -308,7 +309,7 @@ impl BlobCache {
     async fn remove_files(self: &Arc<Self>, keys: Vec<SegmentKey>) {
         if !keys.is_empty() {
             let cache = self.clone();
-            tokio::task::spawn_blocking(move || cache.directory.remove(&keys)).await.ok();
+            spawn_blocking(move || cache.directory.remove(&keys)).await.ok();
         }
     }
 }

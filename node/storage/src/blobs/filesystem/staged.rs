@@ -8,8 +8,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::task::JoinHandle;
 use zot_contract::UploadId;
+use zot_macros::boxed;
+use zot_runtime::tasks::{BlockingTask, spawn_blocking};
 
 use super::{FilesystemBlobs, read, remove};
 use crate::{
@@ -27,9 +28,9 @@ pub(super) struct FileStaged {
     store: FilesystemBlobs,
     upload: UploadId,
     file: std::sync::Arc<File>,
-    writing: Option<JoinHandle<io::Result<()>>>,
+    writing: Option<BlockingTask<io::Result<()>>>,
     unsynced: usize,
-    syncing: Option<JoinHandle<Result<()>>>,
+    syncing: Option<BlockingTask<Result<()>>>,
     /// Whether a sync failed. The kernel reports that only once, and the content can no longer be
     /// made durable.
     sync_failed: bool,
@@ -87,8 +88,7 @@ impl FileStaged {
         self.settle_sync().await?;
         self.unsynced = 0;
         let (durability, file, path) = (self.store.durability, self.file.clone(), self.path());
-        self.syncing =
-            Some(tokio::task::spawn_blocking(move || durability.sync_file(&file, &path)));
+        self.syncing = Some(spawn_blocking(move || durability.sync_file(&file, &path)));
         Ok(())
     }
 
@@ -131,14 +131,14 @@ fn write_all(mut file: &File, pieces: &[Bytes]) -> io::Result<()> {
     Ok(())
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl StagedBytes for FileStaged {
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {
         self.settle().await?;
         self.sync_ahead().await?;
         self.unsynced += pieces.iter().map(Bytes::len).sum::<usize>();
         let file = self.file.clone();
-        self.writing = Some(tokio::task::spawn_blocking(move || write_all(&file, &pieces)));
+        self.writing = Some(spawn_blocking(move || write_all(&file, &pieces)));
         Ok(())
     }
 
@@ -183,13 +183,12 @@ impl StagedBytes for FileStaged {
         self.synced()?;
         let (durability, file, path, target) =
             (self.store.durability, self.file.clone(), self.path(), self.store.layout.blob(key));
-        self.syncing =
-            Some(tokio::task::spawn_blocking(move || durability.sync_file(&file, &path)));
+        self.syncing = Some(spawn_blocking(move || durability.sync_file(&file, &path)));
         self.settle_sync().await?;
         let (path, name) = (self.path(), target.clone());
         let store = self.store.clone();
         blocking(move || durability.rename(&path, &name).inspect(|()| store.committed())).await?;
-        self.syncing = Some(tokio::task::spawn_blocking(move || durability.sync_name(&target)));
+        self.syncing = Some(spawn_blocking(move || durability.sync_name(&target)));
         self.settle_sync().await?;
         Ok(String::new())
     }
@@ -219,7 +218,7 @@ mod tests {
         staged.write(vec![Bytes::from_static(b"abc")]).await.unwrap();
         staged.flush().await.unwrap();
         let failure = Error::file("sync", &path)(io::ErrorKind::StorageFull.into());
-        staged.syncing = Some(tokio::task::spawn_blocking(move || Err(failure)));
+        staged.syncing = Some(spawn_blocking(move || Err(failure)));
         assert!(staged.settle_sync().await.is_err());
 
         // The kernel would let the next sync succeed.

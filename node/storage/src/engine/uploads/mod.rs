@@ -31,7 +31,9 @@ use zot_contract::{
     CallContext, LastUploadWrite, OperationAttempt, RegistryError, Result, UploadChunk, UploadId,
     UploadStatus, Uploads,
 };
+use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
+use zot_runtime::tasks::spawn;
 
 use super::Engine;
 use crate::metadata::CommitOutcome;
@@ -49,7 +51,7 @@ use quota::{QuotaReservation, is_over_quota};
 /// When a client should retry if too many uploads are open.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
-#[async_trait::async_trait]
+#[boxed]
 impl Uploads for Engine {
     async fn open_upload(
         &self,
@@ -188,7 +190,7 @@ fn size_after(content: Option<&UploadContent>, body: &UploadBody, last: bool) ->
 pub(super) async fn detached<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    tokio::spawn(zot_traces::carry(work)).await.map_err(RegistryError::internal)?
+    spawn(zot_traces::carry(work)).await.map_err(RegistryError::internal)?
 }
 
 impl Engine {

@@ -7,6 +7,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use zot_runtime::tasks::spawn;
 
 use super::{MetadataCache, is_out_of_reach};
 use crate::{
@@ -68,7 +69,7 @@ impl MetadataCache {
             return self.get(key).await;
         };
         if !has_task {
-            tokio::spawn(Arc::clone(self).read_for_others(key.clone()));
+            spawn(Arc::clone(self).read_for_others(key.clone()));
         }
         let shared = result.wait_for(Option::is_some).await.ok().and_then(|it| (*it).clone());
         match shared {

@@ -10,6 +10,7 @@ use prost::Message as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use zot_contract::LeaseRevocation;
 use zot_oci::RepositoryName;
+use zot_runtime::tasks::spawn;
 use zot_timing::LeaseStopwatch;
 
 use super::{
@@ -47,7 +48,7 @@ pub(super) async fn keep_renewing(cache: Weak<MetadataCache>) {
         for (name, token) in idle {
             let cache = Arc::clone(&cache);
             // If this fails, the next write finds out that the lease has ended.
-            tokio::spawn(async move { cache.unlist(&name, token).await.ok() });
+            spawn(async move { cache.unlist(&name, token).await.ok() });
         }
         // If this fails, clients read the database until the next one succeeds.
         timeout(LEASE, cache.renew_all()).await.ok();

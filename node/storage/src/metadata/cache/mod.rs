@@ -33,7 +33,9 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
 use zot_contract::{LeaseRevocation, OutOfReach};
+use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_runtime::tasks::spawn;
 
 use super::{
     CommitOutcome, FormatCheck, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange,
@@ -71,7 +73,7 @@ pub struct MetadataCacheOptions {
 }
 
 /// Calls the processes that hold leases.
-#[async_trait::async_trait]
+#[boxed]
 pub trait LeaseRevoker: Send + Sync {
     /// Returns whether the node at `address` has confirmed the revocation.
     async fn revoke(
@@ -123,7 +125,7 @@ impl MetadataCache {
             options,
         });
         if cache.options.holds_leases {
-            tokio::spawn(holder::keep_renewing(Arc::downgrade(&cache)));
+            spawn(holder::keep_renewing(Arc::downgrade(&cache)));
         }
         cache
     }
@@ -172,7 +174,7 @@ fn is_out_of_reach(error: &Error) -> bool {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for MetadataCache {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         self.observed(self.database.get(key).await)

@@ -6,8 +6,10 @@ use std::{
 };
 
 use tokio::time::timeout;
+use zot_macros::boxed;
 use zot_metrics::MeasuredCache;
 use zot_oci::RepositoryName;
+use zot_runtime::tasks::spawn;
 
 use super::{MetadataCache, invalidation::repository_of, is_out_of_reach};
 use crate::{
@@ -49,7 +51,7 @@ impl CachedReads {
             Err(miss) => miss,
         };
         if let Some(token) = miss.acquires {
-            tokio::spawn(Arc::clone(cache).acquire(self.repository.clone(), token));
+            spawn(Arc::clone(cache).acquire(self.repository.clone(), token));
         }
         let row = cache.get_coalesced(key).await?;
         cache.state.lock().store(cached, miss, row.as_ref());
@@ -86,7 +88,7 @@ fn unreachable_database() -> Error {
     Error::out_of_reach("metadata", RETRY_AFTER, NOT_IN_MEMORY)
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl MetadataStore for CachedReads {
     async fn get(&self, key: &RowKey) -> Result<Option<Row>> {
         if repository_of(key) != Some(&self.repository) && !matches!(key, RowKey::Blob(_)) {

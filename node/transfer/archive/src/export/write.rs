@@ -10,6 +10,7 @@ use futures::{
 use tokio::{sync::mpsc, task};
 use zot_contract::RegistryError;
 use zot_oci::{DigestHasher, RepositoryName};
+use zot_runtime::tasks::spawn_blocking;
 
 use crate::{
     ArchiveError, ArchiveProgress, RegistryAccess, Result,
@@ -57,7 +58,7 @@ pub(super) async fn write(
     progress: ArchiveProgress<'_>,
 ) -> Result<()> {
     let (pieces, mut waiting) = mpsc::channel::<Option<Bytes>>(WAITING_PIECES_MAX);
-    let writing = task::spawn_blocking(move || {
+    let writing = spawn_blocking(move || {
         // An archive is complete only after `None`. If the channel closes before, reading failed.
         while let Some(piece) = waiting.blocking_recv() {
             match piece {

@@ -4,10 +4,11 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, channel::mpsc};
-use tokio::{sync::mpsc as queue, task::spawn_blocking};
+use tokio::sync::mpsc as queue;
 use tokio_util::sync::CancellationToken;
 use zot_contract::{CallContext, GrowingFile, Registry, RegistryError, UploadChunk};
 use zot_oci::{Digest, DigestHasher, RepositoryName};
+use zot_runtime::tasks::spawn_blocking;
 
 use super::{
     DownloadStop,
