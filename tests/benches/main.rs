@@ -26,7 +26,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use clap::{Parser, ValueEnum};
-use zot_services::guardian;
+use zot_services::{guardian, needs};
 
 use crate::{
     comparison::Bench,
@@ -145,6 +145,7 @@ impl Options {
 
 /// Runs every chosen scenario. Fails if a measurement does.
 fn main() -> anyhow::Result<ExitCode> {
+    needs::allow_tools();
     match &std::env::args_os().skip(1).collect::<Vec<_>>()[..] {
         [first, ..] if first == "scale" => return scale::main().map(|()| ExitCode::SUCCESS),
         [first, file] if first == "serve" => {

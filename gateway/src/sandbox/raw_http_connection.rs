@@ -35,14 +35,21 @@ impl RawHttpConnection {
 
     /// Reads until `end` has come.
     pub(crate) async fn read_until(&mut self, end: &str) -> String {
+        self.try_read_until(end).await.unwrap()
+    }
+
+    /// Like [`Self::read_until`], but returns an error if the connection ends first.
+    pub(crate) async fn try_read_until(&mut self, end: &str) -> Result<String, String> {
         let mut read = Vec::new();
         while !read.ends_with(end.as_bytes()) {
-            let byte = timeout(PATIENCE, self.0.read_u8()).await.unwrap();
-            read.push(byte.unwrap_or_else(|error| {
-                panic!("{error} after {:?}", String::from_utf8_lossy(&read))
-            }));
+            match timeout(PATIENCE, self.0.read_u8()).await.unwrap() {
+                Ok(byte) => read.push(byte),
+                Err(error) => {
+                    return Err(format!("{error} after {:?}", String::from_utf8_lossy(&read)));
+                }
+            }
         }
-        String::from_utf8(read).unwrap()
+        Ok(String::from_utf8(read).unwrap())
     }
 
     /// Reads the head of a response.

@@ -44,11 +44,17 @@ pub(crate) fn run(seed: u64, broken: Broken) -> Course {
     Course { events, violations, images }
 }
 
-/// The other end of [`run`]. In a process that `run` did not start, it does nothing.
+/// [`run`] starts this test again with [`BROKEN`] set, and reads its report.
 #[test]
 fn a_simulation_that_was_asked_for_is_run() {
-    let Ok(seed) = env::var(SEED) else { return };
-    let (seed, broken) = (seed.parse().unwrap(), env::var(BROKEN).unwrap());
+    match env::var(BROKEN) {
+        Ok(broken) => simulate(env::var(SEED).unwrap().parse().unwrap(), &broken),
+        Err(_) => assert!(!run(1, Broken::Nothing).events.is_empty()),
+    }
+}
+
+/// The other end of [`run`].
+fn simulate(seed: u64, broken: &str) {
     let broken = Broken::ALL.into_iter().find(|one| format!("{one:?}") == broken).unwrap();
     // On a new thread, because the first thread of a process has drawn true random numbers already.
     let history = thread::spawn(move || simulation::run(seed, broken)).join().unwrap();

@@ -26,7 +26,7 @@ use zot_config::{
     extensions::{EventCredentials, EventSink, EventTls, SinkKind},
 };
 use zot_events::{CloudEvent, CloudEventSink, SendError};
-use zot_services::{Nats, Webhook, port, skip::skip};
+use zot_services::{Nats, Webhook, port};
 
 fn event(data: Value) -> CloudEvent {
     CloudEvent {
@@ -236,16 +236,9 @@ fn the_error_about_a_proxy_does_not_show_its_password() {
     );
 }
 
-/// Returns whether a NATS server can run here. If not, reports that the test is skipped.
-fn available(test: &str) -> bool {
-    Nats::available().inspect_err(|reason| skip(&format!("zot-events::{test}"), reason)).is_ok()
-}
-
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_server_of_nats_confirms_what_it_takes() {
-    if !available("a_server_of_nats_confirms_what_it_takes") {
-        return;
-    }
     let users = "authorization: {timeout: 60, users: [{user: zot, password: pw, permissions: {publish: alerts}}, {user: other, password: pw}]}";
     let server = Nats::configured(&format!("max_payload: 1000\n{users}")).await;
     let heard = server.subscribe(&json!({"user": "other", "pass": "pw"}));
@@ -273,10 +266,8 @@ async fn a_server_of_nats_confirms_what_it_takes() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_server_of_nats_that_was_restarted_is_found_at_once() {
-    if !available("a_server_of_nats_that_was_restarted_is_found_at_once") {
-        return;
-    }
     let mut server = Nats::start().await;
     let sink = zot_events::open(&nats(&server)).unwrap();
     send(&sink, json!(1)).await.unwrap();
@@ -290,10 +281,8 @@ async fn a_server_of_nats_that_was_restarted_is_found_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_silent_member_of_a_cluster_of_nats_is_left_for_the_next() {
-    if !available("a_silent_member_of_a_cluster_of_nats_is_left_for_the_next") {
-        return;
-    }
     let (server, silent) = (Nats::start().await, TcpListener::bind("127.0.0.1:0").unwrap());
     let address = Secret::new(format!("{}, {}", silent.local_addr().unwrap(), server.url()));
     let sink =
@@ -307,10 +296,8 @@ async fn a_silent_member_of_a_cluster_of_nats_is_left_for_the_next() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn tls_to_nats_checks_the_server_and_shows_a_certificate() {
-    if !available("tls_to_nats_checks_the_server_and_shows_a_certificate") {
-        return;
-    }
     let files = "cert_file: \"{directory}/server.pem\", key_file: \"{directory}/server.key\", ca_file: \"{directory}/ca.pem\"";
     let server = Nats::configured(&format!("tls: {{{files}, verify: true, timeout: 60}}")).await;
     let authority = server.authority();
@@ -333,10 +320,8 @@ async fn tls_to_nats_checks_the_server_and_shows_a_certificate() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_renewed_certificate_counts_without_a_restart() {
-    if !available("a_renewed_certificate_counts_without_a_restart") {
-        return;
-    }
     let server = Nats::configured(
         "tls: {cert_file: \"{directory}/server.pem\", key_file: \"{directory}/server.key\", timeout: 60}",
     )
@@ -353,10 +338,8 @@ async fn a_renewed_certificate_counts_without_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_credentials_file_logs_in() {
-    if !available("a_credentials_file_logs_in") {
-        return;
-    }
     let identities = keys::Identities::new(-1);
     let server = Nats::configured(&identities.configuration).await;
     let directory = tempfile::tempdir().unwrap();
@@ -382,10 +365,8 @@ async fn a_credentials_file_logs_in() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn an_event_above_the_limit_of_an_account_is_refused_and_holds_up_no_other() {
-    if !available("an_event_above_the_limit_of_an_account_is_refused_and_holds_up_no_other") {
-        return;
-    }
     let identities = keys::Identities::new(1000);
     let server = Nats::configured(&identities.configuration).await;
     let directory = tempfile::tempdir().unwrap();
@@ -403,10 +384,8 @@ async fn an_event_above_the_limit_of_an_account_is_refused_and_holds_up_no_other
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_new_limit_of_a_server_counts_without_a_restart() {
-    if !available("a_new_limit_of_a_server_counts_without_a_restart") {
-        return;
-    }
     let server = Nats::configured("max_payload: 1000").await;
     let sink = zot_events::open(&nats(&server)).unwrap();
     assert!(send(&sink, json!("x".repeat(1000))).await.unwrap_err().starts_with("refused: "));
@@ -425,10 +404,8 @@ async fn a_new_limit_of_a_server_counts_without_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_message_says_that_it_is_an_event() {
-    if !available("a_message_says_that_it_is_an_event") {
-        return;
-    }
     let server = Nats::start().await;
     let mut subscriber =
         BufReader::new(TcpStream::connect(server.url().trim_start_matches("nats://")).unwrap());
@@ -473,10 +450,8 @@ async fn behind_tls(server: &Nats) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs NATS"]
 async fn a_server_of_nats_may_wait_for_tls_before_it_says_anything() {
-    if !available("a_server_of_nats_may_wait_for_tls_before_it_says_anything") {
-        return;
-    }
     let server = Nats::start().await;
     let tls = EventTls { ca_cert_file: Some(server.authority()), ..EventTls::default() };
     let settings = EventSink { tls: Some(tls), timeout: Duration::from_secs(3), ..nats(&server) };

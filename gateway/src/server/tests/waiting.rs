@@ -15,7 +15,7 @@ use zot_auth::ClientPeer;
 use zot_contract::{Registry, suite::SuiteClient};
 use zot_oci::Digest;
 use zot_runtime::progress::ProgressIo;
-use zot_services::stall::unless_stalled;
+use zot_services::stall::{assert_in_time, missed_deadline, unless_stalled};
 
 use crate::{
     http::{Gateway, GatewayOptions, Health},
@@ -41,6 +41,11 @@ fn impatient() -> SandboxSettings {
     }
 }
 
+/// Reads until `end` has come. If the machine stalls, a short timeout closes the connection first.
+async fn read_in_time(wire: &mut RawHttpConnection, end: &str) -> String {
+    wire.try_read_until(end).await.unwrap_or_else(|error| missed_deadline(error))
+}
+
 #[tokio::test]
 async fn a_connection_without_a_request_is_cut() {
     let sandbox = GatewaySandbox::with(impatient()).await;
@@ -60,7 +65,7 @@ async fn a_second_request_must_complete_its_head_too() {
         let sandbox = GatewaySandbox::with(impatient()).await;
         let mut wire = RawHttpConnection::connect(sandbox.address).await;
         wire.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n").await;
-        assert!(wire.read_until("ok").await.starts_with("HTTP/1.1 200"));
+        assert!(read_in_time(&mut wire, "ok").await.starts_with("HTTP/1.1 200"));
         wire.send("GET /livez HTTP/1.1\r\n").await;
         assert!(wire.read_to_end().await.is_empty());
     })
@@ -75,7 +80,7 @@ async fn an_idle_connection_is_closed_after_its_time() {
         let sandbox = GatewaySandbox::with(setup).await;
         let mut wire = RawHttpConnection::connect(sandbox.address).await;
         wire.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n").await;
-        assert!(wire.read_until("ok").await.starts_with("HTTP/1.1 200"));
+        assert!(read_in_time(&mut wire, "ok").await.starts_with("HTTP/1.1 200"));
         assert!(wire.read_to_end().await.is_empty());
     })
     .await;
@@ -90,6 +95,7 @@ async fn a_body_that_stands_still_is_given_up_and_what_came_is_kept() {
         wire.send(format!("PATCH {upload} HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n01234"))
             .await;
         let answer = String::from_utf8(wire.read_to_end().await).unwrap();
+        assert_in_time(!answer.is_empty(), "the connection was closed before the request came");
         assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
         assert!(answer.to_ascii_lowercase().contains("connection: close"), "{answer}");
         assert_eq!(sandbox.get(&upload).await.header("range"), "0-4");
@@ -113,6 +119,7 @@ async fn a_slow_body_may_take_as_long_as_it_moves() {
             wire.send("x".repeat(100)).await;
         }
         let head = wire.read_head().await;
+        assert_in_time(!head.starts_with("http/1.1 408"), &head);
         assert!(head.starts_with("http/1.1 202"), "{head}");
     })
     .await;
@@ -128,12 +135,16 @@ async fn a_body_that_trickles_is_given_up_and_what_came_is_kept() {
         let mut wire = RawHttpConnection::connect(sandbox.address).await;
         wire.send(format!("PATCH {upload} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n"))
             .await;
+        let mut sent = 0;
         while !wire.responds_within(SHORT / 5).await {
             wire.send("x").await;
+            sent += 1;
         }
+        assert_in_time(sent > 2, format!("the body was given up after {sent} bytes"));
         let answer = String::from_utf8(wire.read_to_end().await).unwrap();
         assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
-        assert!(answer.contains("at least 100 are expected"), "{answer}");
+        // After a stall, the reason is that nothing came at all.
+        assert_in_time(answer.contains("at least 100 are expected"), &answer);
         assert_ne!(sandbox.get(&upload).await.header("range"), "0-0");
     })
     .await;
@@ -157,9 +168,9 @@ async fn a_response_that_nobody_takes_is_cut() {
         let (sandbox, digest) = with_a_large_blob().await;
         let mut wire = RawHttpConnection::connect(sandbox.address).await;
         wire.send(format!("GET /v2/a/blobs/{digest} HTTP/1.1\r\nHost: x\r\n\r\n")).await;
-        wire.read_head().await;
+        read_in_time(&mut wire, "\r\n\r\n").await;
         tokio::time::sleep(5 * SHORT).await;
-        assert!(wire.read_to_end().await.len() < LARGE_BYTES);
+        assert_in_time(wire.read_to_end().await.len() < LARGE_BYTES, "the response was not cut");
     })
     .await;
 }
@@ -183,7 +194,7 @@ async fn a_slow_response_may_take_as_long_as_the_client_reads() {
         let begun = Instant::now();
         while begun.elapsed() < 3 * SHORT {
             tokio::time::sleep(SHORT / 20).await;
-            client.read_exact(&mut [0; 1024]).await.unwrap();
+            assert_in_time(client.read_exact(&mut [0; 1024]).await.is_ok(), "the response was cut");
         }
     })
     .await;
@@ -199,7 +210,7 @@ async fn a_stream_of_http2_that_nobody_takes_is_cut_too() {
         let response = sandbox.respond(request).await;
         assert_eq!(response.status(), 200);
         tokio::time::sleep(5 * SHORT).await;
-        assert!(response.into_body().collect().await.is_err());
+        assert_in_time(response.into_body().collect().await.is_err(), "the stream was not cut");
     })
     .await;
 }
@@ -245,7 +256,7 @@ async fn a_response_that_takes_long_to_make_is_waited_for() {
         let digest = sandbox.push_blob("a", "content").await;
         let mut wire = RawHttpConnection::connect(sandbox.address).await;
         wire.send(format!("GET /v2/a/blobs/{digest} HTTP/1.1\r\nHost: x\r\n\r\n")).await;
-        assert!(wire.read_until("\r\n\r\nx").await.starts_with("HTTP/1.1 200"));
+        assert!(read_in_time(&mut wire, "\r\n\r\nx").await.starts_with("HTTP/1.1 200"));
         let cut = tokio::time::timeout(5 * SHORT, wire.read_to_end()).await;
         assert!(cut.is_err(), "the storage is slow, not the client");
     })

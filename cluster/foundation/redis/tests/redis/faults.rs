@@ -21,7 +21,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{UPLOADS, available, open, patient};
+use super::{UPLOADS, open, patient};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -31,10 +31,8 @@ fn impatient(port: u16) -> RedisConnection {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_is_not_there_yet_is_connected_to_once_it_is() {
-    if !available("faults::a_server_that_is_not_there_yet_is_connected_to_once_it_is") {
-        return;
-    }
     let nobody = open(&format!("redis://127.0.0.1:{}", port::free()));
     assert!(matches!(
         nobody.get(&nobody.key(UPLOADS, 1)).await,
@@ -59,10 +57,8 @@ async fn calls_to_a_server_that_is_not_there_are_counted_as_failed() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_command_whose_connection_was_reset_is_sent_again() {
-    if !available("faults::a_command_whose_connection_was_reset_is_sent_again") {
-        return;
-    }
     let mut server = Redis::start().await;
     let connection = open(&server.url());
     let key = connection.key(UPLOADS, 1);
@@ -73,10 +69,8 @@ async fn a_command_whose_connection_was_reset_is_sent_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_hangs_costs_a_bounded_wait_and_then_none() {
-    if !available("faults::a_server_that_hangs_costs_a_bounded_wait_and_then_none") {
-        return;
-    }
     let mut server = Redis::start().await;
     let connection = impatient(server.port());
     wait::until("the server is reached", async || connection.is_reachable().await).await;
@@ -90,10 +84,8 @@ async fn a_server_that_hangs_costs_a_bounded_wait_and_then_none() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_network_that_swallows_everything_is_noticed() {
-    if !available("faults::a_network_that_swallows_everything_is_noticed") {
-        return;
-    }
     let server = Redis::start().await;
     let proxy = Proxy::start(server.port()).await;
     let connection = impatient(proxy.port());
@@ -112,10 +104,8 @@ async fn a_network_that_swallows_everything_is_noticed() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn writers_at_the_same_time_take_turns() {
-    if !available("faults::writers_at_the_same_time_take_turns") {
-        return;
-    }
     let server = Redis::start().await;
     let connection = open(&server.url());
     let key = connection.key(UPLOADS, 1);
@@ -134,10 +124,8 @@ async fn writers_at_the_same_time_take_turns() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_replica_that_takes_over_is_found() {
-    if !available("faults::a_replica_that_takes_over_is_found") {
-        return;
-    }
     let mut servers = RedisSentinels::start().await;
     let settings = Settings {
         addresses: servers.addresses(),
@@ -171,11 +159,8 @@ async fn name_of(there: Arc<AtomicU16>) -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_primary_that_became_a_replica_is_left_though_it_keeps_its_connections() {
-    if !available("faults::a_primary_that_became_a_replica_is_left_though_it_keeps_its_connections")
-    {
-        return;
-    }
     let (old, new) = (Redis::start().await, Redis::start().await);
     let there = Arc::new(AtomicU16::new(old.port()));
     let url = format!("redis://127.0.0.1:{}", name_of(there.clone()).await);
@@ -197,10 +182,8 @@ async fn a_primary_that_became_a_replica_is_left_though_it_keeps_its_connections
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn one_address_of_a_cluster_is_refused_with_the_way_out() {
-    if !available("faults::one_address_of_a_cluster_is_refused_with_the_way_out") {
-        return;
-    }
     let servers = RedisCluster::start().await;
     let connection = open(&format!("redis://{}", servers.addresses()[0]));
     let mut refusals = Vec::new();
@@ -216,10 +199,8 @@ async fn one_address_of_a_cluster_is_refused_with_the_way_out() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_primary_that_hangs_is_replaced_and_its_return_changes_nothing() {
-    if !available("faults::a_primary_that_hangs_is_replaced_and_its_return_changes_nothing") {
-        return;
-    }
     let mut servers = RedisSentinels::start().await;
     let read_timeout = Some(Duration::from_millis(300));
     let settings = Settings {
@@ -259,10 +240,8 @@ async fn a_primary_that_hangs_is_replaced_and_its_return_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_sentinel_that_hangs_is_passed_over() {
-    if !available("faults::a_sentinel_that_hangs_is_passed_over") {
-        return;
-    }
     let mut servers = RedisSentinels::start().await;
     servers.first_sentinel().signal(Signal::STOP);
     let dial_timeout = Some(Duration::from_secs(10));
@@ -277,10 +256,8 @@ async fn a_sentinel_that_hangs_is_passed_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_of_a_cluster_that_comes_back_serves_its_keys_again() {
-    if !available("faults::a_server_of_a_cluster_that_comes_back_serves_its_keys_again") {
-        return;
-    }
     let mut servers = RedisCluster::start().await;
     // The last commands wait for these timeouts. The first ones may miss them on a busy machine.
     let connection = open(&format!("{}&dial_timeout=2s&read_timeout=2s", servers.url()));
@@ -304,10 +281,8 @@ async fn a_server_of_a_cluster_that_comes_back_serves_its_keys_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_dead_server_of_a_cluster_does_not_keep_the_registry_from_the_others() {
-    if !available("faults::a_dead_server_of_a_cluster_does_not_keep_the_registry_from_the_others") {
-        return;
-    }
     let servers = RedisCluster::start().await;
     // The system accepts connections to it, and nothing responds to them.
     let dead = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -321,10 +296,8 @@ async fn a_dead_server_of_a_cluster_does_not_keep_the_registry_from_the_others()
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_command_that_is_not_polled_while_it_connects_holds_up_no_other() {
-    if !available("faults::a_command_that_is_not_polled_while_it_connects_holds_up_no_other") {
-        return;
-    }
     let server = Redis::start().await;
     let connection = open(&server.url());
     let mut parked = Box::pin(connection.is_reachable());
@@ -334,10 +307,8 @@ async fn a_command_that_is_not_polled_while_it_connects_holds_up_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_password_file_is_read_for_each_connection() {
-    if !available("faults::the_password_file_is_read_for_each_connection") {
-        return;
-    }
     let server = Redis::start_with_password().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "expired").unwrap();

@@ -7,7 +7,7 @@ use zot_config::redis::RedisConfig as Settings;
 use zot_redis::{RedisCommandError, RedisConnection, RedisOpenError, VersionedValue};
 use zot_services::{Redis, RedisCluster, RedisSentinels, redis::MASTER_NAME, wait};
 
-use super::{UPLOADS, available, open, patient, settings};
+use super::{UPLOADS, open, patient, settings};
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -76,10 +76,8 @@ async fn all_ids_of_a_room_are_listed(connection: &RedisConnection) {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn one_server_does_everything() {
-    if !available("forms::one_server_does_everything") {
-        return;
-    }
     let server = Redis::start().await;
     let named = Settings {
         client_name: Some("a-registry".into()),
@@ -95,10 +93,8 @@ async fn one_server_does_everything() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_with_a_password_does_everything_for_who_knows_it() {
-    if !available("forms::a_server_with_a_password_does_everything_for_who_knows_it") {
-        return;
-    }
     let server = Redis::start_with_password().await;
     does_everything(&open(&server.url())).await;
     let stranger = open(&format!("redis://:wrong@127.0.0.1:{}", server.port()));
@@ -111,10 +107,8 @@ async fn a_server_with_a_password_does_everything_for_who_knows_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_with_tls_does_everything_for_who_trusts_its_authority() {
-    if !available("forms::a_server_with_tls_does_everything_for_who_trusts_its_authority") {
-        return;
-    }
     let server = Redis::start_with_tls().await;
     let trusting =
         Settings { ca_certificates: Some(server.authority()), ..settings(&server.url()) };
@@ -126,10 +120,8 @@ async fn a_server_with_tls_does_everything_for_who_trusts_its_authority() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn sentinels_lead_to_a_primary_that_does_everything() {
-    if !available("forms::sentinels_lead_to_a_primary_that_does_everything") {
-        return;
-    }
     let servers = RedisSentinels::start().await;
     let settings = Settings {
         addresses: servers.addresses(),
@@ -140,10 +132,8 @@ async fn sentinels_lead_to_a_primary_that_does_everything() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_cluster_does_everything() {
-    if !available("forms::a_cluster_does_everything") {
-        return;
-    }
     let servers = RedisCluster::start().await;
     does_everything(&open(&servers.url())).await;
     let keys =

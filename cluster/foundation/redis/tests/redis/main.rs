@@ -9,14 +9,8 @@ use std::time::Duration;
 
 use zot_config::{Secret, redis::RedisConfig as Settings};
 use zot_redis::{RedisConnection, RedisKeyGroup};
-use zot_services::{Redis, skip::skip};
 
 const UPLOADS: RedisKeyGroup<'_> = RedisKeyGroup::Uploads { store: "" };
-
-/// Returns whether Redis can run here. If not, reports that the test is skipped.
-fn available(test: &str) -> bool {
-    Redis::available().inspect_err(|reason| skip(&format!("zot-redis::{test}"), reason)).is_ok()
-}
 
 /// Returns settings whose timeouts outlast the pauses of a busy machine. A URL may set others.
 fn patient() -> Settings {

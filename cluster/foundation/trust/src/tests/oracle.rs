@@ -2,10 +2,7 @@
 //! differs from a good one in one place.
 
 use serde_json::Value as Json;
-use zot_services::{
-    sigstore::{GITHUB, Signer, Sigstore, Witness, oracle},
-    skip::skip,
-};
+use zot_services::sigstore::{GITHUB, Signer, Sigstore, Witness, oracle};
 
 use super::{
     keyless::{keyring, signer, statement},
@@ -47,10 +44,8 @@ fn mutants(good: &Json, others: &[Json]) -> Vec<(String, Json)> {
 }
 
 #[test]
+#[ignore = "needs sigstore-oracle"]
 fn what_we_accept_sigstore_verify_accepts_too() {
-    if let Err(reason) = oracle::available() {
-        return skip("zot-trust::oracle", &reason);
-    }
     let job = Signer::new(GITHUB, "https://github.com/acme/app/.github/workflows/ci.yml@main");
     let signed = statement(statement::IS_SIGNED, &json!({}));
     let mut differences = Vec::new();

@@ -26,7 +26,7 @@ use zot_config::{
 use zot_services::{
     Azurite,
     azurite::{ACCOUNT, ACCOUNT_KEY},
-    skip::skip,
+    needs,
 };
 use zot_storage::{BlobAddress, blobs::BlobStore, layouts::LayoutStore as _};
 
@@ -36,18 +36,13 @@ const CONTAINER: &str = "registry";
 /// The emulator that the tests share. Each test has its own root directory.
 static SERVER: OnceCell<Azurite> = OnceCell::const_new();
 
-/// Returns the shared emulator, or `None` if the test `name` is skipped.
-async fn started(name: &str) -> Option<&'static Azurite> {
-    if let Err(reason) = Azurite::available() {
-        skip(&format!("zot_azure::container::{name}"), &reason);
-        return None;
-    }
+async fn started() -> &'static Azurite {
     let start = async || {
         let server = Azurite::start().await;
         server.create_container(CONTAINER);
         server
     };
-    Some(SERVER.get_or_init(start).await)
+    SERVER.get_or_init(start).await
 }
 
 fn config(server: &Azurite, root: &str) -> AzureConfig {
@@ -66,16 +61,16 @@ async fn open(config: &AzureConfig) -> BucketBlobs {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite"]
 async fn a_container_keeps_the_rules_of_all_services() {
-    let Some(server) = started("a_container_keeps_the_rules_of_all_services").await else { return };
+    let server = started().await;
     bucket_suite(async |root| open(&config(server, root)).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite"]
 async fn what_cannot_be_used_is_named_with_the_reason() {
-    let Some(server) = started("what_cannot_be_used_is_named_with_the_reason").await else {
-        return;
-    };
+    let server = started().await;
     let good = config(server, "refused");
     let refused = async |config: AzureConfig| {
         let limits = BucketLimits { attempts_max: 1, ..patient() };
@@ -126,8 +121,9 @@ async fn an_account_with_a_hierarchical_namespace_is_refused() {
 
 /// zot writes append blobs, which a block blob cannot replace.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite"]
 async fn an_index_that_zot_wrote_is_replaced() {
-    let Some(server) = started("an_index_that_zot_wrote_is_replaced").await else { return };
+    let server = started().await;
     server.create_append_blob(&format!("/{CONTAINER}/zot/app/index.json"));
     let layouts = open(&config(server, "/zot")).await.layouts();
     let app = "app".parse().unwrap();
@@ -137,8 +133,9 @@ async fn an_index_that_zot_wrote_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite and curl"]
 async fn a_link_needs_no_credentials() {
-    let Some(server) = started("a_link_needs_no_credentials").await else { return };
+    let server = started().await;
     let store = open(&config(server, "r")).await;
     expect_link(&store, &[]).await;
 }
@@ -149,7 +146,8 @@ async fn expect_link(store: &BucketBlobs, options: &[&str]) {
     let at = BlobAddress::from(key(&bytes));
     store.put(&at.key, bytes.clone()).await.unwrap();
     let url = store.url(&at, 1000, Duration::from_secs(60)).await.unwrap().unwrap();
-    let fetch = |url: &str| Command::new("curl").args(["-sSf"]).args(options).arg(url).output();
+    let curl = needs::program("curl");
+    let fetch = |url: &str| Command::new(&curl).args(["-sSf"]).args(options).arg(url).output();
     let fetched = fetch(url.as_str()).unwrap();
     assert!(fetched.stdout == bytes, "{}", String::from_utf8_lossy(&fetched.stderr));
     assert!(!fetch(url.as_str().split('?').next().unwrap()).unwrap().status.success());
@@ -158,9 +156,7 @@ async fn expect_link(store: &BucketBlobs, options: &[&str]) {
 /// Set for the separate process that logs in as the machine. The value is the endpoint.
 const ENDPOINT: &str = "AZURE_TEST_ENDPOINT";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn as_an_identity_of_the_machine() {
-    let Ok(endpoint) = env::var(ENDPOINT) else { return };
+async fn sign_a_link_as_the_machine(endpoint: String) {
     let config = AzureConfig {
         root_directory: "r".into(),
         account_name: ACCOUNT.to_owned(),
@@ -207,19 +203,23 @@ fn identity_service() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite and curl"]
 async fn a_machine_logs_in_with_its_identity_and_signs_links() {
-    if let Err(reason) = Azurite::available() {
-        let name = "a_machine_logs_in_with_its_identity_and_signs_links";
-        return skip(&format!("zot_azure::container::{name}"), &reason);
+    if let Ok(endpoint) = env::var(ENDPOINT) {
+        return sign_a_link_as_the_machine(endpoint).await;
     }
+    // Only this process can report that it is missing.
+    needs::program("curl");
     let server = Azurite::start_with_tokens().await;
     server.create_container(CONTAINER);
     let mut alone = Command::new(env::current_exe().unwrap());
-    alone.args(["--exact", "as_an_identity_of_the_machine"]).env(ENDPOINT, server.endpoint());
+    alone.args(["--ignored", "--exact", "a_machine_logs_in_with_its_identity_and_signs_links"]);
+    alone.env(ENDPOINT, server.endpoint());
     for name in ["AZURE_CLIENT_ID", "AZURE_TENANT_ID"] {
         alone.env_remove(name);
     }
     alone.env("IDENTITY_ENDPOINT", identity_service()).env("IDENTITY_HEADER", "secret");
     let ended = tokio::task::spawn_blocking(move || alone.output().unwrap()).await.unwrap();
-    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stdout));
+    let output = String::from_utf8_lossy(&ended.stdout);
+    assert!(ended.status.success() && output.contains("1 passed"), "{output}");
 }

@@ -18,10 +18,9 @@ use zot_storage::{
 use crate::{one_table, open, put, server, tables, tag, version};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn tables_keep_the_contract_of_metadata() {
-    let Some(server) = server("contract::tables_keep_the_contract_of_metadata").await else {
-        return;
-    };
+    let server = server().await;
     metadata_suite(&open(&tables(&server.endpoint())).await).await;
     metadata_suite(&open(&one_table(&server.endpoint())).await).await;
 }
@@ -31,10 +30,9 @@ fn engine(metadata: Arc<DynamoMetadata>) -> Engine {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn an_engine_over_tables_keeps_the_contract() {
-    let Some(server) = server("contract::an_engine_over_tables_keeps_the_contract").await else {
-        return;
-    };
+    let server = server().await;
     registry_suite(async || {
         RegistryFixture::new(engine(Arc::new(open(&one_table(&server.endpoint())).await)))
     })
@@ -42,8 +40,9 @@ async fn an_engine_over_tables_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn of_writers_that_race_one_wins() {
-    let Some(server) = server("contract::of_writers_that_race_one_wins").await else { return };
+    let server = server().await;
     let config = tables(&server.endpoint());
     // DynamoDB cannot tell them from two processes.
     let stores = [open(&config).await, open(&config).await];
@@ -66,9 +65,9 @@ async fn of_writers_that_race_one_wins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn tags_that_are_pushed_at_once_through_several_processes_are_all_there() {
-    let test = "contract::tags_that_are_pushed_at_once_through_several_processes_are_all_there";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = tables(&server.endpoint());
     let blobs = Arc::<MemoryBlobs>::default();
     let mut clients = Vec::new();
@@ -106,8 +105,9 @@ async fn calls<T>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_push_and_a_pull_are_few_calls() {
-    let Some(server) = server("contract::a_push_and_a_pull_are_few_calls").await else { return };
+    let server = server().await;
     let metadata = Arc::new(open(&one_table(&server.endpoint())).await);
     let registry: Arc<dyn Registry> = Arc::new(engine(metadata.clone()));
     let client = SuiteClient::new(&registry, "app/web");

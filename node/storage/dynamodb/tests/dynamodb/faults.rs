@@ -11,8 +11,7 @@ use zot_storage::{
 };
 
 use crate::{
-    available, error_chain, one_table, open, options, proxy::Fault, proxy::Proxy, put, server, tag,
-    version,
+    error_chain, one_table, open, options, proxy::Fault, proxy::Proxy, put, server, tag, version,
 };
 
 /// Returns a store behind a proxy. Faults will affect calls of `operation`.
@@ -48,11 +47,9 @@ async fn value(store: &dyn MetadataStore, key: &RowKey) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_transaction_whose_answer_was_lost_is_applied_once() {
-    let Some(server) = server("faults::a_transaction_whose_answer_was_lost_is_applied_once").await
-    else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "TransactWriteItems").await;
     let key = tag("lost", "v1");
     proxy.plan(&[Fault::LoseAnswer]);
@@ -71,10 +68,9 @@ async fn a_transaction_whose_answer_was_lost_is_applied_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn an_attempt_that_arrives_late_undoes_nothing() {
-    let Some(server) = server("faults::an_attempt_that_arrives_late_undoes_nothing").await else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "TransactWriteItems").await;
     let key = tag("late", "v1");
     proxy.plan(&[Fault::Delay]);
@@ -92,12 +88,9 @@ async fn an_attempt_that_arrives_late_undoes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_write_of_a_version_whose_answer_was_lost_is_found_again() {
-    let Some(server) =
-        server("faults::a_write_of_a_version_whose_answer_was_lost_is_found_again").await
-    else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "UpdateItem").await;
     let key = tag("found", "v1");
     put(&store, key.clone(), RowCondition::Absent, "1").await.unwrap();
@@ -126,12 +119,9 @@ async fn a_write_of_a_version_whose_answer_was_lost_is_found_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn an_ambiguous_write_is_reported_as_neither_success_nor_conflict() {
-    let Some(server) =
-        server("faults::an_ambiguous_write_is_reported_as_neither_success_nor_conflict").await
-    else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "UpdateItem").await;
     let key = tag("untold", "v1");
     put(&store, key.clone(), RowCondition::Absent, "1").await.unwrap();
@@ -155,14 +145,9 @@ async fn an_ambiguous_write_is_reported_as_neither_success_nor_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn an_unmet_condition_after_a_lost_attempt_is_a_conflict_only_if_it_stays_unmet() {
-    let Some(server) = server(
-        "faults::an_unmet_condition_after_a_lost_attempt_is_a_conflict_only_if_it_stays_unmet",
-    )
-    .await
-    else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "TransactWriteItems").await;
     let key = tag("unmet", "v1");
     put(&store, key.clone(), RowCondition::Absent, "1").await.unwrap();
@@ -187,8 +172,9 @@ async fn an_unmet_condition_after_a_lost_attempt_is_a_conflict_only_if_it_stays_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn refusals_that_pass_are_waited_for() {
-    let Some(server) = server("faults::refusals_that_pass_are_waited_for").await else { return };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "TransactWriteItems").await;
     let throttled = Fault::Refuse(400, "ProvisionedThroughputExceededException");
     proxy.plan(&[
@@ -218,12 +204,9 @@ async fn refusals_that_pass_are_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn rows_that_a_batch_leaves_unread_are_not_taken_for_absent() {
-    let Some(server) =
-        server("faults::rows_that_a_batch_leaves_unread_are_not_taken_for_absent").await
-    else {
-        return;
-    };
+    let server = server().await;
     let proxy = Proxy::start(&server.endpoint(), "BatchGetItem", Vec::new()).await;
     // The last call is retried until this time is up.
     let options = DynamoOptions { call_timeout: Duration::from_secs(10), ..options() };
@@ -243,12 +226,9 @@ async fn rows_that_a_batch_leaves_unread_are_not_taken_for_absent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn sustained_throttling_returns_unavailable_within_the_retry_budget() {
-    let Some(server) =
-        server("faults::sustained_throttling_returns_unavailable_within_the_retry_budget").await
-    else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "GetItem").await;
     proxy.plan(&vec![Fault::Refuse(400, "ThrottlingException"); 10_000]);
     let key = tag("throttled", "v1");
@@ -282,9 +262,8 @@ fn impatient() -> DynamoOptions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
-    let test = "faults::a_server_that_hangs_or_dies_costs_time_and_no_rows";
-    let Some(()) = available(test) else { return };
     let mut server = DynamoDb::start().await;
     let config = one_table(&server.endpoint());
     // Under load, any call with short timeouts may fail. Those that must succeed use this store.
@@ -352,8 +331,9 @@ async fn a_server_that_hangs_or_dies_costs_time_and_no_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_clock_that_is_wrong_is_put_right() {
-    let Some(server) = server("faults::a_clock_that_is_wrong_is_put_right").await else { return };
+    let server = server().await;
     for ahead in [3600, -3600] {
         let proxy = Proxy::start(&server.endpoint(), "", Vec::new()).await;
         proxy.set_clock(ahead);
@@ -380,10 +360,9 @@ async fn a_clock_that_is_wrong_is_put_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_secret_that_is_wrong_is_not_a_clock_that_is() {
-    let Some(server) = server("faults::a_secret_that_is_wrong_is_not_a_clock_that_is").await else {
-        return;
-    };
+    let server = server().await;
     let (store, proxy) = behind_proxy(&server.endpoint(), "GetItem").await;
     proxy.plan(&[Fault::Refuse(400, "InvalidSignatureException")]);
     let (made, got) =
@@ -393,10 +372,9 @@ async fn a_secret_that_is_wrong_is_not_a_clock_that_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn calls_that_are_not_polled_hold_no_permits() {
-    let Some(server) = server("faults::calls_that_are_not_polled_hold_no_permits").await else {
-        return;
-    };
+    let server = server().await;
     let (store, key) = (open(&one_table(&server.endpoint())).await, tag("app", "v1"));
     // More than are admitted at a time.
     let mut parked = Vec::new();

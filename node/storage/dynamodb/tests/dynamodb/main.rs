@@ -20,21 +20,8 @@ use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, 
 /// The server that most tests share.
 static SERVER: OnceCell<DynamoDb> = OnceCell::const_new();
 
-/// Returns the shared server. If it cannot run, reports that `test` is skipped, and returns `None`.
-async fn server(test: &str) -> Option<&'static DynamoDb> {
-    available(test)?;
-    Some(SERVER.get_or_init(DynamoDb::start_in_memory).await)
-}
-
-/// Returns `None` if no server can run here, after reporting that `test` is skipped.
-fn available(test: &str) -> Option<()> {
-    match DynamoDb::available() {
-        Ok(()) => Some(()),
-        Err(reason) => {
-            zot_services::skip::skip(test, &reason);
-            None
-        }
-    }
+async fn server() -> &'static DynamoDb {
+    SERVER.get_or_init(DynamoDb::start_in_memory).await
 }
 
 /// Returns a configuration with a separate table for each kind of row, for one test.

@@ -139,8 +139,9 @@ async fn agree(tables: &DynamoMetadata, steps: Vec<Step>) -> Result<(), TestCase
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn tables_answer_as_memory_does() {
-    let Some(server) = server("model::tables_answer_as_memory_does").await else { return };
+    let server = server().await;
     let tables = open(&one_table(&server.endpoint())).await;
     let handle = tokio::runtime::Handle::current();
     let compared = tokio::task::spawn_blocking(move || {

@@ -27,8 +27,9 @@ fn many(first: usize, count: usize, bytes: usize) -> Transaction {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn scans_go_on_over_pages_of_a_megabyte() {
-    let Some(server) = server("rows::scans_go_on_over_pages_of_a_megabyte").await else { return };
+    let server = server().await;
     let store = open(&one_table(&server.endpoint())).await;
     for first in (0..120).step_by(30) {
         assert_eq!(store.commit(many(first, 30, 30_000)).await.unwrap(), CommitOutcome::Committed);
@@ -59,12 +60,9 @@ async fn walk(store: &impl MetadataStore, kind: RowKind) -> (Vec<RowKey>, usize)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn a_walk_goes_on_after_pages_that_end_with_what_is_no_row() {
-    let Some(server) =
-        server("rows::a_walk_goes_on_after_pages_that_end_with_what_is_no_row").await
-    else {
-        return;
-    };
+    let server = server().await;
     let config = one_table(&server.endpoint());
     let store = open(&config).await;
     let mut blobs: Vec<RowKey> =
@@ -117,10 +115,9 @@ async fn a_walk_goes_on_after_pages_that_end_with_what_is_no_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn more_rows_than_a_batch_or_a_page_holds_are_read() {
-    let Some(server) = server("rows::more_rows_than_a_batch_or_a_page_holds_are_read").await else {
-        return;
-    };
+    let server = server().await;
     let store = open(&tables(&server.endpoint())).await;
     for first in (0..1100).step_by(100) {
         assert_eq!(store.commit(many(first, 100, 1)).await.unwrap(), CommitOutcome::Committed);
@@ -141,8 +138,9 @@ async fn more_rows_than_a_batch_or_a_page_holds_are_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn texts_to_go_on_after_may_be_anything() {
-    let Some(server) = server("rows::texts_to_go_on_after_may_be_anything").await else { return };
+    let server = server().await;
     let store = open(&one_table(&server.endpoint())).await;
     put(&store, tag("texts", "v1"), RowCondition::Absent, "x").await.unwrap();
     let long = |text: &str| text.repeat(3000);
@@ -165,12 +163,9 @@ async fn texts_to_go_on_after_may_be_anything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn what_is_too_much_for_one_call_is_refused_and_nothing_written() {
-    let Some(server) =
-        server("rows::what_is_too_much_for_one_call_is_refused_and_nothing_written").await
-    else {
-        return;
-    };
+    let server = server().await;
     let store = open(&one_table(&server.endpoint())).await;
     let error = store.commit(many(0, 101, 1)).await.unwrap_err();
     assert_eq!(
@@ -199,13 +194,9 @@ async fn what_is_too_much_for_one_call_is_refused_and_nothing_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn nothing_is_asked_for_a_transaction_that_changes_nothing_or_never_holds() {
-    let Some(server) =
-        server("rows::nothing_is_asked_for_a_transaction_that_changes_nothing_or_never_holds")
-            .await
-    else {
-        return;
-    };
+    let server = server().await;
     let store = open(&one_table(&server.endpoint())).await;
     let calls = store.calls();
     assert_eq!(store.commit(Transaction::new()).await.unwrap(), CommitOutcome::Committed);

@@ -14,12 +14,9 @@ use zot_storage::metadata::{MetadataStore, RowCondition, RowKey, RowRange};
 use crate::{error_chain, open, options, proxy, put, server, tables, tag};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn processes_that_start_at_once_create_the_tables_together() {
-    let Some(server) =
-        server("tables::processes_that_start_at_once_create_the_tables_together").await
-    else {
-        return;
-    };
+    let server = server().await;
     let config = tables(&server.endpoint());
     let stores = futures::future::join_all((0..4).map(|_| open(&config))).await;
     put(&stores[0], tag("a", "v1"), RowCondition::Absent, "x").await.unwrap();
@@ -36,11 +33,9 @@ async fn processes_that_start_at_once_create_the_tables_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn all_tables_of_another_program_are_named_at_the_start() {
-    let Some(server) = server("tables::all_tables_of_another_program_are_named_at_the_start").await
-    else {
-        return;
-    };
+    let server = server().await;
     let config = tables(&server.endpoint());
     DynamoMetadata::check(&config, options()).await.unwrap();
     let names = [config.cache_table.clone().unwrap(), config.version_table.clone().unwrap()];
@@ -69,11 +64,9 @@ async fn all_tables_of_another_program_are_named_at_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn whoever_may_not_look_at_tables_may_still_use_them() {
-    let Some(server) = server("tables::whoever_may_not_look_at_tables_may_still_use_them").await
-    else {
-        return;
-    };
+    let server = server().await;
     let denied = vec![proxy::Fault::Refuse(400, "AccessDeniedException"); 100];
     let proxy = proxy::Proxy::start(&server.endpoint(), "DescribeTable", denied).await;
     let config = tables(&proxy.endpoint());
@@ -99,8 +92,9 @@ async fn missing_table_names_are_reported_before_any_table_is_created() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn other_names_than_before_are_refused() {
-    let Some(server) = server("tables::other_names_than_before_are_refused").await else { return };
+    let server = server().await;
     let config = tables(&server.endpoint());
     open(&config).await;
     let renamed =
@@ -219,8 +213,9 @@ async fn an_endpoint_of_https_is_spoken_to_in_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn erasing_leaves_users_alone() {
-    let Some(server) = server("tables::erasing_leaves_users_alone").await else { return };
+    let server = server().await;
     let store = open(&tables(&server.endpoint())).await;
     let mut keys: Vec<RowKey> = (0..50).map(|number| tag("a", &format!("t{number}"))).collect();
     keys.extend(
@@ -243,12 +238,8 @@ async fn erasing_leaves_users_alone() {
 }
 
 /// Writes this many rows, deletes them through a proxy with these faults, and returns the calls.
-async fn calls_to_erase(
-    name: &str,
-    rows: u64,
-    faults: Vec<proxy::Fault>,
-) -> Option<DynamoCallCounts> {
-    let server = server(name).await?;
+async fn calls_to_erase(rows: u64, faults: Vec<proxy::Fault>) -> DynamoCallCounts {
+    let server = server().await;
     let proxy = proxy::Proxy::start(&server.endpoint(), "TransactWriteItems", Vec::new()).await;
     let store = open(&tables(&proxy.endpoint())).await;
     for number in 0..rows {
@@ -263,17 +254,17 @@ async fn calls_to_erase(
     );
     assert_eq!(store.scan(&RowRange::Tags("a".parse().unwrap(), None), 10).await.unwrap(), []);
     assert_eq!(error_chain.into_inner().unwrap().last().unwrap().0 as u64, rows + 1);
-    Some(store.calls().since(&before))
+    store.calls().since(&before)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn rows_are_erased_a_hundred_at_a_time_also_if_an_answer_is_lost() {
-    let name = "tables::rows_are_erased_a_hundred_at_a_time_also_if_an_answer_is_lost";
     let faults = vec![
         proxy::Fault::LoseAnswer,
         proxy::Fault::Refuse(400, "ProvisionedThroughputExceededException"),
     ];
-    let Some(calls) = calls_to_erase(name, 120, faults).await else { return };
+    let calls = calls_to_erase(120, faults).await;
     // Two transactions for the tags and one for the names of the tables. Two attempts fail. The row
     // of the schema goes first, alone.
     assert_eq!(
@@ -283,19 +274,18 @@ async fn rows_are_erased_a_hundred_at_a_time_also_if_an_answer_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn rows_that_dynamodb_does_not_delete_together_are_erased_one_by_one() {
-    let name = "tables::rows_that_dynamodb_does_not_delete_together_are_erased_one_by_one";
     let faults = vec![proxy::Fault::Refuse(400, "ValidationException"); 2];
-    let Some(calls) = calls_to_erase(name, 60, faults).await else { return };
+    let calls = calls_to_erase(60, faults).await;
     // All rows, and that of the schema.
     assert_eq!(calls.of(DynamoOperation::DeleteItem), 62);
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DynamoDB"]
 async fn erasing_waits_while_dynamodb_throttles() {
-    let Some(server) = server("tables::erasing_waits_while_dynamodb_throttles").await else {
-        return;
-    };
+    let server = server().await;
     let throttled = vec![proxy::Fault::Refuse(400, "ThrottlingException"); 20];
     let proxy = proxy::Proxy::start(&server.endpoint(), "DeleteItem", throttled).await;
     // No call is retried, as if the retries of all calls were used up.

@@ -9,14 +9,13 @@ use zot_postgresql::PostgresMetadata;
 use zot_services::{
     PgBouncer, Postgres,
     postgres::{CAREFUL_USER, PASSWORD},
-    skip::skip,
 };
 use zot_storage::{
     Error,
     metadata::{MetadataStore, RowCondition},
 };
 
-use crate::{available, config, error_chain, open, patient, put, schema, server, tag};
+use crate::{config, error_chain, open, patient, put, schema, server, tag};
 
 /// Ends the sessions of a user, and waits until they are gone.
 async fn disconnect(server: &Postgres, user: &str) {
@@ -26,9 +25,9 @@ async fn disconnect(server: &Postgres, user: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn calls_that_are_not_polled_hold_no_connections() {
-    let test = "connections::calls_that_are_not_polled_hold_no_connections";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = PostgresConfig { pool_size: Some(2), ..schema(&server.url("postgres")) };
     let (store, key) = (open(&config).await, tag("v1"));
     let mut waiting = Vec::new();
@@ -45,9 +44,8 @@ async fn calls_that_are_not_polled_hold_no_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn calls_share_the_open_connections_if_the_server_takes_no_more() {
-    let test = "connections::calls_share_the_open_connections_if_the_server_takes_no_more";
-    let Some(()) = available(test) else { return };
     // On the shared server, this grant could collide with that of another test.
     let server = Postgres::start().await;
     server.query("CREATE ROLE limited LOGIN CONNECTION LIMIT 1; GRANT CREATE ON DATABASE postgres TO limited");
@@ -66,12 +64,9 @@ async fn calls_share_the_open_connections_if_the_server_takes_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn calls_share_the_open_connections_if_the_pooler_takes_no_more() {
-    let test = "connections::calls_share_the_open_connections_if_the_pooler_takes_no_more";
-    if let Err(reason) = PgBouncer::available() {
-        return skip(&format!("zot-postgresql::{test}"), &reason);
-    }
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let bouncer = PgBouncer::start_with(server, "max_client_conn = 2").await;
     let store = open(&schema(&bouncer.url("postgres"))).await;
     let writes =
@@ -82,9 +77,8 @@ async fn calls_share_the_open_connections_if_the_pooler_takes_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_password_file_is_read_for_each_connection() {
-    let test = "connections::the_password_file_is_read_for_each_connection";
-    let Some(()) = available(test) else { return };
     let server = Postgres::start().await;
     server.query(&format!("GRANT CREATE ON DATABASE postgres TO {CAREFUL_USER}"));
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -115,10 +109,8 @@ async fn the_password_file_is_read_for_each_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn certificates_are_read_for_each_connection_and_may_have_only_a_common_name() {
-    let test =
-        "connections::certificates_are_read_for_each_connection_and_may_have_only_a_common_name";
-    let Some(()) = available(test) else { return };
     let mut server = Postgres::start().await;
     server.query("CREATE ROLE certified LOGIN; GRANT CREATE ON DATABASE postgres TO certified");
     let directory = server.directory().to_owned();
@@ -154,10 +146,9 @@ async fn certificates_are_read_for_each_connection_and_may_have_only_a_common_na
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn the_options_of_a_url_take_effect() {
-    let Some(server) = server("connections::the_options_of_a_url_take_effect").await else {
-        return;
-    };
+    let server = server().await;
     let check = async |query: &str| {
         let url = format!("{}?{query}", server.url("postgres"));
         PostgresMetadata::check(&config(&url), patient()).await.map_err(|error| error_chain(&error))
@@ -170,8 +161,8 @@ async fn the_options_of_a_url_take_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn only_neon_is_safe_without_fsync() {
-    let Some(()) = available("connections::only_neon_is_safe_without_fsync") else { return };
     let mut server = Postgres::start().await;
     server.query("ALTER SYSTEM SET fsync = off");
     server.restart().await;
@@ -183,12 +174,9 @@ async fn only_neon_is_safe_without_fsync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_refused_login_is_no_outage() {
-    let test = "connections::a_refused_login_is_no_outage";
-    if let Err(reason) = PgBouncer::available() {
-        return skip(&format!("zot-postgresql::{test}"), &reason);
-    }
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let bouncer = PgBouncer::start(server).await;
     let (port, closed) = (server.port(), zot_services::port::free());
     for url in [

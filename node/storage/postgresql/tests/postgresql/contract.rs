@@ -15,29 +15,24 @@ use zot_storage::{
 use crate::{open, put, schema, server, tag};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn tables_keep_the_contract_of_metadata() {
-    let Some(server) = server("contract::tables_keep_the_contract_of_metadata").await else {
-        return;
-    };
+    let server = server().await;
     metadata_suite(&open(&schema(&server.url("postgres"))).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn tables_behind_pgbouncer_keep_the_contract() {
-    let test = "contract::tables_behind_pgbouncer_keep_the_contract";
-    let Some(server) = server(test).await else { return };
-    if let Err(reason) = PgBouncer::available() {
-        return zot_services::skip::skip(&format!("zot-postgresql::{test}"), &reason);
-    }
+    let server = server().await;
     let bouncer = PgBouncer::start(server).await;
     metadata_suite(&open(&schema(&bouncer.url("postgres"))).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn an_engine_over_tables_keeps_the_contract() {
-    let Some(server) = server("contract::an_engine_over_tables_keeps_the_contract").await else {
-        return;
-    };
+    let server = server().await;
     // Emptying the rows takes far less time than new tables and connections for each test.
     let config = schema(&server.url("postgres"));
     let metadata = Arc::new(open(&config).await);
@@ -54,11 +49,9 @@ async fn an_engine_over_tables_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn of_changes_that_exclude_each_other_one_is_made() {
-    let Some(server) = server("contract::of_changes_that_exclude_each_other_one_is_made").await
-    else {
-        return;
-    };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     let stores = [open(&config).await, open(&config).await];
     for round in 0..30 {
@@ -79,11 +72,9 @@ async fn of_changes_that_exclude_each_other_one_is_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn changes_of_the_same_rows_in_any_order_are_all_made() {
-    let Some(server) = server("contract::changes_of_the_same_rows_in_any_order_are_all_made").await
-    else {
-        return;
-    };
+    let server = server().await;
     let store = open(&schema(&server.url("postgres"))).await;
     let names = ["a", "b", "c", "d"].map(tag);
     put(&store, names[1].clone(), RowCondition::Absent, "0").await.unwrap();

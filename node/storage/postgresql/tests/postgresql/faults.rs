@@ -9,7 +9,7 @@ use zot_storage::{
     metadata::{CommitOutcome, MetadataStore, RowCondition, Transaction},
 };
 
-use crate::{available, config, error_chain, open, patient, put, schema, server, tag};
+use crate::{config, error_chain, open, patient, put, schema, server, tag};
 
 /// Returns options with which a server that hangs is soon left. A healthy one must respond within
 /// the same time, also on a new connection and under load.
@@ -18,10 +18,9 @@ fn impatient() -> PostgresOptions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_change_whose_answer_is_lost_is_made_once() {
-    let Some(server) = server("faults::a_change_whose_answer_is_lost_is_made_once").await else {
-        return;
-    };
+    let server = server().await;
     let proxy = Proxy::start(server.port()).await;
     let config = schema(&format!("postgresql://zot@127.0.0.1:{}/postgres", proxy.port()));
     let store = open(&config).await;
@@ -46,9 +45,8 @@ async fn a_change_whose_answer_is_lost_is_made_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_standby_takes_over_and_the_old_primary_is_refused() {
-    let test = "faults::a_standby_takes_over_and_the_old_primary_is_refused";
-    let Some(()) = available(test) else { return };
     let primary = Postgres::start().await;
     let mut standby = primary.standby().await;
     let proxy = Proxy::start(primary.port()).await;
@@ -94,9 +92,8 @@ async fn a_standby_takes_over_and_the_old_primary_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_change_is_acknowledged_only_when_the_standby_has_it() {
-    let test = "faults::a_change_is_acknowledged_only_when_the_standby_has_it";
-    let Some(()) = available(test) else { return };
     let mut primary = Postgres::start().await;
     let mut standby = primary.standby().await;
     primary.wait_for_standbys();
@@ -130,9 +127,8 @@ async fn a_change_is_acknowledged_only_when_the_standby_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_new_instance_is_used_once_its_dump_is_restored() {
-    let test = "faults::a_new_instance_is_used_once_its_dump_is_restored";
-    let Some(()) = available(test) else { return };
     let (mut primary, fresh) = tokio::join!(Postgres::start(), Postgres::start());
     let promoted = primary.standby().await;
     primary.kill();

@@ -16,22 +16,14 @@ use std::{
 use tokio::sync::OnceCell;
 use zot_config::{Secret, postgresql::PostgresConfig};
 use zot_postgresql::{PostgresMetadata, PostgresOptions};
-use zot_services::{Postgres, skip::skip};
+use zot_services::Postgres;
 use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 
 /// The server that most tests share.
 static SERVER: OnceCell<Postgres> = OnceCell::const_new();
 
-/// Returns the shared server. If it cannot run, reports that `test` is skipped, and returns `None`.
-async fn server(test: &str) -> Option<&'static Postgres> {
-    available(test)?;
-    Some(SERVER.get_or_init(Postgres::start).await)
-}
-
-/// Returns `None` if no server can run here, after reporting that `test` is skipped.
-fn available(test: &str) -> Option<()> {
-    let available = Postgres::available();
-    available.inspect_err(|reason| skip(&format!("zot-postgresql::{test}"), reason)).ok()
+async fn server() -> &'static Postgres {
+    SERVER.get_or_init(Postgres::start).await
 }
 
 /// Returns a configuration with a schema for one test.

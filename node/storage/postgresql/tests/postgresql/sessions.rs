@@ -23,15 +23,12 @@ fn session(revision: u64) -> SessionRecord {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn tables_keep_the_contract_of_sessions() {
-    let test = "sessions::tables_keep_the_contract_of_sessions";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     open(&config).await;
     sessions_suite(&sessions(&config)).await;
-    if let Err(reason) = PgBouncer::available() {
-        return zot_services::skip::skip(&format!("zot-postgresql::{test}"), &reason);
-    }
     let bouncer = PgBouncer::start(server).await;
     let config = schema(&bouncer.url("postgres"));
     open(&config).await;
@@ -39,9 +36,9 @@ async fn tables_keep_the_contract_of_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_process_goes_on_from_what_another_one_saved() {
-    let test = "sessions::a_process_goes_on_from_what_another_one_saved";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     open(&config).await;
     let (one, other, upload) = (sessions(&config), sessions(&config), UploadId::random());
@@ -55,9 +52,9 @@ async fn a_process_goes_on_from_what_another_one_saved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_save_whose_answer_is_lost_is_made_once() {
-    let test = "sessions::a_save_whose_answer_is_lost_is_made_once";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let proxy = Proxy::start(server.port()).await;
     let config = schema(&format!("postgresql://zot@127.0.0.1:{}/postgres", proxy.port()));
     open(&config).await;

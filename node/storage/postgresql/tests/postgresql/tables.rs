@@ -11,8 +11,9 @@ use zot_storage::{
 use crate::{error_chain, open, patient, put, schema, server, tag};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_login_with_tls_verifies_the_server() {
-    let Some(server) = server("tables::a_login_with_tls_verifies_the_server").await else { return };
+    let server = server().await;
     let with = |options: &str| PostgresConfig {
         password: Some(Secret::new(PASSWORD)),
         ..schema(&format!(
@@ -46,8 +47,9 @@ async fn a_login_with_tls_verifies_the_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn daily_work_needs_few_rights() {
-    let Some(server) = server("tables::daily_work_needs_few_rights").await else { return };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     let name = config.schema().to_owned();
     let user = format!("daily_{name}");
@@ -81,9 +83,9 @@ async fn daily_work_needs_few_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn tables_of_the_first_version_get_what_they_lack() {
-    let test = "tables::tables_of_the_first_version_get_what_they_lack";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     let store = open(&config).await;
     put(&store, tag("v1"), RowCondition::Absent, "1").await.unwrap();
@@ -96,9 +98,9 @@ async fn tables_of_the_first_version_get_what_they_lack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn tables_of_a_newer_release_are_used_if_they_allow_it() {
-    let test = "tables::tables_of_a_newer_release_are_used_if_they_allow_it";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     open(&config).await;
     let set = |columns| {
@@ -113,9 +115,9 @@ async fn tables_of_a_newer_release_are_used_if_they_allow_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn processes_that_start_together_create_the_tables_once() {
-    let test = "tables::processes_that_start_together_create_the_tables_once";
-    let Some(server) = server(test).await else { return };
+    let server = server().await;
     let config = schema(&server.url("postgres"));
     let opened = futures::future::join_all((0..8).map(|_| open(&config))).await;
     put(&opened[0], tag("v1"), RowCondition::Absent, "1").await.unwrap();
@@ -123,8 +125,9 @@ async fn processes_that_start_together_create_the_tables_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn only_users_outlive_a_rebuild() {
-    let Some(server) = server("tables::only_users_outlive_a_rebuild").await else { return };
+    let server = server().await;
     let store = open(&schema(&server.url("postgres"))).await;
     let user = |number: usize| RowKey::User(format!("user-{number}").parse().unwrap());
     for part in 0..3 {

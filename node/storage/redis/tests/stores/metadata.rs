@@ -25,8 +25,6 @@ use zot_storage::{
     testing::metadata_suite,
 };
 
-use crate::available;
-
 /// Connects with long timeouts, for machines under load.
 fn connect(url: &str) -> RedisConnection {
     let patience = Some(Duration::from_secs(60));
@@ -58,29 +56,23 @@ async fn tags(store: &RedisMetadata) -> Vec<RowKey> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn one_server_keeps_the_contract() {
-    if !available("metadata::one_server_keeps_the_contract") {
-        return;
-    }
     let server = Redis::start().await;
     metadata_suite(&open(&server.url()).await).await;
     metadata_suite(&open(&format!("{}/1?protocol=3", server.url())).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_cluster_keeps_the_contract() {
-    if !available("metadata::a_cluster_keeps_the_contract") {
-        return;
-    }
     let servers = RedisCluster::start().await;
     metadata_suite(&open(&servers.url()).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn an_engine_keeps_the_contract() {
-    if !available("metadata::an_engine_keeps_the_contract") {
-        return;
-    }
     let (server, opened) = (Redis::start().await, AtomicUsize::new(0));
     registry_suite(async || {
         let store = format!("s3://bucket/{}", opened.fetch_add(1, Ordering::Relaxed));
@@ -130,10 +122,8 @@ async fn forward(client: TcpStream, server: TcpStream, loses: Arc<AtomicBool>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_change_whose_answer_is_lost_is_made_once_and_is_no_conflict() {
-    if !available("metadata::a_change_whose_answer_is_lost_is_made_once_and_is_no_conflict") {
-        return;
-    }
     let server = Redis::start().await;
     let (port, loses) = forgetful(server.port()).await;
     let store = open(&format!("redis://127.0.0.1:{port}")).await;
@@ -168,10 +158,8 @@ async fn a_change_whose_answer_is_lost_is_made_once_and_is_no_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_restart_of_a_durable_server_loses_nothing() {
-    if !available("metadata::a_restart_of_a_durable_server_loses_nothing") {
-        return;
-    }
     let mut server = Redis::start_durable().await;
     assert_eq!(RedisMetadata::check(&connect(&server.url())).await.unwrap(), None);
     let store = open(&server.url()).await;
@@ -196,10 +184,8 @@ fn assert_unavailable<T: std::fmt::Debug>(answer: Result<T>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn lost_metadata_are_an_error_and_never_absent() {
-    if !available("metadata::lost_metadata_are_an_error_and_never_absent") {
-        return;
-    }
     let mut server = Redis::start().await;
     assert!(
         RedisMetadata::check(&connect(&server.url())).await.unwrap().is_some(),
@@ -218,10 +204,8 @@ async fn lost_metadata_are_an_error_and_never_absent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_server_that_became_a_replica_is_not_read() {
-    if !available("metadata::a_server_that_became_a_replica_is_not_read") {
-        return;
-    }
     let server = Redis::start().await;
     let store = open(&server.url()).await;
     put(&store, tag("v1"), RowCondition::Absent).await.unwrap();
@@ -232,10 +216,8 @@ async fn a_server_that_became_a_replica_is_not_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn an_evicted_order_is_noticed_and_restored() {
-    if !available("metadata::an_evicted_order_is_noticed_and_restored") {
-        return;
-    }
     let server = Redis::start().await;
     let store = open(&server.url()).await;
     put(&store, tag("v2"), RowCondition::Absent).await.unwrap();
@@ -247,10 +229,8 @@ async fn an_evicted_order_is_noticed_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn a_server_that_evicts_metadata_is_refused() {
-    if !available("metadata::a_server_that_evicts_metadata_is_refused") {
-        return;
-    }
     let server = Redis::start().await;
     server.query(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
     let refused = RedisMetadata::open(connect(&server.url()), "s3://bucket/zot").await.unwrap_err();
@@ -259,10 +239,8 @@ async fn a_server_that_evicts_metadata_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
 async fn only_users_outlive_a_rebuild() {
-    if !available("metadata::only_users_outlive_a_rebuild") {
-        return;
-    }
     let server = Redis::start().await;
     let store = open(&server.url()).await;
     let user = |number: usize| RowKey::User(format!("user-{number}").parse().unwrap());

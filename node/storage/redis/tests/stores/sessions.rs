@@ -16,8 +16,6 @@ use zot_storage::{
     testing::sessions_suite,
 };
 
-use crate::available;
-
 const EXPIRY: Duration = Duration::from_secs(3600);
 
 fn open(settings: &Settings) -> RedisSessions {
@@ -52,10 +50,8 @@ fn session(revision: u64) -> SessionRecord {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn one_server_keeps_the_contract() {
-    if !available("sessions::one_server_keeps_the_contract") {
-        return;
-    }
     let server = Redis::start().await;
     sessions_suite(&open(&at(&server.url()))).await;
     let protected = Redis::start_with_password().await;
@@ -63,10 +59,8 @@ async fn one_server_keeps_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_with_tls_keeps_the_contract() {
-    if !available("sessions::a_server_with_tls_keeps_the_contract") {
-        return;
-    }
     let server = Redis::start_with_tls().await;
     sessions_suite(&open(&Settings {
         ca_certificates: Some(server.authority()),
@@ -76,19 +70,15 @@ async fn a_server_with_tls_keeps_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_cluster_keeps_the_contract() {
-    if !available("sessions::a_cluster_keeps_the_contract") {
-        return;
-    }
     let servers = RedisCluster::start().await;
     sessions_suite(&open(&at(&servers.url()))).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn sentinels_keep_the_contract_before_and_after_the_replica_took_over() {
-    if !available("sessions::sentinels_keep_the_contract_before_and_after_the_replica_took_over") {
-        return;
-    }
     let mut servers = RedisSentinels::start().await;
     let sessions = open(&behind(&servers));
     sessions_suite(&sessions).await;
@@ -102,10 +92,8 @@ async fn sentinels_keep_the_contract_before_and_after_the_replica_took_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn what_one_process_saved_another_one_goes_on_from() {
-    if !available("sessions::what_one_process_saved_another_one_goes_on_from") {
-        return;
-    }
     let server = Redis::start().await;
     let (one, other, upload) =
         (open(&at(&server.url())), open(&at(&server.url())), UploadId::random());
@@ -120,10 +108,8 @@ async fn what_one_process_saved_another_one_goes_on_from() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn stores_do_not_see_each_others_uploads() {
-    if !available("sessions::stores_do_not_see_each_others_uploads") {
-        return;
-    }
     let server = Redis::start().await;
     let (default, beside, upload) = (
         open(&at(&server.url())),
@@ -141,10 +127,8 @@ async fn stores_do_not_see_each_others_uploads() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_comes_back_empty_knows_no_upload() {
-    if !available("sessions::a_server_that_comes_back_empty_knows_no_upload") {
-        return;
-    }
     let mut server = Redis::start().await;
     let (sessions, upload) = (open(&at(&server.url())), UploadId::random());
     sessions.save(upload, &session(1), None).await.unwrap();
@@ -155,10 +139,8 @@ async fn a_server_that_comes_back_empty_knows_no_upload() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_server_that_is_away_or_hangs_is_unavailable_and_never_says_absent() {
-    if !available("sessions::a_server_that_is_away_or_hangs_is_unavailable_and_never_says_absent") {
-        return;
-    }
     let mut server = Redis::start().await;
     let (patient, upload) = (open(&at(&server.url())), UploadId::random());
     patient.save(upload, &session(1), None).await.unwrap();

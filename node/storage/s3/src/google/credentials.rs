@@ -248,7 +248,7 @@ mod tests {
     use std::{process::Command, sync::Arc};
 
     use zot_bucket::http::CertificateTrust;
-    use zot_services::GoogleStorage;
+    use zot_services::{GoogleStorage, needs};
 
     use super::*;
     use crate::google::{GoogleLinks, GoogleLogin};
@@ -270,6 +270,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs curl"]
     async fn a_machine_without_a_key_has_its_links_signed() {
         let server = GoogleStorage::start("images");
         let host = server.endpoint().trim_start_matches("http://").to_owned();
@@ -280,7 +281,7 @@ mod tests {
         let links = GoogleLinks::new(Arc::new(login), client, server.endpoint(), "images".into());
         let link = links.sign("absent", SystemTime::now(), Duration::from_secs(60)).await.unwrap();
         let status = |url: &str| {
-            let mut asked = Command::new("curl");
+            let mut asked = Command::new(needs::program("curl"));
             asked.args(["-s", "-o", "/dev/null", "-w", "%{http_code}", url]);
             String::from_utf8(asked.output().unwrap().stdout).unwrap()
         };

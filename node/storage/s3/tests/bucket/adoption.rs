@@ -15,7 +15,7 @@ use zot_storage::{
     sessions::MemorySessions,
 };
 
-use crate::server::{BUCKET, client, config, content, needs_server, open, shared};
+use crate::server::{BUCKET, client, config, content, open, shared};
 
 /// Returns the files of an image with a tag, below `docker/registry/v2`.
 fn files_of_image(number: usize) -> Vec<(String, Bytes)> {
@@ -77,16 +77,16 @@ async fn adopt(server: &S3, images: usize) -> RequestCounts {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn each_tag_and_each_manifest_takes_one_request() {
-    needs_server!("adoption::each_tag_and_each_manifest_takes_one_request");
     let server = shared().await;
     let (one, six) = (adopt(server, 1).await, adopt(server, 6).await);
     assert_eq!(six.since(&one), RequestCounts { get: 2 * 5, ..RequestCounts::default() });
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn the_comparison_reports_blobs_that_distribution_has_collected() {
-    needs_server!("adoption::the_comparison_reports_blobs_that_distribution_has_collected");
     let (_, tree, adoption) = prepare(shared().await, 1).await;
     let cx = AdoptionContext { serves: &|_| true, progress: &|_, _, _| {} };
     assert!(adoption.migrate(cx).await.unwrap().unwrap().is_complete());

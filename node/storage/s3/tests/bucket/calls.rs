@@ -16,11 +16,11 @@ use zot_storage::{
     BlobAddress, SharedStores, blobs::BlobStore, metadata::MemoryMetadata, sessions::MemorySessions,
 };
 
-use crate::server::{config, content, key, needs_server, open, read, shared};
+use crate::server::{config, content, key, open, read, shared};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_small_layer_takes_one_call_and_more_if_it_comes_in_chunks() {
-    needs_server!("calls::a_small_layer_takes_one_call_and_more_if_it_comes_in_chunks");
     let server = shared().await;
     let store = open(&config(&server.endpoint())).await;
     let bytes = content(5 << 20);
@@ -49,8 +49,8 @@ async fn a_small_layer_takes_one_call_and_more_if_it_comes_in_chunks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_large_layer_takes_a_call_for_each_part_and_two() {
-    needs_server!("calls::a_large_layer_takes_a_call_for_each_part_and_two");
     let server = shared().await;
     let store = open(&config(&server.endpoint())).await;
     let bytes = content(18 << 20);
@@ -81,8 +81,8 @@ async fn a_large_layer_takes_a_call_for_each_part_and_two() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn taking_up_and_dropping_uploads_lists_and_copies_nothing() {
-    needs_server!("calls::taking_up_and_dropping_uploads_lists_and_copies_nothing");
     let server = shared().await;
     let config = config(&server.endpoint());
     let (store, other, upload) = (open(&config).await, open(&config).await, UploadId::random());
@@ -114,8 +114,8 @@ async fn push_layer(client: &SuiteClient, layer: &Bytes, with_end: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_image_of_ten_layers_takes_one_call_a_layer_and_one_to_pull() {
-    needs_server!("calls::an_image_of_ten_layers_takes_one_call_a_layer_and_one_to_pull");
     let server = shared().await;
     for with_end in [false, true] {
         let store = open(&config(&server.endpoint())).await;

@@ -9,15 +9,13 @@ use zot_storage::{
     sessions::MemorySessions,
 };
 
-use crate::server::{self, BUCKET, config, content, needs_server, open, shared};
+use crate::server::{self, BUCKET, config, content, open, shared};
 
 const LENGTH: usize = 300_000;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_damaged_object_is_not_served_and_a_push_repairs_it_for_all_repositories() {
-    needs_server!(
-        "damage::a_damaged_object_is_not_served_and_a_push_repairs_it_for_all_repositories"
-    );
     let server = shared().await;
     let (config, objects, metadata) =
         (config(&server.endpoint()), server::client(server), Arc::<MemoryMetadata>::default());

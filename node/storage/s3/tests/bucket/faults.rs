@@ -13,7 +13,7 @@ use zot_storage::{BlobAddress, Error, blobs::BlobStore};
 
 use crate::{
     proxy::{Completion, Proxy},
-    server::{config, content, key, needs_server, open, read, shared, start},
+    server::{config, content, key, open, read, shared, start},
 };
 
 /// Longer than any correct timeout on any machine.
@@ -33,8 +33,8 @@ fn tried_twice() -> BucketLimits {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_outlives_a_server_that_is_killed() {
-    needs_server!("faults::an_upload_outlives_a_server_that_is_killed");
     let mut server = start().await;
     let store = open_s3_bucket(&config(&server.endpoint()), tried_twice()).await.unwrap();
     let bytes = content(17 << 20);
@@ -61,8 +61,8 @@ async fn an_upload_outlives_a_server_that_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_server_that_stopped_is_unavailable_and_then_there_again() {
-    needs_server!("faults::a_server_that_stopped_is_unavailable_and_then_there_again");
     let mut server = start().await;
     let patient =
         open_s3_bucket(&config(&server.endpoint()), BucketLimits::default()).await.unwrap();
@@ -97,8 +97,8 @@ async fn a_server_that_stopped_is_unavailable_and_then_there_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_server_that_is_overloaded_is_tried_again_and_then_unavailable() {
-    needs_server!("faults::a_server_that_is_overloaded_is_tried_again_and_then_unavailable");
     let server = shared().await;
     let proxy = Proxy::plain(&server.endpoint()).await;
     proxy.cuts.refuse(2);
@@ -155,8 +155,8 @@ async fn overtaken(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_whose_completion_was_not_answered_is_a_blob() {
-    needs_server!("faults::an_upload_whose_completion_was_not_answered_is_a_blob");
     completed([Completion::Lost]).await.unwrap();
     completed([Completion::Lost, Completion::Unknown]).await.unwrap();
     completed([Completion::Dropped, Completion::Lost, Completion::Dropped, Completion::Unknown])
@@ -165,8 +165,8 @@ async fn an_upload_whose_completion_was_not_answered_is_a_blob() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_whose_completion_failed_is_completed_later() {
-    needs_server!("faults::an_upload_whose_completion_failed_is_completed_later");
     let server = shared().await;
     let proxy = Proxy::plain(&server.endpoint()).await;
     let proxied = storage::S3Config {
@@ -199,8 +199,8 @@ async fn an_upload_whose_completion_failed_is_completed_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_that_is_gone_is_not_taken_for_a_blob() {
-    needs_server!("faults::an_upload_that_is_gone_is_not_taken_for_a_blob");
     // Another process has aborted the upload, before or after a request without a response.
     for completions in [vec![Completion::Unknown], vec![Completion::Dropped, Completion::Unknown]] {
         let dropped = completed(completions).await.unwrap_err();

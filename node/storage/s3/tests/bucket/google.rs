@@ -9,7 +9,7 @@ use zot_bucket::{
 use zot_config::storage::GcsConfig;
 use zot_contract::UploadId;
 use zot_s3::GcsDriver;
-use zot_services::GoogleStorage;
+use zot_services::{GoogleStorage, needs};
 use zot_storage::{BlobAddress, blobs::BlobStore, sessions::MemorySessions};
 
 use crate::server::BUCKET;
@@ -59,6 +59,7 @@ async fn parts_that_nobody_needs_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs curl"]
 async fn a_link_has_a_signature_of_the_service_account() {
     let server = GoogleStorage::start(BUCKET);
     let store = open(&config(&server, "r")).await;
@@ -66,7 +67,8 @@ async fn a_link_has_a_signature_of_the_service_account() {
     let at = BlobAddress::from(key(&bytes));
     store.put(&at.key, bytes.clone()).await.unwrap();
     let url = store.url(&at, 1000, Duration::from_secs(60)).await.unwrap().unwrap();
-    let fetch = |url: &str| Command::new("curl").args(["-sSf", url]).output().unwrap();
+    let fetch =
+        |url: &str| Command::new(needs::program("curl")).args(["-sSf", url]).output().unwrap();
     let fetched = fetch(url.as_str());
     assert!(fetched.stdout == bytes, "{}", String::from_utf8_lossy(&fetched.stderr));
     let other = url.as_str().replace("X-Goog-Expires=60", "X-Goog-Expires=61");
@@ -74,6 +76,7 @@ async fn a_link_has_a_signature_of_the_service_account() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs curl"]
 async fn an_identity_of_another_provider_uses_the_bucket_and_signs_links() {
     let server = GoogleStorage::start(BUCKET);
     for is_at_url in [false, true] {
@@ -84,7 +87,8 @@ async fn an_identity_of_another_provider_uses_the_bucket_and_signs_links() {
         store.put(&at.key, bytes.clone()).await.unwrap();
         let length = bytes.len() as u64;
         let url = store.url(&at, length, Duration::from_secs(60)).await.unwrap().unwrap();
-        let fetched = Command::new("curl").args(["-sSf", url.as_str()]).output().unwrap();
+        let fetched =
+            Command::new(needs::program("curl")).args(["-sSf", url.as_str()]).output().unwrap();
         assert!(fetched.stdout == bytes, "{}", String::from_utf8_lossy(&fetched.stderr));
     }
 }

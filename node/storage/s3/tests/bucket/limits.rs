@@ -9,7 +9,7 @@ use zot_contract::UploadId;
 use zot_s3::open_s3_bucket;
 use zot_storage::{BlobAddress, blobs::BlobStore};
 
-use crate::server::{config, content, key, needs_server, read, shared};
+use crate::server::{config, content, key, read, shared};
 
 const MIB: usize = 1 << 20;
 
@@ -17,8 +17,8 @@ const MIB: usize = 1 << 20;
 const HANG: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn uploads_share_little_memory_and_all_end() {
-    needs_server!("limits::uploads_share_little_memory_and_all_end");
     let server = shared().await;
     let limits = BucketLimits { upload_bytes_max: 8 << 20, kept_bytes_max: 1 << 20, ..patient() };
     let store = open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap();
@@ -39,8 +39,8 @@ async fn uploads_share_little_memory_and_all_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_slow_upload_makes_room_for_others() {
-    needs_server!("limits::a_slow_upload_makes_room_for_others");
     let server = shared().await;
     let limits = BucketLimits { upload_bytes_max: 3 << 20, ..patient() };
     let store = open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap();
@@ -68,8 +68,8 @@ async fn a_slow_upload_makes_room_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_that_went_back_to_its_start_holds_no_memory() {
-    needs_server!("limits::an_upload_that_went_back_to_its_start_holds_no_memory");
     let server = shared().await;
     let limits = BucketLimits { upload_bytes_max: 1 << 20, ..patient() };
     let store = open_s3_bucket(&config(&server.endpoint()), limits).await.unwrap();

@@ -9,7 +9,7 @@ use zot_storage::blobs::BlobStore;
 
 use crate::{
     proxy::Proxy,
-    server::{BUCKET, config, content, key, needs_server, read, shared},
+    server::{BUCKET, config, content, key, read, shared},
 };
 
 async fn refused(config: &storage::S3Config) -> S3OpenError {
@@ -19,8 +19,8 @@ async fn refused(config: &storage::S3Config) -> S3OpenError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_bucket_that_cannot_be_used_is_named_with_the_reason() {
-    needs_server!("opening::a_bucket_that_cannot_be_used_is_named_with_the_reason");
     let server = shared().await;
     let good = config(&server.endpoint());
 
@@ -63,8 +63,8 @@ async fn a_name_that_cannot_be_sent_is_refused_before_anybody_is_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_certificate_is_taken_unchecked_only_if_the_configuration_says_so() {
-    needs_server!("opening::a_certificate_is_taken_unchecked_only_if_the_configuration_says_so");
     let server = shared().await;
     let proxy = Proxy::tls(&server.endpoint()).await;
     let checked = config(&proxy.address);
@@ -84,8 +84,8 @@ async fn a_certificate_is_taken_unchecked_only_if_the_configuration_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn every_key_of_the_configuration_is_taken() {
-    needs_server!("opening::every_key_of_the_configuration_is_taken");
     let server = shared().await;
     let all = storage::S3Config {
         storage_class: Some("STANDARD".into()),

@@ -17,7 +17,7 @@ use zot_storage::{
     sessions::{MemorySessions, UploadSessionStore},
 };
 
-use crate::server::{config, content, needs_server, open, shared};
+use crate::server::{config, content, open, shared};
 
 /// The rows of a process that is killed when it commits. The semaphore counts its commits.
 #[derive(Debug)]
@@ -58,8 +58,8 @@ async fn rows() -> Arc<MemoryMetadata> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn what_was_acknowledged_of_abandoned_uploads_goes_with_them() {
-    needs_server!("orphans::what_was_acknowledged_of_abandoned_uploads_goes_with_them");
     let server = shared().await;
     let (store, metadata, sessions) =
         (open(&config(&server.endpoint())).await, rows().await, Arc::new(MemorySessions::shared()));
@@ -82,8 +82,8 @@ async fn what_was_acknowledged_of_abandoned_uploads_goes_with_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn blobs_that_a_killed_process_left_are_removed_and_no_others() {
-    needs_server!("orphans::blobs_that_a_killed_process_left_are_removed_and_no_others");
     let server = shared().await;
     let config = config(&server.endpoint());
     let (store, metadata) = (open(&config).await, rows().await);
@@ -131,11 +131,9 @@ async fn blobs_that_a_killed_process_left_are_removed_and_no_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_whose_process_was_killed_between_its_bytes_and_their_rows_is_finished_by_another()
  {
-    needs_server!(
-        "orphans::an_upload_whose_process_was_killed_between_its_bytes_and_their_rows_is_finished_by_another"
-    );
     let server = shared().await;
     let (store, metadata, sessions) =
         (open(&config(&server.endpoint())).await, rows().await, Arc::new(MemorySessions::shared()));
@@ -182,8 +180,8 @@ async fn an_upload_whose_process_was_killed_between_its_bytes_and_their_rows_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_upload_whose_parts_are_gone_is_over_for_everybody() {
-    needs_server!("orphans::an_upload_whose_parts_are_gone_is_over_for_everybody");
     let server = shared().await;
     let (store, sessions) =
         (open(&config(&server.endpoint())).await, Arc::new(MemorySessions::shared()));

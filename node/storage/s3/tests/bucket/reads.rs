@@ -17,12 +17,12 @@ use zot_storage::{
 
 use crate::{
     proxy::Proxy,
-    server::{config, content, key, needs_server, open, read, shared},
+    server::{config, content, key, open, read, shared},
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_body_that_breaks_off_is_taken_up() {
-    needs_server!("reads::a_body_that_breaks_off_is_taken_up");
     let server = shared().await;
     let proxy = Proxy::plain(&server.endpoint()).await;
     let store = open(&config(&proxy.address)).await;
@@ -51,8 +51,8 @@ async fn a_body_that_breaks_off_is_taken_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_body_that_never_gets_on_is_given_up() {
-    needs_server!("reads::a_body_that_never_gets_on_is_given_up");
     let server = shared().await;
     let proxy = Proxy::plain(&server.endpoint()).await;
     let store = open(&config(&proxy.address)).await;
@@ -70,8 +70,8 @@ async fn a_body_that_never_gets_on_is_given_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_signed_url_needs_no_credentials() {
-    needs_server!("reads::a_signed_url_needs_no_credentials");
     let server = shared().await;
     let store = open(&config(&server.endpoint())).await;
     let bytes = content(1000);
@@ -86,8 +86,8 @@ async fn a_signed_url_needs_no_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_signed_url_expires() {
-    needs_server!("reads::a_signed_url_expires");
     let server = shared().await;
     let store = open(&config(&server.endpoint())).await;
     let bytes = content(1001);
@@ -99,8 +99,8 @@ async fn a_signed_url_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn there_is_no_url_for_what_is_not_there_or_cut() {
-    needs_server!("reads::there_is_no_url_for_what_is_not_there_or_cut");
     let server = shared().await;
     let store = open(&config(&server.endpoint())).await;
     let bytes = content(1002);

@@ -109,19 +109,13 @@ async fn a_list_may_take_as_long_as_a_completion() {
 /// Set for the separate process that has a proxy in its environment. The value is the endpoint.
 const ENDPOINT: &str = "S3_TEST_ENDPOINT";
 
-#[test]
-fn in_an_environment_with_a_proxy() {
-    let Ok(endpoint) = std::env::var(ENDPOINT) else { return };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let opened = runtime.block_on(open_s3_bucket(
-        &config(&endpoint),
-        BucketLimits { attempts_max: 1, ..BucketLimits::default() },
-    ));
-    assert_eq!(opened.is_ok(), endpoint.starts_with("http://"));
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_proxy_of_the_environment_is_used() {
+    if let Ok(endpoint) = std::env::var(ENDPOINT) {
+        let once = BucketLimits { attempts_max: 1, ..BucketLimits::default() };
+        let opened = open_s3_bucket(&config(&endpoint), once).await;
+        return assert_eq!(opened.is_ok(), endpoint.starts_with("http://"));
+    }
     let lines = Arc::<Mutex<Vec<String>>>::default();
     let noted = lines.clone();
     let proxy = bucket(move |request| {
@@ -133,7 +127,7 @@ async fn the_proxy_of_the_environment_is_used() {
     for endpoint in ["http://s3.example.test", "https://s3.example.test"] {
         let mut alone = Command::new(std::env::current_exe().unwrap());
         alone
-            .args(["--exact", "rules::in_an_environment_with_a_proxy"])
+            .args(["--exact", "rules::the_proxy_of_the_environment_is_used"])
             .env(ENDPOINT, endpoint)
             .env_remove("NO_PROXY")
             .env_remove("no_proxy");

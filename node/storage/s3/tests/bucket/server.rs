@@ -18,16 +18,6 @@ pub(crate) const BUCKET: &str = "registry";
 
 static SHARED: OnceCell<S3> = OnceCell::const_new();
 
-/// Ends the test if no server can run here.
-macro_rules! needs_server {
-    ($name:literal) => {
-        if let Err(reason) = zot_services::s3::S3::available() {
-            return zot_services::skip::skip(concat!("zot_s3::bucket::", $name), &reason);
-        }
-    };
-}
-pub(crate) use needs_server;
-
 /// Returns the server that the tests share. The first test starts it, and it ends with the binary.
 pub(crate) async fn shared() -> &'static S3 {
     SHARED.get_or_init(start).await

@@ -13,11 +13,11 @@ use zot_storage::{
     Engine, metadata::MemoryMetadata, sessions::MemorySessions, testing::blob_store_suite,
 };
 
-use crate::server::{config, needs_server, open, shared};
+use crate::server::{config, open, shared};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_bucket_keeps_the_rules_of_all_services() {
-    needs_server!("suites::a_bucket_keeps_the_rules_of_all_services");
     let server = shared().await;
     let config = config(&server.endpoint());
     bucket_suite(async |root| {
@@ -27,8 +27,8 @@ async fn a_bucket_keeps_the_rules_of_all_services() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn a_store_with_hardly_any_memory_keeps_it_too() {
-    needs_server!("suites::a_store_with_hardly_any_memory_keeps_it_too");
     let server = shared().await;
     let limits =
         BucketLimits { upload_bytes_max: 1, kept_bytes_max: 0, flight_bytes_max: 0, ..patient() };
@@ -36,8 +36,8 @@ async fn a_store_with_hardly_any_memory_keeps_it_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs S3"]
 async fn an_engine_over_a_bucket_keeps_the_contract() {
-    needs_server!("suites::an_engine_over_a_bucket_keeps_the_contract");
     let server = shared().await;
     let endpoint = server.endpoint();
     registry_suite(async || {

@@ -157,6 +157,9 @@ async fn a_password_without_a_user_is_exchanged_at_the_token_service_of_the_regi
 /// proxy stands for their hosts.
 #[tokio::test]
 async fn the_clouds_give_passwords_for_their_registries() {
+    if env::var_os("TEST_CLOUDS").is_some() {
+        return pull_from_the_clouds().await;
+    }
     let image = Image::new(b"a layer");
     let proxy = Scripted::start(move |asked| match asked.header("host") {
         host if AMAZON.ends_with(host) => guarded(asked, &image, &basic("AWS", "for-12-hours"), "Basic realm=aws"),
@@ -181,7 +184,7 @@ async fn the_clouds_give_passwords_for_their_registries() {
     client.args([
         "--exact",
         "--nocapture",
-        "tests::issued_passwords::pulls_from_the_clouds_behind_the_proxy_of_the_environment",
+        "tests::issued_passwords::the_clouds_give_passwords_for_their_registries",
     ]);
     for name in ["NO_PROXY", "no_proxy", "ALL_PROXY", "all_proxy", "http_proxy"] {
         client.env_remove(name);
@@ -208,12 +211,8 @@ async fn the_clouds_give_passwords_for_their_registries() {
     assert_eq!(pulls, 4, "each registry refused the first request");
 }
 
-/// Does something only where the test above has set a proxy.
-#[tokio::test]
-async fn pulls_from_the_clouds_behind_the_proxy_of_the_environment() {
-    if env::var_os("TEST_CLOUDS").is_none() {
-        return;
-    }
+/// Runs in the process whose environment has the proxy and the credentials.
+async fn pull_from_the_clouds() {
     for (url, helper) in [(AMAZON, CredentialHelper::Ecr), (GOOGLE, CredentialHelper::Gcp)] {
         let registry = SyncRegistry {
             urls: vec![Secret::new(url)],

@@ -10,6 +10,8 @@ use zot_oci::{ManifestReference, Tag};
 
 use super::*;
 
+/// Set for the separate process that has a proxy in its environment.
+const PROXIED: &str = "SYNC_TEST_PROXIED";
 /// Two names that no DNS knows.
 const REGISTRY: &str = "http://registry.test";
 const CHALLENGE: &str = r#"Bearer realm="http://tokens.test/token",service="registry""#;
@@ -20,6 +22,9 @@ fn v1() -> ManifestReference {
 
 #[tokio::test]
 async fn registries_and_token_services_are_reached_by_a_proxy_with_a_name_inside() {
+    if env::var_os(PROXIED).is_some() {
+        return pull_through_the_proxy().await;
+    }
     let image = Image::new(b"a layer");
     let proxy =
         Scripted::start(move |asked| match (asked.header("host"), asked.header("authorization")) {
@@ -33,12 +38,13 @@ async fn registries_and_token_services_are_reached_by_a_proxy_with_a_name_inside
     client.args([
         "--exact",
         "--nocapture",
-        "tests::proxied::pulls_behind_the_proxy_of_the_environment",
+        "tests::proxied::registries_and_token_services_are_reached_by_a_proxy_with_a_name_inside",
     ]);
     for name in ["NO_PROXY", "no_proxy", "ALL_PROXY", "all_proxy", "http_proxy"] {
         client.env_remove(name);
     }
     let pulled = client
+        .env(PROXIED, "1")
         .env("HTTP_PROXY", format!("http://localhost:{}", proxy.port))
         .output()
         .await
@@ -52,17 +58,12 @@ async fn registries_and_token_services_are_reached_by_a_proxy_with_a_name_inside
     assert!(proxy.received_requests().iter().any(|asked| asked.header("host") == "tokens.test"));
 }
 
-/// Does something only where the test above has set a proxy.
-#[tokio::test]
-async fn pulls_behind_the_proxy_of_the_environment() {
-    if env::var("HTTP_PROXY").is_ok_and(|proxy| proxy.starts_with("http://localhost:")) {
-        let registry = SyncRegistry {
-            urls: vec![Secret::new(REGISTRY)],
-            on_demand: true,
-            ..SyncRegistry::default()
-        };
-        let here =
-            Here::before(&SyncConfig { registries: vec![registry], ..SyncConfig::default() });
-        here.through.get_manifest(&cx(), &app(), &v1()).await.unwrap();
-    }
+async fn pull_through_the_proxy() {
+    let registry = SyncRegistry {
+        urls: vec![Secret::new(REGISTRY)],
+        on_demand: true,
+        ..SyncRegistry::default()
+    };
+    let here = Here::before(&SyncConfig { registries: vec![registry], ..SyncConfig::default() });
+    here.through.get_manifest(&cx(), &app(), &v1()).await.unwrap();
 }

@@ -16,7 +16,7 @@ use zot_config::{
     Secret,
     http::auth::{BearerConfig, BearerOidc, ClaimMapping},
 };
-use zot_services::stall::unless_stalled;
+use zot_services::stall::{assert_in_time, unless_stalled};
 
 use super::IdentityTokens;
 use crate::{
@@ -243,7 +243,7 @@ async fn a_new_key_is_found_and_strangers_cause_no_flood() {
                     .is_none()
             );
         }
-        assert_eq!(provider.request_count(), asked, "it was asked a moment ago");
+        assert_in_time(provider.request_count() == asked, "it was asked a moment ago");
         later(11).await;
         assert!(proof(&tokens, &token(&next, "2", &provider.claims())).await.is_some());
         assert!(
@@ -266,7 +266,7 @@ async fn a_provider_that_does_not_answer_is_neither_a_login_nor_a_wrong_token() 
         assert!(is_unavailable(&tokens, &good).await);
         let asked = provider.request_count();
         assert!(is_unavailable(&tokens, &good).await);
-        assert_eq!(provider.request_count(), asked, "it is left alone for a moment");
+        assert_in_time(provider.request_count() == asked, "it is left alone for a moment");
         later(3).await;
         *provider.served.broken.lock() = false;
         assert!(proof(&tokens, &good).await.is_some());

@@ -8,21 +8,12 @@ use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 use zot_services::{
     ldap::{ADMINS, DEVELOPERS, Ldap as Server, ODD_NAME, PEOPLE, SERVICE, SERVICE_PASSWORD},
-    skip, wait,
+    wait,
 };
 
 use super::*;
 
 const POLL: Duration = Duration::from_millis(5);
-
-/// Starts the server, or skips the test if it is not installed.
-async fn server(test: &str) -> Option<Server> {
-    if let Err(reason) = Server::available() {
-        skip::skip(test, &reason);
-        return None;
-    }
-    Some(Server::start().await)
-}
 
 /// Settings without TLS, with the registry's credentials in the configuration.
 fn plain(server: &Server) -> Settings {
@@ -79,10 +70,9 @@ async fn unavailable(ldap: &Arc<LdapUsers>, user: &str, password: &str) -> Strin
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn whoever_proves_it_is_let_in_with_their_groups() {
-    let Some(server) = server("whoever_proves_it_is_let_in_with_their_groups").await else {
-        return;
-    };
+    let server = Server::start().await;
     let ldap = open(&plain(&server));
     let (name, mut groups) = login(&ldap, "alice", "pw-alice").await.unwrap();
     groups.sort();
@@ -100,10 +90,9 @@ async fn whoever_proves_it_is_let_in_with_their_groups() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_name_is_found_in_the_directorys_own_spelling() {
-    let Some(server) = server("a_name_is_found_in_the_directorys_own_spelling").await else {
-        return;
-    };
+    let server = Server::start().await;
     let ldap = open(&plain(&server));
     for (name, own) in [
         ("alice", Some("alice")),
@@ -117,8 +106,9 @@ async fn a_name_is_found_in_the_directorys_own_spelling() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn whoever_does_not_is_not() {
-    let Some(server) = server("whoever_does_not_is_not").await else { return };
+    let server = Server::start().await;
     let ldap = open(&plain(&server));
     for (user, password) in [
         ("alice", "pw-bob"),
@@ -134,8 +124,9 @@ async fn whoever_does_not_is_not() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn names_made_of_filters_find_nobody_else() {
-    let Some(server) = server("names_made_of_filters_find_nobody_else").await else { return };
+    let server = Server::start().await;
     let ldap = open(&plain(&server));
     for name in [
         "*",
@@ -165,10 +156,9 @@ async fn names_made_of_filters_find_nobody_else() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn only_who_is_one_and_meets_the_condition_is_found() {
-    let Some(server) = server("only_who_is_one_and_meets_the_condition_is_found").await else {
-        return;
-    };
+    let server = Server::start().await;
     let by_mail = open(&Settings { user_attribute: "mail".to_owned(), ..plain(&server) });
     assert_eq!(login(&by_mail, "twins@example.org", "pw-twin").await, None, "two share it");
     for filter in ["employeeType=staff", "(employeeType=staff)"] {
@@ -179,8 +169,9 @@ async fn only_who_is_one_and_meets_the_condition_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn levels_below_are_looked_through_if_wanted() {
-    let Some(server) = server("levels_below_are_looked_through_if_wanted").await else { return };
+    let server = Server::start().await;
     assert_eq!(login(&open(&plain(&server)), "carl", "pw-carl").await, None);
     let below = open(&Settings { subtree_search: true, ..plain(&server) });
     assert!(login(&below, "carl", "pw-carl").await.is_some());
@@ -188,8 +179,9 @@ async fn levels_below_are_looked_through_if_wanted() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn connections_are_encrypted_in_either_way() {
-    let Some(server) = server("connections_are_encrypted_in_either_way").await else { return };
+    let server = Server::start().await;
     for start_tls in [false, true] {
         let ldap = open(&encrypted(&server, start_tls));
         assert!(login(&ldap, "alice", "pw-alice").await.is_some(), "{start_tls}");
@@ -203,12 +195,9 @@ async fn connections_are_encrypted_in_either_way() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn no_password_is_sent_to_an_ldap_server_with_an_untrusted_certificate() {
-    let Some(server) =
-        server("no_password_is_sent_to_an_ldap_server_with_an_untrusted_certificate").await
-    else {
-        return;
-    };
+    let server = Server::start().await;
     let folder = TempDir::new().unwrap();
     let stranger = folder.path().join("ca.pem");
     let key = KeyPair::generate().unwrap();
@@ -236,12 +225,9 @@ async fn no_password_is_sent_to_an_ldap_server_with_an_untrusted_certificate() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_directory_that_is_away_is_no_wrong_password_and_is_found_again() {
-    let Some(mut server) =
-        server("a_directory_that_is_away_is_no_wrong_password_and_is_found_again").await
-    else {
-        return;
-    };
+    let mut server = Server::start().await;
     let ldap = open(&plain(&server));
     assert!(login(&ldap, "alice", "pw-alice").await.is_some());
     server.kill();
@@ -255,12 +241,9 @@ async fn a_directory_that_is_away_is_no_wrong_password_and_is_found_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_connection_that_was_cut_while_idle_costs_nobody_a_login() {
-    let Some(mut server) =
-        server("a_connection_that_was_cut_while_idle_costs_nobody_a_login").await
-    else {
-        return;
-    };
+    let mut server = Server::start().await;
     let ldap = open(&plain(&server));
     assert!(login(&ldap, "alice", "pw-alice").await.is_some());
     server.restart().await;
@@ -268,10 +251,9 @@ async fn a_connection_that_was_cut_while_idle_costs_nobody_a_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_service_that_is_not_let_in_is_no_wrong_password() {
-    let Some(server) = server("a_service_that_is_not_let_in_is_no_wrong_password").await else {
-        return;
-    };
+    let server = Server::start().await;
     let wrong = Settings { bind_password: Some(Secret::new("canary")), ..plain(&server) };
     let reason = unavailable(&open(&wrong), "alice", "pw-alice").await;
     assert!(reason.contains("bind for the user search") && !reason.contains("canary"), "{reason}");
@@ -280,8 +262,9 @@ async fn a_service_that_is_not_let_in_is_no_wrong_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn many_log_in_at_the_same_time() {
-    let Some(server) = server("many_log_in_at_the_same_time").await else { return };
+    let server = Server::start().await;
     let ldap = open(&encrypted(&server, true));
     // On a busy machine, so many handshakes outlast the timeouts of a login. So the clock is paused,
     // and a blocking task keeps it from jumping.
@@ -304,8 +287,9 @@ async fn many_log_in_at_the_same_time() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP"]
 async fn a_changed_file_of_credentials_is_taken_up() {
-    let Some(server) = server("a_changed_file_of_credentials_is_taken_up").await else { return };
+    let server = Server::start().await;
     let folder = TempDir::new().unwrap();
     let file = folder.path().join("ldap.json");
     let write = |password: &str| {
