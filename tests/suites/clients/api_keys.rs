@@ -62,7 +62,7 @@ impl Setup {
 }
 
 async fn with_skopeo(registry: Registry) {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let (setup, layout) =
         (Setup::of(registry).await, Layout::with_image(skopeo.home().join("source"), "v1"));
     let push = |key: &str, name: &str| {
@@ -89,7 +89,7 @@ async fn with_skopeo(registry: Registry) {
 }
 
 async fn with_oras(registry: Registry) {
-    let Some(oras) = Program::find("oras") else { return };
+    let oras = Program::find("oras");
     let setup = Setup::of(registry).await;
     fs::write(oras.home().join("file"), "of alice").expect("a file");
     let login =
@@ -106,7 +106,7 @@ async fn with_oras(registry: Registry) {
 }
 
 async fn with_crane(registry: Registry) {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let (setup, layout) =
         (Setup::of(registry).await, Layout::with_image(crane.home().join("source"), "v1"));
     let login = |key: &str| format!("auth login -u alice -p {key} {}", setup.registry.address());
@@ -122,8 +122,7 @@ async fn with_crane(registry: Registry) {
     layout.assert_copied_to(&back);
 }
 
-async fn with_store(registry: Registry, client: Option<Buildah>) {
-    let Some(client) = client else { return };
+async fn with_store(registry: Registry, client: Buildah) {
     let setup = Setup::of(registry).await;
     let (address, remote, built) =
         (setup.registry.address(), setup.image("team/app"), client.id("built").await);
@@ -139,7 +138,7 @@ async fn with_store(registry: Registry, client: Option<Buildah>) {
 }
 
 async fn with_docker(registry: Registry) {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     let setup = Setup::of(registry).await;
     let (address, image) = (setup.registry.address(), setup.image("team/app"));
     let made = engine.make(&image).await;
@@ -153,13 +152,43 @@ async fn with_docker(registry: Registry) {
     assert_eq!(engine.id(&image).await, made);
 }
 
-in_both_shapes!(skopeo_pushes_and_pulls_with_keys, settings, with_skopeo);
-in_both_shapes!(oras_pushes_and_pulls_with_keys, settings, with_oras);
-in_both_shapes!(crane_pushes_and_pulls_with_keys, settings, with_crane);
-in_both_shapes!(buildah_pushes_and_pulls_with_keys, settings, |registry| async move {
-    with_store(registry, buildah::buildah().await).await;
-});
-in_both_shapes!(podman_pushes_and_pulls_with_keys, settings, |registry| async move {
-    with_store(registry, buildah::podman().await).await;
-});
-in_both_shapes!(docker_pushes_and_pulls_with_keys, settings, with_docker);
+in_both_shapes!(
+    #[ignore = "needs skopeo"]
+    skopeo_pushes_and_pulls_with_keys,
+    settings,
+    with_skopeo
+);
+in_both_shapes!(
+    #[ignore = "needs oras"]
+    oras_pushes_and_pulls_with_keys,
+    settings,
+    with_oras
+);
+in_both_shapes!(
+    #[ignore = "needs crane"]
+    crane_pushes_and_pulls_with_keys,
+    settings,
+    with_crane
+);
+in_both_shapes!(
+    #[ignore = "needs buildah"]
+    buildah_pushes_and_pulls_with_keys,
+    settings,
+    |registry| async move {
+        with_store(registry, buildah::buildah().await).await;
+    }
+);
+in_both_shapes!(
+    #[ignore = "needs podman and buildah"]
+    podman_pushes_and_pulls_with_keys,
+    settings,
+    |registry| async move {
+        with_store(registry, buildah::podman().await).await;
+    }
+);
+in_both_shapes!(
+    #[ignore = "needs Docker and root"]
+    docker_pushes_and_pulls_with_keys,
+    settings,
+    with_docker
+);

@@ -43,8 +43,9 @@ impl ExportedImages {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo"]
 async fn skopeo_copies_images_out_of_an_archive() {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let ExportedImages { registry, path, web, tools, .. } = ExportedImages::new().await;
     let copy = "--insecure-policy copy -q --all --preserve-digests --dest-tls-verify=false";
     for (image, manifest) in [("apps/web:v1", &web.manifest), ("tools:v2", &tools)] {
@@ -57,8 +58,9 @@ async fn skopeo_copies_images_out_of_an_archive() {
 }
 
 #[tokio::test]
+#[ignore = "needs oras"]
 async fn oras_copies_an_image_with_its_sbom_out_of_an_archive() {
-    let Some(oras) = Program::find("oras") else { return };
+    let oras = Program::find("oras");
     let ExportedImages { registry, path, web, sbom, .. } = ExportedImages::new().await;
     let (image, to) = (web.digest(), registry.address());
     oras.run(&format!("cp -r --from-oci-layout --to-plain-http {path}@{image} {to}/copy:v1")).await;
@@ -67,8 +69,9 @@ async fn oras_copies_an_image_with_its_sbom_out_of_an_archive() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker and root"]
 async fn docker_loads_an_archive() {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     let exported = ExportedImages::new().await;
     let loaded = engine.run(&format!("load -q -i {}", exported.path)).await;
     assert!(
@@ -79,12 +82,10 @@ async fn docker_loads_an_archive() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl and cosign"]
 async fn cosign_verifies_a_list_that_was_signed_with_a_key_of_openssl() {
-    let (Some(openssl), Some(cosign), Some(tar)) =
-        (Program::find("openssl"), Program::find("cosign"), Program::find("tar"))
-    else {
-        return;
-    };
+    let (openssl, cosign, tar) =
+        (Program::find("openssl"), Program::find("cosign"), Program::find("tar"));
     let (registry, at) = (ExportedImages::new().await.registry, openssl.home().display());
     openssl.run("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out export.key").await;
     openssl.run("pkey -in export.key -pubout -out export.pub").await;

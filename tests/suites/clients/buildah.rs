@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use zot_tests::{Sandbox, content::media_type};
+use zot_tests::{Sandbox, content::media_type, needs};
 
-use crate::program::{Program, this_test};
+use crate::program::Program;
 
 /// Returns buildah with its own store, which contains the image `built`.
-pub(crate) async fn buildah() -> Option<Buildah> {
-    let program = Program::find("buildah")?.environment("BUILDAH_ISOLATION", "chroot");
+pub(crate) async fn buildah() -> Buildah {
+    let program = Program::find("buildah").environment("BUILDAH_ISOLATION", "chroot");
     let home = program.home().display().to_string();
     let options = format!("--root {home}/root --runroot {home}/run --storage-driver vfs");
     let buildah = Buildah {
@@ -21,26 +21,17 @@ pub(crate) async fn buildah() -> Option<Buildah> {
     fs::write(buildah.program.home().join("Containerfile"), "FROM scratch\nCOPY file /file\n")
         .expect("a file");
     if let Err(reason) = buildah.program.attempt(&format!("{} info", buildah.options)).await {
-        zot_tests::skip::skip(
-            &this_test("buildah"),
-            &format!("buildah cannot keep images here: {reason}"),
-        );
-        return None;
+        needs::missing(format!("buildah cannot keep images here: {reason}"));
     }
     buildah.run("build -q -t built .").await;
-    Some(buildah)
+    buildah
 }
 
 /// Returns podman with the store of [`buildah`].
-pub(crate) async fn podman() -> Option<Buildah> {
-    let program = Program::find("podman")?;
-    let Buildah { program: builder, options, .. } = buildah().await?;
-    Some(Buildah {
-        options,
-        program,
-        inspect: "image inspect --format {{.Id}}",
-        _builder: Some(builder),
-    })
+pub(crate) async fn podman() -> Buildah {
+    let program = Program::find("podman");
+    let Buildah { program: builder, options, .. } = buildah().await;
+    Buildah { options, program, inspect: "image inspect --format {{.Id}}", _builder: Some(builder) }
 }
 
 pub(crate) struct Buildah {
@@ -69,8 +60,9 @@ impl Buildah {
 }
 
 #[tokio::test]
+#[ignore = "needs buildah"]
 async fn a_built_image_is_pushed_and_pulled() {
-    let Some(buildah) = buildah().await else { return };
+    let buildah = buildah().await;
     let registry = Sandbox::start().await;
     let remote = format!("{}/a/b:v1", registry.address());
     let built = buildah.id("built").await;
@@ -88,8 +80,9 @@ async fn a_built_image_is_pushed_and_pulled() {
 }
 
 #[tokio::test]
+#[ignore = "needs buildah"]
 async fn docker_schema_2_is_pushed_where_it_is_allowed() {
-    let Some(buildah) = buildah().await else { return };
+    let buildah = buildah().await;
     let registry =
         Sandbox::builder().set("/http/compat", serde_json::json!(["docker2s2"])).start().await;
     let remote = format!("{}/docker:v1", registry.address());
@@ -103,8 +96,9 @@ async fn docker_schema_2_is_pushed_where_it_is_allowed() {
 }
 
 #[tokio::test]
+#[ignore = "needs buildah"]
 async fn a_manifest_list_is_pushed_with_its_images() {
-    let Some(buildah) = buildah().await else { return };
+    let buildah = buildah().await;
     let registry = Sandbox::start().await;
     let remote = format!("{}/list:v1", registry.address());
     buildah.run("build -q --platform linux/arm64 -t other .").await;

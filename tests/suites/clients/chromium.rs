@@ -46,9 +46,9 @@ pub(crate) struct Chromium {
 }
 
 impl Chromium {
-    /// Starts a browser. If it is missing, reports that this test is skipped, and returns `None`.
-    pub(crate) async fn start() -> Option<Self> {
-        let (browser, driver) = (Program::find("chromium")?, Program::find("chromedriver")?);
+    /// Starts a browser.
+    pub(crate) async fn start() -> Self {
+        let (browser, driver) = (Program::find("chromium"), Program::find("chromedriver"));
         let port = port::free();
         let process =
             driver.command().arg(format!("--port={port}")).spawn().expect("the driver starts");
@@ -66,7 +66,7 @@ impl Chromium {
             json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
         let session = client.post("/session").body(wanted.to_string()).await.expect(200).json()["value"]["sessionId"].clone();
         let session = format!("/session/{}", session.as_str().expect("a session"));
-        Some(Self { driver: client, port, session, _process: process, _program: driver })
+        Self { driver: client, port, session, _process: process, _program: driver }
     }
 
     async fn send_command(&self, command: &str, content: &Value) -> Result<Value, String> {

@@ -4,9 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 use zot_tests::{
-    PASSWORDS, Registry, Sandbox, in_each_shape, sandbox,
+    PASSWORDS, Registry, Sandbox, in_each_shape, needs, sandbox,
     shapes::{Settings, Shape},
-    skip::skip,
     wait,
 };
 
@@ -14,7 +13,7 @@ use crate::{
     authority::{Authority, Served},
     daemon::Daemon,
     layout::{Layout, Packing},
-    program::{Program, this_test},
+    program::Program,
 };
 
 /// A containerd that stores images as plain files.
@@ -26,24 +25,10 @@ pub(crate) struct Containerd {
 }
 
 impl Containerd {
-    pub(crate) async fn start() -> Option<Self> {
-        Program::find("zstd")?;
+    pub(crate) async fn start() -> Self {
+        needs::program("zstd");
         let (ctr, containerd, unshare) =
-            (Program::find("ctr")?, Program::find("containerd")?, Program::find("unshare")?);
-        match Self::try_start(ctr, &containerd, unshare).await {
-            Ok(containerd) => Some(containerd),
-            Err(reason) => {
-                skip(&this_test("containerd"), &reason);
-                None
-            }
-        }
-    }
-
-    async fn try_start(
-        ctr: Program,
-        containerd: &Program,
-        unshare: Program,
-    ) -> Result<Self, String> {
+            (Program::find("ctr"), Program::find("containerd"), Program::find("unshare"));
         let home = unshare.home().display().to_string();
         let (settings, socket) = (unshare.home().join("config.toml"), format!("{home}/socket"));
         let cri = r#"disabled_plugins = ["io.containerd.grpc.v1.cri"]"#;
@@ -55,9 +40,9 @@ impl Containerd {
             &unshare,
             &format!("{} -c {}", containerd.path().display(), settings.display()),
         )
-        .await?;
-        daemon.answers(&ctr, &format!("-a {socket} version")).await?;
-        Ok(Self { ctr, socket, _daemon: daemon, _home: unshare })
+        .await;
+        daemon.answers(&ctr, &format!("-a {socket} version")).await;
+        Self { ctr, socket, _daemon: daemon, _home: unshare }
     }
 
     pub(crate) async fn images(&self, line: &str) -> String {
@@ -66,9 +51,10 @@ impl Containerd {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo, containerd, zstd and root"]
 async fn containerd_pulls_unpacks_and_pushes_all_platforms() {
-    let Some(containerd) = Containerd::start().await else { return };
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let containerd = Containerd::start().await;
+    let skopeo = Program::find("skopeo");
     let registry = Sandbox::start().await;
     let mut layout = Layout::create(skopeo.home().join("source"));
     let images = [layout.image(1, "amd64", Packing::Zstd), layout.image(2, "arm64", Packing::Gzip)];
@@ -88,9 +74,10 @@ async fn containerd_pulls_unpacks_and_pushes_all_platforms() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo, containerd, zstd and root"]
 async fn containerd_pulls_from_another_registry_through_a_cache() {
-    let Some(containerd) = Containerd::start().await else { return };
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let containerd = Containerd::start().await;
+    let skopeo = Program::find("skopeo");
     let there = Sandbox::start().await;
     let registry = json!({"urls": [there.url()], "onDemand": true, "content": [{"prefix": "**", "destination": "registry.test"}]});
     let cache =
@@ -157,8 +144,8 @@ fn fleet_settings() -> Settings {
 /// A fleet's day: the cache gets its upstream while it runs, holds back a new image, and then serves
 /// a tag that was only resolved, and a pinned image, without the upstream.
 async fn containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage(shape: Shape) {
-    let Some(containerd) = Containerd::start().await else { return };
-    let Some(crane) = Program::find("crane") else { return };
+    let containerd = Containerd::start().await;
+    let crane = Program::find("crane");
     let (mut there, cache) = tokio::join!(Sandbox::start(), shape.start(fleet_settings()));
     let upstream = there.address().to_string();
     let repository = format!("{upstream}/a/b");
@@ -217,7 +204,11 @@ async fn containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage(s
 
     resolving_a_tag_keeps_it(&containerd, &crane, &cache).await;
 }
-in_each_shape!(fleet, containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage);
+in_each_shape!(
+    #[ignore = "needs crane, containerd, zstd and root"]
+    fleet,
+    containerd_gets_old_and_pinned_images_during_a_cooldown_and_an_outage
+);
 
 /// Checks `pulledWithin` with the image of seed 1, which containerd has, so that it sends only `HEAD`.
 async fn resolving_a_tag_keeps_it(containerd: &Containerd, crane: &Program, registry: &Registry) {
@@ -246,9 +237,10 @@ async fn resolving_a_tag_keeps_it(containerd: &Containerd, crane: &Program, regi
 }
 
 #[tokio::test]
+#[ignore = "needs crane, containerd, zstd and root"]
 async fn containerd_trusts_our_authority_and_shows_its_certificate() {
-    let Some(containerd) = Containerd::start().await else { return };
-    let Some(crane) = Program::find("crane") else { return };
+    let containerd = Containerd::start().await;
+    let crane = Program::find("crane");
     let authority = Authority::new();
     let ca = authority.write(&crane.home().join("ca.crt")).display().to_string();
     let identity = authority.issue(crane.home(), "me");

@@ -8,8 +8,9 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs crane"]
 async fn an_image_is_pushed_validated_and_pulled() {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let registry = Sandbox::start().await;
     let layout = Layout::with_image(crane.home().join("source"), "v1");
     let image = format!("{}/a/b:v1", registry.address());
@@ -22,8 +23,9 @@ async fn an_image_is_pushed_validated_and_pulled() {
 }
 
 #[tokio::test]
+#[ignore = "needs crane"]
 async fn images_are_made_an_index_and_copied() {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let registry = Sandbox::start().await;
     let at = registry.address();
     for (seed, architecture) in [(1, "amd64"), (2, "arm64")] {
@@ -42,8 +44,9 @@ async fn images_are_made_an_index_and_copied() {
 }
 
 #[tokio::test]
+#[ignore = "needs crane"]
 async fn names_are_listed_and_deleted() {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let registry = Sandbox::start().await;
     let at = registry.address();
     let layout = Layout::with_image(crane.home().join("source"), "v1");

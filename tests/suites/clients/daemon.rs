@@ -5,7 +5,7 @@ use std::{fs::File, net::SocketAddr, os::fd::AsFd, process::Stdio, thread};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::{net::TcpListener, process::Child};
-use zot_tests::wait;
+use zot_tests::{needs, wait};
 
 use crate::program::Program;
 
@@ -19,18 +19,14 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    /// Starts `line` in its own namespaces. Returns why if that is not possible here.
-    pub(crate) async fn start(unshare: &Program, line: &str) -> Result<Self, String> {
+    /// Starts `line` in its own namespaces.
+    pub(crate) async fn start(unshare: &Program, line: &str) -> Self {
         Self::start_in(unshare, NAMESPACES, line).await
     }
 
     /// Like [`Self::start`], but with its own network without outside connections. First runs the
     /// shell lines in `preparation`.
-    pub(crate) async fn start_apart(
-        unshare: &Program,
-        preparation: &str,
-        line: &str,
-    ) -> Result<Self, String> {
+    pub(crate) async fn start_apart(unshare: &Program, preparation: &str, line: &str) -> Self {
         // Without the loopback interface, containers could not publish ports there.
         let script = unshare.home().join("start");
         std::fs::write(&script, format!("set -e\nip link set lo up\n{preparation}\nexec {line}\n"))
@@ -39,17 +35,17 @@ impl Daemon {
             .await
     }
 
-    async fn start_in(unshare: &Program, namespaces: &str, line: &str) -> Result<Self, String> {
-        unshare
-            .attempt(&format!("{namespaces} true"))
-            .await
-            .map_err(|reason| format!("no namespaces: {reason}"))?;
+    async fn start_in(unshare: &Program, namespaces: &str, line: &str) -> Self {
+        needs::root();
+        if let Err(reason) = unshare.attempt(&format!("{namespaces} true")).await {
+            needs::missing(format!("cannot create namespaces: {reason}"));
+        }
         let log = unshare.home().join("daemon.log");
         let file = File::create(&log).expect("the daemon's log");
         let mut command = unshare.command();
         command.args(namespaces.split(' ')).args(line.split_whitespace());
         command.stdout(file.try_clone().expect("the daemon's log")).stderr(Stdio::from(file));
-        Ok(Self { process: command.spawn().expect("the daemon starts"), log })
+        Self { process: command.spawn().expect("the daemon starts"), log }
     }
 
     /// Returns the id of the process that owns the namespaces.
@@ -72,17 +68,18 @@ impl Daemon {
         TcpListener::from_std(listener).expect("a socket")
     }
 
-    /// Waits until `line` of `client` succeeds. Returns why if the daemon ends or takes too long.
-    pub(crate) async fn answers(&mut self, client: &Program, line: &str) -> Result<(), String> {
+    /// Waits until `line` of `client` succeeds. Not every machine can run a daemon, so one that
+    /// ends or takes too long ends the test through [`needs::missing`].
+    pub(crate) async fn answers(&mut self, client: &Program, line: &str) {
         let mut ended = false;
         let answered = wait::within(wait::PATIENCE, async || {
             ended = self.process.try_wait().expect("its state").is_some();
             ended || client.attempt(line).await.is_ok()
         });
-        if answered.await && !ended {
-            return Ok(());
+        if !answered.await || ended {
+            let log = std::fs::read_to_string(&self.log).unwrap_or_default();
+            let last = log.lines().last().unwrap_or("its log is empty");
+            needs::missing(format!("the daemon does not start: {last}"));
         }
-        let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-        Err(format!("it does not start: {}", log.lines().last().unwrap_or("it says nothing")))
     }
 }

@@ -3,12 +3,12 @@
 use std::{fs, net::SocketAddr, path::Path};
 
 use tokio::net::TcpListener;
-use zot_tests::{Sandbox, skip::skip};
+use zot_tests::{Sandbox, needs};
 
 use crate::{
     daemon::Daemon,
     layout::{Layout, Packing, archive},
-    program::{Program, this_test},
+    program::Program,
 };
 
 /// An engine without networks and firewall rules. It only pushes and pulls.
@@ -21,34 +21,19 @@ pub(crate) struct Engine {
 
 impl Engine {
     /// Starts an engine in the network of this machine.
-    pub(crate) async fn start() -> Option<Self> {
-        Self::find_and_start(None).await
+    pub(crate) async fn start() -> Self {
+        Self::launch(None).await
     }
 
     /// Starts an engine with its own network. First runs the shell lines that `prepare` returns for
     /// its home directory.
-    pub(crate) async fn start_apart(prepare: fn(&Path) -> String) -> Option<Self> {
-        Self::find_and_start(Some(prepare)).await
+    pub(crate) async fn start_apart(prepare: fn(&Path) -> String) -> Self {
+        Self::launch(Some(prepare)).await
     }
 
-    async fn find_and_start(apart: Option<fn(&Path) -> String>) -> Option<Self> {
+    async fn launch(apart: Option<fn(&Path) -> String>) -> Self {
         let (docker, dockerd, unshare) =
-            (Program::find("docker")?, Program::find("dockerd")?, Program::find("unshare")?);
-        match Self::try_start(docker, &dockerd, unshare, apart).await {
-            Ok(engine) => Some(engine),
-            Err(reason) => {
-                skip(&this_test("docker"), &reason);
-                None
-            }
-        }
-    }
-
-    async fn try_start(
-        docker: Program,
-        dockerd: &Program,
-        unshare: Program,
-        apart: Option<fn(&Path) -> String>,
-    ) -> Result<Self, String> {
+            (Program::find("docker"), Program::find("dockerd"), Program::find("unshare"));
         let home = unshare.home().display().to_string();
         let socket = format!("unix://{home}/socket");
         let options = "--iptables=false --ip6tables=false --ip-masq=false --bridge=none --storage-driver vfs --log-level warn";
@@ -56,15 +41,15 @@ impl Engine {
             format!("--data-root {home}/data --exec-root {home}/exec -p {home}/pid -H {socket}");
         let line = format!("{} {options} {places}", dockerd.path().display());
         let mut daemon = match apart {
-            Some(prepare) => Daemon::start_apart(&unshare, &prepare(unshare.home()), &line).await?,
+            Some(prepare) => Daemon::start_apart(&unshare, &prepare(unshare.home()), &line).await,
             // An engine without a bridge removes the bridge of another engine.
             None if Path::new("/sys/class/net/docker0").exists() => {
-                return Err("another docker engine runs on this machine".to_owned());
+                needs::missing("another docker engine runs on this machine")
             }
-            None => Daemon::start(&unshare, &line).await?,
+            None => Daemon::start(&unshare, &line).await,
         };
-        daemon.answers(&docker, &format!("-H {socket} version")).await?;
-        Ok(Self { docker, socket, daemon, home: unshare })
+        daemon.answers(&docker, &format!("-H {socket} version")).await;
+        Self { docker, socket, daemon, home: unshare }
     }
 
     /// Returns its directory.
@@ -99,8 +84,9 @@ impl Engine {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker and root"]
 async fn docker_pushes_and_pulls() {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     let registry = Sandbox::start().await;
     let image = format!("{}/a/b:v1", registry.address());
     let made = engine.make(&image).await;
@@ -117,9 +103,10 @@ async fn docker_pushes_and_pulls() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo, Docker and root"]
 async fn docker_shows_why_schema_2_is_rejected_and_still_pulls_oci_images() {
-    let Some(engine) = Engine::start().await else { return };
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let engine = Engine::start().await;
+    let skopeo = Program::find("skopeo");
     let registry = Sandbox::builder().set("/http/compat", serde_json::json!([])).start().await;
     let image = format!("{}/a/b:v1", registry.address());
     engine.make(&image).await;

@@ -33,7 +33,7 @@ struct Apart {
 }
 
 impl Apart {
-    async fn start() -> Option<Self> {
+    async fn start() -> Self {
         let engine = Engine::start_apart(|home| {
             let settings = settings(home);
             fs::create_dir(&settings).expect("a directory");
@@ -43,7 +43,7 @@ impl Apart {
                 format!("mkdir -p /etc/docker\nmount --bind {} /etc/docker", settings.display());
             format!("{mount}\nip address add {ELSEWHERE}/32 dev lo\nexport NO_PROXY='*'")
         });
-        Some(Self { engine: engine.await?, ways: JoinSet::new() })
+        Self { engine: engine.await, ways: JoinSet::new() }
     }
 
     /// Forwards an address to a registry. Returns the address.
@@ -96,7 +96,7 @@ pub(crate) async fn lead(listener: TcpListener, target: SocketAddr) {
 }
 
 async fn with_a_password(shape: Shape) {
-    let Some(mut docker) = Apart::start().await else { return };
+    let mut docker = Apart::start().await;
     let authority = Authority::new();
     let registry = authority.registry_of_alice(shape).await;
     let address = docker.reach(&registry);
@@ -117,7 +117,7 @@ async fn with_a_password(shape: Shape) {
 }
 
 async fn with_a_certificate(shape: Shape) {
-    let Some(mut docker) = Apart::start().await else { return };
+    let mut docker = Apart::start().await;
     let authority = Authority::new();
     let alice = authority.issue(docker.engine.home(), "alice");
     let registry = authority.registry_for(shape, &alice).await;
@@ -143,5 +143,13 @@ async fn with_a_certificate(shape: Shape) {
     docker.refused(&[&push, &pull], UNAUTHORIZED).await;
 }
 
-in_each_shape!(docker_trusts_our_authority_and_logs_in, with_a_password);
-in_each_shape!(docker_shows_its_certificate, with_a_certificate);
+in_each_shape!(
+    #[ignore = "needs Docker and root"]
+    docker_trusts_our_authority_and_logs_in,
+    with_a_password
+);
+in_each_shape!(
+    #[ignore = "needs Docker and root"]
+    docker_shows_its_certificate,
+    with_a_certificate
+);

@@ -158,8 +158,9 @@ async fn compares_releases(browser: &Chromium, url: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn people_find_copy_delete_restore_and_compare() {
-    let Some(browser) = Chromium::start().await else { return };
+    let browser = Chromium::start().await;
     let (sandbox, _scanner) = sandbox().await;
     let url = sandbox.url();
     for width in [1440, 390] {
@@ -172,8 +173,9 @@ async fn people_find_copy_delete_restore_and_compare() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_administrator_accepts_an_image_that_waits() {
-    let Some(browser) = Chromium::start().await else { return };
+    let browser = Chromium::start().await;
     let (there, former, new) = (Sandbox::start().await, Image::small(1), Image::small(2));
     let content = json!([{ "prefix": "**", "cooldown": "72h" }]);
     let registries = json!([{ "urls": [there.url()], "onDemand": true, "content": content }]);

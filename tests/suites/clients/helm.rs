@@ -15,7 +15,7 @@ use zot_tests::{
 use crate::program::Program;
 
 async fn a_version_range_finds_the_newest_chart_through_a_cache(shape: Shape) {
-    let Some(helm) = Program::find("helm") else { return };
+    let helm = Program::find("helm");
     let there = Sandbox::start().await;
     let upstream = json!({"urls": [there.url()], "onDemand": true, "tagListCheckInterval": "0s"});
     let cache = shape
@@ -44,4 +44,8 @@ async fn a_version_range_finds_the_newest_chart_through_a_cache(shape: Shape) {
         .await;
     }
 }
-in_each_shape!(version_range, a_version_range_finds_the_newest_chart_through_a_cache);
+in_each_shape!(
+    #[ignore = "needs helm"]
+    version_range,
+    a_version_range_finds_the_newest_chart_through_a_cache
+);

@@ -6,9 +6,9 @@ use zot_tests::{Image, Sandbox};
 use crate::program::Program;
 
 #[tokio::test]
+#[ignore = "needs crane, skopeo and cosign"]
 async fn clients_print_the_reason_and_cosign_still_signs() {
-    let programs = (Program::find("crane"), Program::find("skopeo"), Program::find("cosign"));
-    let (Some(crane), Some(skopeo), Some(cosign)) = programs else { return };
+    let [crane, skopeo, cosign] = ["crane", "skopeo", "cosign"].map(Program::find);
     let registry = Sandbox::builder().set("/storage/immutableTags", json!([{}])).start().await;
     let (client, app) = (registry.client(), format!("{}/app", registry.address()));
     let released = client.push_image("app", "v1", &Image::small(1)).await;

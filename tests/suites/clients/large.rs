@@ -1,10 +1,10 @@
 //! Very large layers.
 
-use std::{env, fs::File, io::Read as _, path::Path};
+use std::{fs::File, io::Read as _, path::Path};
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use zot_tests::{Sandbox, content::media_type, skip::skip};
+use zot_tests::{Sandbox, content::media_type};
 
 use crate::{layout::Layout, program::Program};
 
@@ -12,23 +12,19 @@ use crate::{layout::Layout, program::Program};
 const MEMORY_BYTES_MAX: u64 = 64 << 20;
 
 #[tokio::test]
+#[ignore = "needs crane"]
 async fn a_large_layer_is_pushed_and_pulled_without_being_held_in_memory() {
     push_and_pull(512 << 20).await;
 }
 
 #[tokio::test]
+#[ignore = "needs crane and 10 GiB of disk"]
 async fn a_layer_of_5_gib_is_pushed_and_pulled_without_being_held_in_memory() {
-    if env::var("ZOT_TEST_FULL").as_deref() != Ok("1") {
-        return skip(
-            "large::a_layer_of_5_gib_is_pushed_and_pulled_without_being_held_in_memory",
-            "it takes 10 GiB of disk: ZOT_TEST_FULL=1 runs it",
-        );
-    }
     push_and_pull(5 << 30).await;
 }
 
 async fn push_and_pull(layer_bytes: u64) {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let registry = Sandbox::start().await;
     let mut layout = Layout::create(crane.home().join("source"));
     let layer = zeros(&layout, layer_bytes);

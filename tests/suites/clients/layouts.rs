@@ -25,8 +25,8 @@ async fn push(skopeo: &Program, registry: &Sandbox, repository: &str) -> Layout 
     layout
 }
 
-fn both() -> Option<(Program, Program)> {
-    Some((Program::find("skopeo")?, Program::find("umoci")?))
+fn both() -> (Program, Program) {
+    (Program::find("skopeo"), Program::find("umoci"))
 }
 
 /// Waits until the repository's directory has these tags. It is written after the push is
@@ -51,8 +51,9 @@ fn of(layout: &Path, tag: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo"]
 async fn skopeo_reads_what_is_on_disk() {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let registry = Sandbox::start().await;
     let layout = push(&skopeo, &registry, "some/where").await;
     let on_disk = registry.root().join("some/where");
@@ -77,8 +78,9 @@ async fn skopeo_reads_what_is_on_disk() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo and umoci"]
 async fn umoci_lists_and_unpacks_what_is_on_disk() {
-    let Some((skopeo, umoci)) = both() else { return };
+    let (skopeo, umoci) = both();
     let registry = Sandbox::start().await;
     push(&skopeo, &registry, "unpacked").await;
     let on_disk = registry.root().join("unpacked");
@@ -95,8 +97,9 @@ async fn umoci_lists_and_unpacks_what_is_on_disk() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo and umoci"]
 async fn deleted_tags_are_gone_from_the_disk_too() {
-    let Some((skopeo, umoci)) = both() else { return };
+    let (skopeo, umoci) = both();
     let registry = Sandbox::start().await;
     push(&skopeo, &registry, "unpacked").await;
     let on_disk = registry.root().join("unpacked");
@@ -113,8 +116,9 @@ async fn deleted_tags_are_gone_from_the_disk_too() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo and umoci"]
 async fn images_that_umoci_made_can_be_pushed_and_pulled() {
-    let Some((skopeo, umoci)) = both() else { return };
+    let (skopeo, umoci) = both();
     let registry = Sandbox::start().await;
     let home = umoci.home().display().to_string();
     fs::write(umoci.home().join("file"), "made by umoci").expect("a file");

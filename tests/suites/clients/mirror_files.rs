@@ -28,8 +28,9 @@ fn replace_in(program: &Program, file: &str, old: &str, new: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs talosctl"]
 async fn talosctl_applies_the_patch_and_validates_the_result() {
-    let Some(talosctl) = Program::find("talosctl") else { return };
+    let talosctl = Program::find("talosctl");
     write_files("talos", &talosctl);
     let options = "--config-patch @talos-mirrors.yaml --output-types worker -o worker.yaml";
     talosctl.run(&format!("gen config lab https://127.0.0.1:6443 {options}")).await;
@@ -45,8 +46,9 @@ async fn talosctl_applies_the_patch_and_validates_the_result() {
 }
 
 #[tokio::test]
+#[ignore = "needs kind"]
 async fn kind_decodes_the_cluster() {
-    let Some(kind) = Program::find("kind") else { return };
+    let kind = Program::find("kind");
     write_files("kind", &kind);
     let without_engine = kind.home().display().to_string();
     let kind = kind.environment("PATH", without_engine);
@@ -58,9 +60,10 @@ async fn kind_decodes_the_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "needs docker-buildx"]
 async fn buildx_parses_the_settings_of_buildkit() {
     const FILE: &str = "etc/buildkit/buildkitd.toml";
-    let Some(buildx) = Program::find("docker-buildx") else { return };
+    let buildx = Program::find("docker-buildx");
     write_files("buildkit", &buildx);
     let without_engine = format!("unix://{}/absent", buildx.home().display());
     let buildx = buildx.environment("DOCKER_HOST", without_engine);

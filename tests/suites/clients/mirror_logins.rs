@@ -63,8 +63,8 @@ fn with_mirror(home: &Path) -> String {
 }
 
 async fn with_docker(shape: Shape) {
-    let Some(skopeo) = Program::find("skopeo") else { return };
-    let Some(engine) = Engine::start_apart(with_mirror).await else { return };
+    let skopeo = Program::find("skopeo");
+    let engine = Engine::start_apart(with_mirror).await;
     let upstream = upstream(&skopeo).await;
     // The cache has an alice of its own, with another password.
     let rules = json!({"repositories": {"**": {"anonymousPolicy": ["read"], "defaultPolicy": ["read", "create"]}}});
@@ -94,11 +94,8 @@ async fn with_docker(shape: Shape) {
 }
 
 async fn with_others(shape: Shape) {
-    let Some(containerd) = Containerd::start().await else { return };
-    let [Some(skopeo), Some(crane), Some(oras)] = ["skopeo", "crane", "oras"].map(Program::find)
-    else {
-        return;
-    };
+    let containerd = Containerd::start().await;
+    let [skopeo, crane, oras] = ["skopeo", "crane", "oras"].map(Program::find);
     let upstream = upstream(&skopeo).await;
     let cache = shape.start(cache_of(&upstream)).await;
     let image = format!("{}/acme/app:v1", cache.address());
@@ -113,5 +110,13 @@ async fn with_others(shape: Shape) {
     crane.run(&format!("validate --remote {image}")).await;
 }
 
-in_each_shape!(dockerd_pulls_through_a_mirror_with_its_docker_hub_login, with_docker);
-in_each_shape!(clients_pull_private_images_with_their_own_credentials, with_others);
+in_each_shape!(
+    #[ignore = "needs skopeo, Docker and root"]
+    dockerd_pulls_through_a_mirror_with_its_docker_hub_login,
+    with_docker
+);
+in_each_shape!(
+    #[ignore = "needs skopeo, crane, oras, containerd and root"]
+    clients_pull_private_images_with_their_own_credentials,
+    with_others
+);

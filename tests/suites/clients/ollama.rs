@@ -8,14 +8,9 @@ use zot_services::port;
 use zot_tests::{
     Client, PASSWORDS, content, in_each_shape,
     shapes::{Settings, Shape},
-    skip::skip,
 };
 
-use crate::{
-    daemon::Daemon,
-    docker_tls::lead,
-    program::{Program, this_test},
-};
+use crate::{daemon::Daemon, docker_tls::lead, program::Program};
 
 /// The number of weights, of four bytes each.
 const WEIGHTS: u64 = 1 << 18;
@@ -30,21 +25,17 @@ struct Ollama {
 }
 
 impl Ollama {
-    async fn start() -> Option<Self> {
+    async fn start() -> Self {
         let host = format!("127.0.0.1:{}", port::free());
         let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let client = Program::find("ollama")?.environment("OLLAMA_HOST", &host);
-        let home = Program::find("unshare")?
+        let client = Program::find("ollama").environment("OLLAMA_HOST", &host);
+        let home = Program::find("unshare")
             .environment("OLLAMA_HOST", &host)
             .environment("OLLAMA_NO_CLOUD", 1)
             .environment("HTTPS_PROXY", format!("http://{}", proxy.local_addr().expect("a port")));
-        let started = async {
-            let line = format!("{} serve", client.path().display());
-            let mut daemon = Daemon::start(&home, &line).await?;
-            daemon.answers(&client, "list").await.map(|()| daemon)
-        };
-        let daemon = started.await.inspect_err(|reason| skip(&this_test("ollama"), reason)).ok()?;
-        Some(Self { client, home, _daemon: daemon, _proxy: proxy })
+        let mut daemon = Daemon::start(&home, &format!("{} serve", client.path().display())).await;
+        daemon.answers(&client, "list").await;
+        Self { client, home, _daemon: daemon, _proxy: proxy }
     }
 
     /// Returns the request that adds its key to a user's account.
@@ -92,8 +83,8 @@ fn gguf() -> Vec<u8> {
 }
 
 async fn with_ollama(shape: Shape) {
-    let Some(keygen) = Program::find("ssh-keygen") else { return };
-    let Some(ollama) = Ollama::start().await else { return };
+    let keygen = Program::find("ssh-keygen");
+    let ollama = Ollama::start().await;
     // The registry has to know its address before it starts.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("a port");
@@ -140,4 +131,8 @@ async fn revoke(client: &Client, id: &str) {
     client.delete(&format!("/zot/auth/apikey?id={id}")).basic("alice", "secret").await.expect(200);
 }
 
-in_each_shape!(ollama_pushes_and_pulls_public_and_private_models, with_ollama);
+in_each_shape!(
+    #[ignore = "needs ssh-keygen, Ollama and root"]
+    ollama_pushes_and_pulls_public_and_private_models,
+    with_ollama
+);

@@ -14,16 +14,17 @@ use crate::program::Program;
 const SBOM: &str = "application/vnd.example.sbom";
 
 /// Returns oras with a home directory that contains the files to push.
-fn oras() -> Option<Program> {
-    let oras = Program::find("oras")?;
+fn oras() -> Program {
+    let oras = Program::find("oras");
     fs::write(oras.home().join("file.bin"), content::bytes(1, 100_000)).expect("a file");
     fs::write(oras.home().join("sbom.json"), r#"{"packages":[]}"#).expect("a file");
-    Some(oras)
+    oras
 }
 
 #[tokio::test]
+#[ignore = "needs oras"]
 async fn an_artifact_comes_out_as_it_went_in() {
-    let Some(oras) = oras() else { return };
+    let oras = oras();
     let registry = Sandbox::start().await;
     let artifact = format!("{}/a/b:v1", registry.address());
     oras.run(&format!("push --plain-http --artifact-type application/vnd.example {artifact} file.bin:application/x-binary sbom.json"))
@@ -42,8 +43,9 @@ async fn an_artifact_comes_out_as_it_went_in() {
 }
 
 #[tokio::test]
+#[ignore = "needs oras"]
 async fn what_is_attached_is_discovered_copied_and_deleted() {
-    let Some(oras) = oras() else { return };
+    let oras = oras();
     let registry = Sandbox::start().await;
     let (artifact, copy) =
         (format!("{}/one:v1", registry.address()), format!("{}/other:v1", registry.address()));
@@ -69,8 +71,9 @@ async fn what_is_attached_is_discovered_copied_and_deleted() {
 }
 
 #[tokio::test]
+#[ignore = "needs oras"]
 async fn blobs_and_manifests_are_pushed_fetched_and_deleted() {
-    let Some(oras) = oras() else { return };
+    let oras = oras();
     let registry = Sandbox::start().await;
     let at = registry.address();
     let bytes = fs::read(oras.home().join("file.bin")).expect("the file");
@@ -127,7 +130,7 @@ async fn push_slowly(oras: &Program, registry: &Registry, round: u64) -> Result<
 }
 
 async fn a_push_that_outlasts_gc_delay_keeps_its_first_layers(shape: Shape) {
-    let Some(oras) = oras() else { return };
+    let oras = oras();
     fs::write(oras.home().join("last.bin"), content::bytes(2, 100 << 16)).expect("a file");
     let settings = Settings::default()
         .set("/storage/gc", true)
@@ -142,4 +145,8 @@ async fn a_push_that_outlasts_gc_delay_keeps_its_first_layers(shape: Shape) {
     });
     assert!(is_pushed.await, "{outcomes:#?}");
 }
-in_each_shape!(long_push, a_push_that_outlasts_gc_delay_keeps_its_first_layers);
+in_each_shape!(
+    #[ignore = "needs oras"]
+    long_push,
+    a_push_that_outlasts_gc_delay_keeps_its_first_layers
+);

@@ -2,9 +2,7 @@
 
 use serde_json::{Value, json};
 use zot_services::Redis;
-use zot_tests::{
-    Client, Image, Manifest, PASSWORDS, Registry, Sandbox, in_both_shapes, skip::skip, wait,
-};
+use zot_tests::{Client, Image, Manifest, PASSWORDS, Registry, Sandbox, in_both_shapes, wait};
 
 use crate::{
     chromium::{Chromium, HOST},
@@ -12,6 +10,7 @@ use crate::{
 };
 
 in_both_shapes!(
+    #[ignore = "needs Chromium, S3, DynamoDB, PostgreSQL and Redis"]
     a_user_logs_in_searches_stars_deletes_and_makes_a_key,
     |settings| {
         let auth = json!({ "htpasswd": { "path": PASSWORDS }, "apikey": true });
@@ -22,7 +21,7 @@ in_both_shapes!(
             .shared()
     },
     |registry| async move {
-        let Some(browser) = Chromium::start().await else { return };
+        let browser = Chromium::start().await;
         let url = registry.url();
         let client = registry.client();
         let push = async |tag: &str, image: &Image| {
@@ -170,11 +169,9 @@ async fn no_session(browser: &Chromium, url: &str, password: &str, reason: &str)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium and Redis"]
 async fn the_login_page_says_why_there_is_no_session() {
-    let Some(browser) = Chromium::start().await else { return };
-    if let Err(reason) = Redis::available() {
-        return skip("pages::the_login_page_says_why_there_is_no_session", &reason);
-    }
+    let browser = Chromium::start().await;
     let mut redis = Redis::start().await;
     let registry = |auth: Value| {
         Sandbox::builder()
@@ -277,8 +274,9 @@ async fn push_shop(client: &Client) -> Option<Value> {
 /// Also makes the picture in the documentation: `tests/run every_page_fits`, then copy it from
 /// `target/pictures/`.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn every_page_fits_into_wide_and_narrow_windows() {
-    let Some(browser) = Chromium::start().await else { return };
+    let browser = Chromium::start().await;
     let sandbox = Sandbox::builder()
         .set("/extensions/search", json!({}))
         .set("/extensions/ui", json!({}))

@@ -12,15 +12,9 @@ use zot_services::{
 use zot_tests::{
     Registry,
     shapes::{Settings, Shape},
-    skip::skip,
 };
 
-use crate::{
-    buildah::Buildah,
-    docker::Engine,
-    layout::Layout,
-    program::{Program, this_test},
-};
+use crate::{buildah::Buildah, docker::Engine, layout::Layout, program::Program};
 
 pub(crate) const PASSWORD: &str = "pw-alice";
 /// A password file with alice and [`PASSWORD`].
@@ -35,15 +29,12 @@ struct Setup {
 }
 
 impl Setup {
-    /// Starts a registry of each kind in each shape that can run here.
+    /// Starts a registry of each kind in each shape.
     async fn each() -> Vec<Self> {
         let mut setups = Vec::new();
         for shape in [Shape::AllInOne, Shape::Cluster] {
             setups.push(Self::htpasswd(shape).await);
-            match Ldap::available() {
-                Ok(()) => setups.push(Self::ldap(shape).await),
-                Err(reason) => skip(&format!("{} with ldap", this_test("passwords")), &reason),
-            }
+            setups.push(Self::ldap(shape).await);
         }
         setups
     }
@@ -82,8 +73,9 @@ impl Setup {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs skopeo and OpenLDAP"]
 async fn skopeo_logs_in_pushes_and_pulls() {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let layout = Layout::with_image(skopeo.home().join("source"), "v1");
     for (number, setup) in Setup::each().await.into_iter().enumerate() {
         let (address, remote) = (setup.registry.address(), format!("docker://{}", setup.image()));
@@ -119,8 +111,9 @@ async fn skopeo_logs_in_pushes_and_pulls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs oras and OpenLDAP"]
 async fn oras_logs_in_pushes_and_pulls() {
-    let Some(oras) = Program::find("oras") else { return };
+    let oras = Program::find("oras");
     fs::write(oras.home().join("file"), "of alice").expect("a file");
     for setup in Setup::each().await {
         let (address, artifact) = (setup.registry.address(), setup.image());
@@ -141,8 +134,9 @@ async fn oras_logs_in_pushes_and_pulls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs crane and OpenLDAP"]
 async fn crane_logs_in_pushes_and_pulls() {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let layout = Layout::with_image(crane.home().join("source"), "v1");
     for (number, setup) in Setup::each().await.into_iter().enumerate() {
         let (address, image) = (setup.registry.address(), setup.image());
@@ -159,17 +153,18 @@ async fn crane_logs_in_pushes_and_pulls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs buildah and OpenLDAP"]
 async fn buildah_logs_in_pushes_and_pulls() {
     with_store(crate::buildah::buildah().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs podman, buildah and OpenLDAP"]
 async fn podman_logs_in_pushes_and_pulls() {
     with_store(crate::buildah::podman().await).await;
 }
 
-async fn with_store(client: Option<Buildah>) {
-    let Some(client) = client else { return };
+async fn with_store(client: Buildah) {
     let built = client.id("built").await;
     for setup in Setup::each().await {
         let (address, remote) = (setup.registry.address(), format!("docker://{}", setup.image()));
@@ -184,8 +179,9 @@ async fn with_store(client: Option<Buildah>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Docker, OpenLDAP and root"]
 async fn docker_logs_in_pushes_and_pulls() {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     for setup in Setup::each().await {
         let (address, image) = (setup.registry.address(), setup.image());
         let made = engine.make(&image).await;

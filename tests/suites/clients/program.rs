@@ -1,17 +1,15 @@
-//! Client programs. If one is missing, its tests are skipped by name. Each runs in its own home
-//! directory with a time limit.
+//! Client programs. Each runs in its own home directory with a time limit.
 
 use std::{
     env,
     path::{Path, PathBuf},
     process::{Output, Stdio},
-    thread,
     time::Duration,
 };
 
 use tempfile::TempDir;
 use tokio::{process::Command, time::timeout};
-use zot_tests::skip::{find_program, skip};
+use zot_tests::needs;
 
 /// The time limit of a command. It is much longer than necessary, for machines under load.
 const PATIENCE: Duration = Duration::from_secs(900);
@@ -27,18 +25,15 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Finds the program `name`. If it is missing, reports that this test is skipped, and returns
-    /// `None`.
-    pub(crate) fn find(name: &str) -> Option<Self> {
+    /// Finds the program `name`, or ends the test through [`needs::missing`].
+    #[track_caller]
+    pub(crate) fn find(name: &str) -> Self {
         let path = locate(name);
-        if path.is_none() {
-            skip(&this_test(name), &format!("{name} is not installed (see tests/install)"));
-        }
         let home = tempfile::Builder::new()
             .prefix("zot-client-")
             .tempdir()
             .expect("a temporary directory");
-        Some(Self { name: name.to_owned(), path: path?, home, environment: Vec::new() })
+        Self { name: name.to_owned(), path, home, environment: Vec::new() }
     }
 
     /// Returns its path.
@@ -129,17 +124,15 @@ impl Program {
     }
 }
 
-/// Looks for a program beside the build, on the search path, and in administrators' directories.
-pub(crate) fn locate(name: &str) -> Option<PathBuf> {
-    let ours =
+/// Returns the path of a program, or ends the test through [`needs::missing`]. The version that
+/// `tests/install` pins comes before one on the search path.
+#[track_caller]
+pub(crate) fn locate(name: &str) -> PathBuf {
+    needs::tools();
+    let directory =
         env::var_os(DIRECTORY).map_or_else(|| build_directory().join("clients/bin"), PathBuf::from);
-    let elsewhere = [ours, "/usr/sbin".into(), "/usr/local/go/bin".into()];
-    let mut candidates = elsewhere.iter().map(|directory| directory.join(name));
-    candidates
-        .next()
-        .filter(|path| path.is_file())
-        .or_else(|| find_program(name))
-        .or_else(|| candidates.find(|path| path.is_file()))
+    let pinned = directory.join(name);
+    if pinned.is_file() { pinned } else { needs::program(name) }
 }
 
 /// Returns cargo's build directory. Test executables are below it in `PROFILE/deps`.
@@ -148,16 +141,10 @@ pub(crate) fn build_directory() -> PathBuf {
     test.ancestors().nth(3).expect("the build directory").to_owned()
 }
 
-/// Returns the path of a program of this project.
-pub(crate) fn built(name: &str) -> PathBuf {
+/// Returns the `zot` that cargo built with these tests.
+pub(crate) fn built_zot() -> PathBuf {
     let test = env::current_exe().expect("the test's own path");
-    test.ancestors().nth(2).expect("the profile's directory").join(name)
-}
-
-/// Returns the name of the running test, or `otherwise` if the harness runs it without its own
-/// thread.
-pub(crate) fn this_test(otherwise: &str) -> String {
-    thread::current().name().filter(|name| *name != "main").unwrap_or(otherwise).to_owned()
+    test.ancestors().nth(2).expect("the profile's directory").join("zot")
 }
 
 fn stdout(output: &Output) -> String {

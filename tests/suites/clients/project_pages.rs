@@ -146,7 +146,7 @@ impl Team<'_> {
         browser.value(FAIL_REFRESHES).await;
         self.submit("new-robot", "Robot created. Reload the page").await;
         let command = browser.copy("[data-shows=command] button").await;
-        let shell = Program::find("sh").expect("a shell");
+        let shell = Program::find("sh");
         // Without an engine at this address, docker logs in by itself.
         let engine = format!("unix://{}/none", shell.home().display());
         let mut login = shell.environment("DOCKER_HOST", engine);
@@ -351,9 +351,10 @@ impl Team<'_> {
 
 /// Also makes a picture in the documentation, `target/pictures/shop-robots.png`.
 #[tokio::test]
+#[ignore = "needs docker and Chromium"]
 async fn a_team_manages_its_project_in_wide_and_narrow_windows() {
-    let Some(docker) = Program::find("docker") else { return };
-    let Some(browser) = Chromium::start().await else { return };
+    let docker = Program::find("docker");
+    let browser = Chromium::start().await;
     let administrators =
         json!({ "users": ["root"], "actions": ["read", "create", "update", "delete"] });
     let provider = Webhook::start(port::free());

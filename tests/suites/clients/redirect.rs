@@ -5,29 +5,24 @@ use zot_tests::{
     Sandbox,
     cluster::Services,
     content::{self, digest_of, media_type},
-    skip::skip,
     wait,
 };
 
 use crate::{
     docker::Engine,
     layout::{Layout, archive},
-    program::{Program, this_test},
+    program::Program,
 };
 
 /// The size of layers that become separate objects, in bytes.
 const LAYER_BYTES: usize = 300_000;
 
 /// Starts a registry that serves only manifests and small blobs itself.
-async fn registry() -> Option<Sandbox> {
-    if let Err(reason) = Services::available() {
-        skip(&this_test("redirect"), &reason);
-        return None;
-    }
+async fn registry() -> Sandbox {
     let driver = Services::shared().await.endpoints().storage_driver();
     let builder =
         Sandbox::builder().set("/storage/storageDriver", driver).set("/storage/remoteCache", false);
-    Some(builder.set("/storage/redirectBlobURL", true).start().await)
+    builder.set("/storage/redirectBlobURL", true).start().await
 }
 
 /// Creates a layout with the tag `v1` for an image with a large layer.
@@ -50,10 +45,9 @@ async fn somebody_was_redirected(registry: &Sandbox) {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo, S3, DynamoDB and Redis"]
 async fn skopeo_pulls_an_image_by_way_of_s3() {
-    let (Some(skopeo), Some(registry)) = (Program::find("skopeo"), registry().await) else {
-        return;
-    };
+    let (skopeo, registry) = (Program::find("skopeo"), registry().await);
     let (layout, back) = (layout(&skopeo), skopeo.home().join("back"));
     let (image, from) =
         (format!("docker://{}/a/b:v1", registry.address()), layout.path().display());
@@ -69,8 +63,9 @@ async fn skopeo_pulls_an_image_by_way_of_s3() {
 }
 
 #[tokio::test]
+#[ignore = "needs crane, S3, DynamoDB and Redis"]
 async fn crane_pulls_an_image_by_way_of_s3() {
-    let (Some(crane), Some(registry)) = (Program::find("crane"), registry().await) else { return };
+    let (crane, registry) = (Program::find("crane"), registry().await);
     let (layout, back) = (layout(&crane), crane.home().join("back"));
     let image = format!("{}/a/b:v1", registry.address());
     crane.run(&format!("push --insecure {} {image}", layout.path().display())).await;
@@ -80,11 +75,10 @@ async fn crane_pulls_an_image_by_way_of_s3() {
 }
 
 #[tokio::test]
+#[ignore = "needs skopeo, Docker, S3, DynamoDB, Redis and root"]
 async fn docker_pulls_an_image_by_way_of_s3() {
-    let (Some(skopeo), Some(engine)) = (Program::find("skopeo"), Engine::start().await) else {
-        return;
-    };
-    let Some(registry) = registry().await else { return };
+    let (skopeo, engine) = (Program::find("skopeo"), Engine::start().await);
+    let registry = registry().await;
     let layout = layout(&skopeo);
     let image = format!("{}/a/b:v1", registry.address());
     let from = layout.path().display();

@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::json;
 use tokio::time::timeout;
 use zot_tests::{
-    Image, Sandbox, content, in_each_shape,
+    Image, Sandbox, content, in_each_shape, needs,
     shapes::{Settings, Shape},
     wait,
 };
@@ -17,19 +17,20 @@ use crate::{
 };
 
 /// Returns regctl, configured for plain HTTP with the registry and for `options`.
-async fn regctl(registry: &Sandbox, options: &str) -> Option<Program> {
-    Program::find("zstd")?;
-    let regctl = Program::find("regctl")?;
+async fn regctl(registry: &Sandbox, options: &str) -> Program {
+    needs::program("zstd");
+    let regctl = Program::find("regctl");
     let settings = regctl.home().join("regctl.json");
     let regctl = regctl.environment("REGCTL_CONFIG", settings.display());
     regctl.run(&format!("registry set --tls disabled {options} {}", registry.address())).await;
-    Some(regctl)
+    regctl
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and regctl"]
 async fn an_index_is_copied_in_and_out_with_its_digest() {
     let registry = Sandbox::start().await;
-    let Some(regctl) = regctl(&registry, "").await else { return };
+    let regctl = regctl(&registry, "").await;
     let mut layout = Layout::create(regctl.home().join("source"));
     let images = [layout.image(1, "amd64", Packing::Gzip), layout.image(2, "arm64", Packing::Zstd)];
     let index = layout.index(&images);
@@ -42,9 +43,10 @@ async fn an_index_is_copied_in_and_out_with_its_digest() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and regctl"]
 async fn blobs_are_uploaded_in_chunks() {
     let registry = Sandbox::start().await;
-    let Some(regctl) = regctl(&registry, "--blob-chunk 4096 --blob-max 1").await else { return };
+    let regctl = regctl(&registry, "--blob-chunk 4096 --blob-max 1").await;
     let layout = Layout::with_image(regctl.home().join("source"), "v1");
     regctl.run(&format!("image copy ocidir://source:v1 {}/chunked:v1", registry.address())).await;
     let in_chunks = async || registry.logs().text().matches(r#""method":"PATCH""#).count() > 2;
@@ -54,9 +56,10 @@ async fn blobs_are_uploaded_in_chunks() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and regctl"]
 async fn referrers_are_pushed_listed_and_copied() {
     let registry = Sandbox::start().await;
-    let Some(regctl) = regctl(&registry, "").await else { return };
+    let regctl = regctl(&registry, "").await;
     Layout::with_image(regctl.home().join("source"), "v1");
     fs::write(regctl.home().join("signature"), "signed").expect("a file");
     let (image, copy) =
@@ -73,9 +76,10 @@ async fn referrers_are_pushed_listed_and_copied() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and regctl"]
 async fn a_tag_is_deleted_and_the_other_stays() {
     let registry = Sandbox::start().await;
-    let Some(regctl) = regctl(&registry, "").await else { return };
+    let regctl = regctl(&registry, "").await;
     Layout::with_image(regctl.home().join("source"), "v1");
     let repository = format!("{}/a/b", registry.address());
     for tag in ["v1", "v2"] {
@@ -90,7 +94,7 @@ async fn a_tag_is_deleted_and_the_other_stays() {
 
 async fn a_cache_does_not_throttle_a_pull_and_warns_of_a_deleted_tag(shape: Shape) {
     let there = Sandbox::start().await;
-    let Some(regctl) = regctl(&there, "").await else { return };
+    let regctl = regctl(&there, "").await;
     // At the limit of scheduled sync, the pull would take longer than the test waits.
     let image = Image::with_layers(1, vec![content::bytes(1, 8_000_000)]);
     there.client().push_image("app", "v1", &image).await;
@@ -111,4 +115,8 @@ async fn a_cache_does_not_throttle_a_pull_and_warns_of_a_deleted_tag(shape: Shap
     })
     .await;
 }
-in_each_shape!(cache, a_cache_does_not_throttle_a_pull_and_warns_of_a_deleted_tag);
+in_each_shape!(
+    #[ignore = "needs zstd and regctl"]
+    cache,
+    a_cache_does_not_throttle_a_pull_and_warns_of_a_deleted_tag
+);

@@ -26,10 +26,7 @@ async fn post(client: &Client, path: &str, body: &Value) -> Value {
 }
 
 async fn with_clients(shape: Shape) {
-    let [Some(skopeo), Some(crane), Some(oras)] = ["skopeo", "crane", "oras"].map(Program::find)
-    else {
-        return;
-    };
+    let [skopeo, crane, oras] = ["skopeo", "crane", "oras"].map(Program::find);
     let administrator = json!({"users": ["root"], "actions": ["read", "create", "update"]});
     let settings = Settings::default()
         .set("/http/externalUrl", format!("http://{IN_ENGINE}"))
@@ -71,15 +68,13 @@ async fn with_clients(shape: Shape) {
 
     let mut forwarding = JoinSet::new();
     let engine = Engine::start_apart(|_| "export NO_PROXY='*'".to_owned()).await;
-    if let Some(engine) = &engine {
-        let listener = engine.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 5000)));
-        forwarding.spawn(lead(listener, address));
-        engine.run(&format!("pull {IN_ENGINE}/open/base:v1")).await;
-        engine.refused(&format!("pull {IN_ENGINE}/team/web/app:v1")).await;
-        engine.run(&format!("login -u {ROBOT} -p {secret} {IN_ENGINE}")).await;
-        engine.make(&format!("{IN_ENGINE}/team/web/made:v1")).await;
-        engine.run(&format!("push {IN_ENGINE}/team/web/made:v1")).await;
-    }
+    let listener = engine.listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 5000)));
+    forwarding.spawn(lead(listener, address));
+    engine.run(&format!("pull {IN_ENGINE}/open/base:v1")).await;
+    engine.refused(&format!("pull {IN_ENGINE}/team/web/app:v1")).await;
+    engine.run(&format!("login -u {ROBOT} -p {secret} {IN_ENGINE}")).await;
+    engine.make(&format!("{IN_ENGINE}/team/web/made:v1")).await;
+    engine.run(&format!("push {IN_ENGINE}/team/web/made:v1")).await;
 
     let robot = "/zot/api/v1/projects/team/robots/ci";
     let current = client.get(robot).basic("root", "secret").await.expect(200);
@@ -91,11 +86,15 @@ async fn with_clients(shape: Shape) {
         let is_refused = async || gateway.get("/v2/").basic(ROBOT, secret).await.status == 401;
         wait::until("the robot is refused", is_refused).await;
     }
-    let mut told = vec![crane.refused(&format!("manifest {address}/team/web/app:v1")).await];
-    if let Some(engine) = &engine {
-        told.push(engine.refused(&format!("login -u {ROBOT} -p {secret} {IN_ENGINE}")).await);
-    }
+    let told = [
+        crane.refused(&format!("manifest {address}/team/web/app:v1")).await,
+        engine.refused(&format!("login -u {ROBOT} -p {secret} {IN_ENGINE}")).await,
+    ];
     assert!(told.iter().all(|told| told.contains("is disabled")), "{told:?}");
 }
 
-in_each_shape!(clients_push_and_pull_as_a_robot, with_clients);
+in_each_shape!(
+    #[ignore = "needs skopeo, crane, oras, Docker and root"]
+    clients_push_and_pull_as_a_robot,
+    with_clients
+);

@@ -7,15 +7,14 @@ use serde_json::{Value, json};
 use zot_tests::{
     Image, Manifest, Sandbox,
     content::{descriptor, media_type},
-    in_each_shape,
+    in_each_shape, needs,
     shapes::{Registry, Settings, Shape},
-    skip::skip,
     wait,
 };
 
 use crate::{
     layout::{Packing, archive},
-    program::{Program, build_directory, this_test},
+    program::{Program, build_directory},
 };
 
 /// Scanners get little time from a busy machine.
@@ -72,13 +71,10 @@ async fn finds_the_fault(registry: Registry) {
 /// Trivy gets its database from another registry of ours, as where there is no access to the
 /// internet.
 async fn with_trivy(shape: Shape) {
-    let Some(trivy) = Program::find("trivy") else { return };
+    let trivy = Program::find("trivy");
     let databases = build_directory().join("clients/vulnerabilities/trivy");
     let Ok(database) = fs::read(databases.join("trivy.db")) else {
-        return skip(
-            &this_test("trivy"),
-            "its database is missing (tests/install/scanners.sh makes it)",
-        );
+        needs::missing("Trivy has no database: tests/install/run builds it");
     };
     let metadata = fs::read(databases.join("metadata.json")).expect("it is beside the database");
     let files =
@@ -98,20 +94,21 @@ async fn with_trivy(shape: Shape) {
     let source = format!("{}/trivy-db", mirror.address());
     let cve = json!({ "program": trivy.path(), "trivy": { "dbRepository": source, "javaDBRepository": source } });
     let settings = Settings::default().set("/extensions/search", json!({ "cve": cve })).shared();
-    shape.run("scanners::trivy::cluster", Some(settings), finds_the_fault).await;
+    shape.run(settings, finds_the_fault).await;
 }
 
-in_each_shape!(trivy_finds_a_fault, with_trivy);
+in_each_shape!(
+    #[ignore = "needs trivy, S3, DynamoDB, PostgreSQL and Redis"]
+    trivy_finds_a_fault,
+    with_trivy
+);
 
 /// Grype gets its database from a file, because the list of its databases is not in a registry.
 async fn with_grype(shape: Shape) {
-    let Some(grype) = Program::find("grype") else { return };
+    let grype = Program::find("grype");
     let database = build_directory().join("clients/vulnerabilities/grype/vulnerability.db");
     if !database.is_file() {
-        return skip(
-            &this_test("grype"),
-            "its database is missing (tests/install/scanners.sh makes it)",
-        );
+        needs::missing("Grype has no database: tests/install/run builds it");
     }
     let program = grype.home().join("grype");
     let (grype, database) = (grype.path().display(), database.display());
@@ -123,7 +120,11 @@ async fn with_grype(shape: Shape) {
     let settings = Settings::default()
         .set("/extensions/search", json!({ "cve": { "scanner": "grype", "program": program } }))
         .shared();
-    shape.run("scanners::grype::cluster", Some(settings), finds_the_fault).await;
+    shape.run(settings, finds_the_fault).await;
 }
 
-in_each_shape!(grype_finds_a_fault, with_grype);
+in_each_shape!(
+    #[ignore = "needs grype, S3, DynamoDB, PostgreSQL and Redis"]
+    grype_finds_a_fault,
+    with_grype
+);

@@ -26,8 +26,9 @@ fn open_to_pull(files: &TempDir) -> Builder {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs skopeo"]
 async fn skopeo_pushes_with_a_password_where_everybody_may_pull() {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let files = TempDir::new().expect("a directory");
     let registry = open_to_pull(&files).start().await;
     let (layout, back) =
@@ -49,17 +50,18 @@ async fn skopeo_pushes_with_a_password_where_everybody_may_pull() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs buildah"]
 async fn buildah_pushes_with_a_password_where_everybody_may_pull() {
     with_store(buildah().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs podman and buildah"]
 async fn podman_pushes_with_a_password_where_everybody_may_pull() {
     with_store(podman().await).await;
 }
 
-async fn with_store(client: Option<Buildah>) {
-    let Some(client) = client else { return };
+async fn with_store(client: Buildah) {
     let files = TempDir::new().expect("a directory");
     let registry = open_to_pull(&files).start().await;
     let remote = format!("docker://{}/own/built:v1", registry.address());
@@ -85,8 +87,9 @@ async fn at_its_url(registry: Builder) -> Sandbox {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Docker and root"]
 async fn docker_pushes_with_a_password_where_everybody_may_pull() {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     let files = TempDir::new().expect("a directory");
     let registry = at_its_url(open_to_pull(&files)).await;
     let image = format!("{}/own/docker:v1", registry.address());
@@ -100,8 +103,9 @@ async fn docker_pushes_with_a_password_where_everybody_may_pull() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs skopeo"]
 async fn skopeo_logs_in_with_a_password_of_either_kind() {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let (files, service) = (TempDir::new().expect("a directory"), TokenService::start());
     let registry = beside_a_token_service(&files, &service).await;
     let layout = Layout::with_image(skopeo.home().join("source"), "v1");
@@ -134,8 +138,9 @@ async fn skopeo_logs_in_with_a_password_of_either_kind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs crane"]
 async fn crane_logs_in_with_a_password_of_either_kind() {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let (files, service) = (TempDir::new().expect("a directory"), TokenService::start());
     let registry = beside_a_token_service(&files, &service).await;
     let (layout, at) = (Layout::with_image(crane.home().join("source"), "v1"), registry.address());
@@ -156,8 +161,9 @@ async fn crane_logs_in_with_a_password_of_either_kind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Docker and root"]
 async fn docker_logs_in_with_a_password_of_either_kind() {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     let (files, service) = (TempDir::new().expect("a directory"), TokenService::start());
     let registry = beside_a_token_service(&files, &service).await;
     for (repository, password) in [("own/docker", PASSWORD), ("team/docker", WRITER.1)] {

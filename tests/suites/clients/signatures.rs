@@ -77,90 +77,92 @@ async fn signature(client: &Client, tag: &str, is_trusted: bool) -> Value {
     found.remove(0)
 }
 
-in_both_shapes!(images_that_cosign_signed_can_be_pulled, settings, |registry| async move {
-    let Some(cosign) = Program::find("cosign").map(|cosign| {
-        cosign.environment("COSIGN_PASSWORD", "").environment("COSIGN_EXPERIMENTAL", 1)
-    }) else {
-        return;
-    };
-    let client = registry.client();
-    let (signed, other) = (push(&client, "v1", 1).await, push(&client, "v2", 2).await);
-    let refused = pull(&client, "v1").await.expect_error(403, "DENIED");
-    assert!(refused.text().contains("readUnsigned"), "{}", refused.text());
+in_both_shapes!(
+    #[ignore = "needs cosign, S3, DynamoDB, PostgreSQL and Redis"]
+    images_that_cosign_signed_can_be_pulled,
+    settings,
+    |registry| async move {
+        let cosign = Program::find("cosign")
+            .environment("COSIGN_PASSWORD", "")
+            .environment("COSIGN_EXPERIMENTAL", 1);
+        let client = registry.client();
+        let (signed, other) = (push(&client, "v1", 1).await, push(&client, "v2", 2).await);
+        let refused = pull(&client, "v1").await.expect_error(403, "DENIED");
+        assert!(refused.text().contains("readUnsigned"), "{}", refused.text());
 
-    cosign.run("generate-key-pair").await;
-    let key = fs::read(cosign.home().join("cosign.pub")).expect("cosign wrote the key");
-    let upload = |user: &'static str| client.post(KEYS).basic(user, "secret").body(key.clone());
-    upload("bob").await.expect(403);
-    upload("alice").await.expect(200);
-    client.post(KEYS).basic("alice", "secret").body("no key").await.expect(400);
-    let host = registry.address();
-    let sign = async |image: &str, more: &str| {
-        let options = "--key cosign.key --tlog-upload=false --allow-http-registry --registry-username=alice --registry-password=secret";
-        cosign.run(&format!("sign -y {options} {more} {host}/prod/app@{image}")).await
-    };
-    // In the old way as a tag, and in the new one as a referrer.
-    sign(&signed, "").await;
-    pulls(&client, "v1", 200).await;
-    pull(&client, &other).await.expect(403);
-    sign(&other, "--registry-referrers-mode=oci-1-1").await;
-    pulls(&client, "v2", 200).await;
-    for tag in ["v1", "v2"] {
-        let expected =
-            json!({ "Tool": "cosign", "IsTrusted": true, "Author": String::from_utf8_lossy(&key) });
-        assert_eq!(signature(&client, tag, true).await, expected);
+        cosign.run("generate-key-pair").await;
+        let key = fs::read(cosign.home().join("cosign.pub")).expect("cosign wrote the key");
+        let upload = |user: &'static str| client.post(KEYS).basic(user, "secret").body(key.clone());
+        upload("bob").await.expect(403);
+        upload("alice").await.expect(200);
+        client.post(KEYS).basic("alice", "secret").body("no key").await.expect(400);
+        let host = registry.address();
+        let sign = async |image: &str, more: &str| {
+            let options = "--key cosign.key --tlog-upload=false --allow-http-registry --registry-username=alice --registry-password=secret";
+            cosign.run(&format!("sign -y {options} {more} {host}/prod/app@{image}")).await
+        };
+        // In the old way as a tag, and in the new one as a referrer.
+        sign(&signed, "").await;
+        pulls(&client, "v1", 200).await;
+        pull(&client, &other).await.expect(403);
+        sign(&other, "--registry-referrers-mode=oci-1-1").await;
+        pulls(&client, "v2", 200).await;
+        for tag in ["v1", "v2"] {
+            let expected = json!({ "Tool": "cosign", "IsTrusted": true, "Author": String::from_utf8_lossy(&key) });
+            assert_eq!(signature(&client, tag, true).await, expected);
+        }
+
+        // The signature of an index is good for the images that it lists.
+        let (one, index) = (
+            push(&client, "amd64", 4).await,
+            Manifest::index(&[Image::small(4).manifest.descriptor()]),
+        );
+        client.put_manifest("prod/app", "all", &index).basic("alice", "secret").await.expect(201);
+        pull(&client, "all").await.expect(403);
+        pull(&client, &one).await.expect(403);
+        sign(&index.digest(), "").await;
+        pulls(&client, &one, 200).await;
+
+        // A signature that is moved to another image does not count.
+        let third = push(&client, "v3", 3).await;
+        let tag = |image: &str| format!("{}.sig", image.replace(':', "-"));
+        let good = client
+            .get_manifest("prod/app", &tag(&signed))
+            .basic("alice", "secret")
+            .await
+            .expect(200);
+        let moved =
+            client.put(&format!("/v2/prod/app/manifests/{}", tag(&third))).basic("alice", "secret");
+        moved
+            .header("content-type", good.header("content-type"))
+            .body(good.body.clone())
+            .await
+            .expect(201);
+        pull(&client, &third).await.expect(403);
+        signature(&client, "v3", false).await;
+
+        let listed = client.get(KEYS).basic("alice", "secret").await.expect(200).json();
+        assert_eq!(
+            (&listed["keys"][0]["id"], &listed["keys"][0]["addedBy"]),
+            (&json!(digest_of(&key)), &json!("alice"))
+        );
+        client
+            .delete(&format!("{KEYS}?id={}", digest_of(&key)))
+            .basic("alice", "secret")
+            .await
+            .expect(200);
+        pulls(&client, "v1", 403).await;
+        signature(&client, "v1", false).await;
     }
-
-    // The signature of an index is good for the images that it lists.
-    let (one, index) = (
-        push(&client, "amd64", 4).await,
-        Manifest::index(&[Image::small(4).manifest.descriptor()]),
-    );
-    client.put_manifest("prod/app", "all", &index).basic("alice", "secret").await.expect(201);
-    pull(&client, "all").await.expect(403);
-    pull(&client, &one).await.expect(403);
-    sign(&index.digest(), "").await;
-    pulls(&client, &one, 200).await;
-
-    // A signature that is moved to another image does not count.
-    let third = push(&client, "v3", 3).await;
-    let tag = |image: &str| format!("{}.sig", image.replace(':', "-"));
-    let good =
-        client.get_manifest("prod/app", &tag(&signed)).basic("alice", "secret").await.expect(200);
-    let moved =
-        client.put(&format!("/v2/prod/app/manifests/{}", tag(&third))).basic("alice", "secret");
-    moved
-        .header("content-type", good.header("content-type"))
-        .body(good.body.clone())
-        .await
-        .expect(201);
-    pull(&client, &third).await.expect(403);
-    signature(&client, "v3", false).await;
-
-    let listed = client.get(KEYS).basic("alice", "secret").await.expect(200).json();
-    assert_eq!(
-        (&listed["keys"][0]["id"], &listed["keys"][0]["addedBy"]),
-        (&json!(digest_of(&key)), &json!("alice"))
-    );
-    client
-        .delete(&format!("{KEYS}?id={}", digest_of(&key)))
-        .basic("alice", "secret")
-        .await
-        .expect(200);
-    pulls(&client, "v1", 403).await;
-    signature(&client, "v1", false).await;
-});
+);
 
 // cosign 3 writes bundles, and tags if asked to. With Ed25519 keys, it signs a hash.
 in_both_shapes!(
+    #[ignore = "needs cosign-3, S3, DynamoDB, PostgreSQL and Redis"]
     cosign_3_signs_with_keys_of_each_type_in_both_forms,
     settings,
     |registry| async move {
-        let Some(cosign) =
-            Program::find("cosign-3").map(|cosign| cosign.environment("COSIGN_PASSWORD", ""))
-        else {
-            return;
-        };
+        let cosign = Program::find("cosign-3").environment("COSIGN_PASSWORD", "");
         let (client, mut seed) = (registry.client(), 0);
         let types: [(&str, &SignatureAlgorithm); 3] = [
             ("ed25519", &PKCS_ED25519),
@@ -194,11 +196,7 @@ in_both_shapes!(
 );
 
 async fn a_signature_at_another_registry_counts_at_the_first_pull(shape: Shape) {
-    let Some(cosign) =
-        Program::find("cosign").map(|cosign| cosign.environment("COSIGN_PASSWORD", ""))
-    else {
-        return;
-    };
+    let cosign = Program::find("cosign").environment("COSIGN_PASSWORD", "");
     let (there, image) = (Sandbox::start().await, Image::small(1));
     let (origin, index) = (there.client(), Manifest::index(&[image.manifest.descriptor()]));
     origin.push_image("prod/app", &image.digest(), &image).await;
@@ -218,12 +216,16 @@ async fn a_signature_at_another_registry_counts_at_the_first_pull(shape: Shape) 
         pull(&client, &image.digest()).await.expect(200);
         pull(&client, "unsigned").await.expect(403);
     };
-    shape.run(concat!(module_path!(), "::first_pull::cluster"), Some(settings), pull_both).await;
+    shape.run(settings, pull_both).await;
 }
-in_each_shape!(first_pull, a_signature_at_another_registry_counts_at_the_first_pull);
+in_each_shape!(
+    #[ignore = "needs cosign, S3, DynamoDB, PostgreSQL and Redis"]
+    first_pull,
+    a_signature_at_another_registry_counts_at_the_first_pull
+);
 
 in_both_shapes!(
-    an_image_needs_a_signature_whatever_its_layers_are_called,
+    shared: an_image_needs_a_signature_whatever_its_layers_are_called,
     settings,
     |registry| async move {
         let client = registry.client();
@@ -248,34 +250,40 @@ in_both_shapes!(
     }
 );
 
-in_both_shapes!(images_that_notation_signed_can_be_pulled, settings, |registry| async move {
-    let Some(notation) = Program::find("notation") else { return };
-    let client = registry.client();
-    notation.run("cert generate-test --default example").await;
-    let certificate = fs::read(notation.home().join(".config/notation/localkeys/example.crt"))
-        .expect("notation wrote the certificate");
-    client
-        .post(&format!("{CERTIFICATES}?truststoreType=x"))
-        .basic("alice", "secret")
-        .body(certificate.clone())
-        .await
-        .expect(400);
-    client
-        .post(&format!("{CERTIFICATES}?truststoreType=ca"))
-        .basic("alice", "secret")
-        .body(certificate)
-        .await
-        .expect(200);
-    for (seed, format) in [(1, "jws"), (2, "cose")] {
-        let image = push(&client, format, seed).await;
-        pull(&client, &image).await.expect(403);
-        let options = format!("--insecure-registry --signature-format {format} -u alice -p secret");
-        notation.run(&format!("sign {options} {}/prod/app@{image}", registry.address())).await;
-        pulls(&client, format, 200).await;
-        let found = signature(&client, format, true).await;
-        assert_eq!(
-            (&found["Tool"], found["Author"].as_str().unwrap().contains("CN=example")),
-            (&json!("notation"), true)
-        );
+in_both_shapes!(
+    #[ignore = "needs notation, S3, DynamoDB, PostgreSQL and Redis"]
+    images_that_notation_signed_can_be_pulled,
+    settings,
+    |registry| async move {
+        let notation = Program::find("notation");
+        let client = registry.client();
+        notation.run("cert generate-test --default example").await;
+        let certificate = fs::read(notation.home().join(".config/notation/localkeys/example.crt"))
+            .expect("notation wrote the certificate");
+        client
+            .post(&format!("{CERTIFICATES}?truststoreType=x"))
+            .basic("alice", "secret")
+            .body(certificate.clone())
+            .await
+            .expect(400);
+        client
+            .post(&format!("{CERTIFICATES}?truststoreType=ca"))
+            .basic("alice", "secret")
+            .body(certificate)
+            .await
+            .expect(200);
+        for (seed, format) in [(1, "jws"), (2, "cose")] {
+            let image = push(&client, format, seed).await;
+            pull(&client, &image).await.expect(403);
+            let options =
+                format!("--insecure-registry --signature-format {format} -u alice -p secret");
+            notation.run(&format!("sign {options} {}/prod/app@{image}", registry.address())).await;
+            pulls(&client, format, 200).await;
+            let found = signature(&client, format, true).await;
+            assert_eq!(
+                (&found["Tool"], found["Author"].as_str().unwrap().contains("CN=example")),
+                (&json!("notation"), true)
+            );
+        }
     }
-});
+);

@@ -18,9 +18,9 @@ struct Setup {
 }
 
 impl Setup {
-    async fn start() -> Option<Self> {
-        Program::find("zstd")?;
-        Some(Self { skopeo: Program::find("skopeo")?, registry: Sandbox::start().await })
+    async fn start() -> Self {
+        zot_tests::needs::program("zstd");
+        Self { skopeo: Program::find("skopeo"), registry: Sandbox::start().await }
     }
 
     /// Returns skopeo's name for a repository of the registry.
@@ -46,8 +46,9 @@ fn of(layout: &Path, tag: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and skopeo"]
 async fn an_image_comes_out_as_it_went_in() {
-    let Some(setup) = Setup::start().await else { return };
+    let setup = Setup::start().await;
     for packing in [Packing::Gzip, Packing::Zstd, Packing::Plain] {
         let (source, back) = (
             setup.skopeo.home().join(format!("{packing:?}")),
@@ -66,8 +67,9 @@ async fn an_image_comes_out_as_it_went_in() {
 
 /// A backup is of use without this registry too.
 #[tokio::test]
+#[ignore = "needs zstd and skopeo"]
 async fn an_image_is_read_from_a_backup() {
-    let Some(setup) = Setup::start().await else { return };
+    let setup = Setup::start().await;
     let mut layout = Layout::create(setup.skopeo.home().join("pushed"));
     let image = layout.image(1, "amd64", Packing::Gzip);
     layout.tag("v1", &image);
@@ -82,8 +84,9 @@ async fn an_image_is_read_from_a_backup() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and skopeo"]
 async fn an_index_keeps_its_digest_and_its_platforms() {
-    let Some(setup) = Setup::start().await else { return };
+    let setup = Setup::start().await;
     let mut layout = Layout::create(setup.skopeo.home().join("source"));
     let images = [layout.image(1, "amd64", Packing::Gzip), layout.image(2, "arm64", Packing::Zstd)];
     let index = layout.index(&images);
@@ -108,8 +111,9 @@ async fn an_index_keeps_its_digest_and_its_platforms() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and skopeo"]
 async fn tags_are_listed_and_images_deleted() {
-    let Some(setup) = Setup::start().await else { return };
+    let setup = Setup::start().await;
     let layout = Layout::with_image(setup.skopeo.home().join("source"), "v1");
     for tag in ["beta", "alpha"] {
         setup.copy("", &of(layout.path(), "v1"), &setup.at(&format!("a/b:{tag}"))).await;
@@ -130,8 +134,9 @@ async fn tags_are_listed_and_images_deleted() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and skopeo"]
 async fn docker_schema_2_is_taken_or_refused_with_the_reason() {
-    let Some(setup) = Setup::start().await else { return };
+    let setup = Setup::start().await;
     let mut layout = Layout::create(setup.skopeo.home().join("source"));
     let images = [layout.image(1, "amd64", Packing::Gzip), layout.image(2, "arm64", Packing::Gzip)];
     let index = layout.index(&images);
@@ -159,8 +164,9 @@ async fn docker_schema_2_is_taken_or_refused_with_the_reason() {
 }
 
 #[tokio::test]
+#[ignore = "needs zstd and skopeo"]
 async fn an_image_of_another_registry_comes_through_a_mirror_that_is_configured_with_one_command() {
-    let Some(Setup { skopeo, registry: there }) = Setup::start().await else { return };
+    let Setup { skopeo, registry: there } = Setup::start().await;
     let content = json!([{"prefix": "team/*", "destination": "/mirror", "stripPrefix": true}]);
     let section =
         json!({"registries": [{"urls": [there.url()], "onDemand": true, "content": content}]});

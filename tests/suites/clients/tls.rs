@@ -32,7 +32,7 @@ fn certificates(home: &Path, authority: &Authority, identity: Option<&Identity>)
 }
 
 async fn with_skopeo(shape: Shape) {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let (authority, layout) = (Authority::new(), image_for(&skopeo));
     let identity = authority.issue(skopeo.home(), "me");
     let (plain, both) =
@@ -66,7 +66,7 @@ async fn with_skopeo(shape: Shape) {
 }
 
 async fn with_oras(shape: Shape) {
-    let Some(oras) = Program::find("oras") else { return };
+    let oras = Program::find("oras");
     let authority = Authority::new();
     let ca = authority.write(&oras.home().join("ca.crt")).display().to_string();
     let identity = authority.issue(oras.home(), "me");
@@ -96,7 +96,7 @@ async fn with_oras(shape: Shape) {
 
 /// Crane cannot send a client certificate.
 async fn with_crane(shape: Shape) {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let authority = Authority::new();
     let (registry, layout) = (authority.registry(shape).await, image_for(&crane));
     let image = format!("localhost:{}/a/b:v1", registry.address().port());
@@ -109,7 +109,7 @@ async fn with_crane(shape: Shape) {
 }
 
 async fn with_regctl(shape: Shape) {
-    let Some(regctl) = Program::find("regctl") else { return };
+    let regctl = Program::find("regctl");
     let settings = regctl.home().join("regctl.json");
     let regctl = regctl.environment("REGCTL_CONFIG", settings.display());
     let authority = Authority::new();
@@ -142,8 +142,7 @@ async fn with_podman(shape: Shape) {
     with_store(shape, buildah::podman().await).await;
 }
 
-async fn with_store(shape: Shape, client: Option<Buildah>) {
-    let Some(client) = client else { return };
+async fn with_store(shape: Shape, client: Buildah) {
     let home = TempDir::new().expect("a directory");
     let authority = Authority::new();
     let identity = authority.issue(home.path(), "me");
@@ -172,7 +171,7 @@ async fn with_store(shape: Shape, client: Option<Buildah>) {
 }
 
 async fn with_curl(shape: Shape) {
-    let Some(curl) = Program::find("curl") else { return };
+    let curl = Program::find("curl");
     let authority = Authority::new();
     let ca = authority.write(&curl.home().join("ca.crt")).display().to_string();
     let identity = authority.issue(curl.home(), "me");
@@ -206,10 +205,38 @@ async fn with_curl(shape: Shape) {
     curl.refused(&format!("-s {shown} https://{}/v2/", both.address())).await;
 }
 
-in_each_shape!(skopeo_trusts_our_authority_and_shows_its_certificate, with_skopeo);
-in_each_shape!(oras_trusts_our_authority_and_shows_its_certificate, with_oras);
-in_each_shape!(crane_trusts_our_authority, with_crane);
-in_each_shape!(regctl_trusts_our_authority_and_shows_its_certificate, with_regctl);
-in_each_shape!(buildah_trusts_our_authority_and_shows_its_certificate, with_buildah);
-in_each_shape!(podman_trusts_our_authority_and_shows_its_certificate, with_podman);
-in_each_shape!(curl_trusts_our_authority_and_shows_its_certificate, with_curl);
+in_each_shape!(
+    #[ignore = "needs skopeo"]
+    skopeo_trusts_our_authority_and_shows_its_certificate,
+    with_skopeo
+);
+in_each_shape!(
+    #[ignore = "needs oras"]
+    oras_trusts_our_authority_and_shows_its_certificate,
+    with_oras
+);
+in_each_shape!(
+    #[ignore = "needs crane"]
+    crane_trusts_our_authority,
+    with_crane
+);
+in_each_shape!(
+    #[ignore = "needs regctl"]
+    regctl_trusts_our_authority_and_shows_its_certificate,
+    with_regctl
+);
+in_each_shape!(
+    #[ignore = "needs buildah"]
+    buildah_trusts_our_authority_and_shows_its_certificate,
+    with_buildah
+);
+in_each_shape!(
+    #[ignore = "needs podman and buildah"]
+    podman_trusts_our_authority_and_shows_its_certificate,
+    with_podman
+);
+in_each_shape!(
+    #[ignore = "needs curl"]
+    curl_trusts_our_authority_and_shows_its_certificate,
+    with_curl
+);

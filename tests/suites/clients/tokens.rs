@@ -28,7 +28,7 @@ fn user((name, password): (&str, &str)) -> String {
 }
 
 async fn with_skopeo(registry: Registry) {
-    let Some(skopeo) = Program::find("skopeo") else { return };
+    let skopeo = Program::find("skopeo");
     let layout = Layout::with_image(skopeo.home().join("source"), "v1");
     let (writer, reader) = (user(WRITER), user(READER));
     let remote = format!("docker://{}/team/app:v1", registry.address());
@@ -65,7 +65,7 @@ async fn with_skopeo(registry: Registry) {
 }
 
 async fn with_oras(registry: Registry) {
-    let Some(oras) = Program::find("oras") else { return };
+    let oras = Program::find("oras");
     std::fs::write(oras.home().join("file"), "told by a token").expect("a file");
     let at = format!("{}/team/files:v1", registry.address());
     let (name, password) = WRITER;
@@ -81,7 +81,7 @@ async fn with_oras(registry: Registry) {
 }
 
 async fn with_crane(registry: Registry) {
-    let Some(crane) = Program::find("crane") else { return };
+    let crane = Program::find("crane");
     let layout = Layout::with_image(crane.home().join("source"), "v1");
     let at = format!("{}/team/crane:v1", registry.address());
     let (name, password) = WRITER;
@@ -96,7 +96,7 @@ async fn with_crane(registry: Registry) {
 }
 
 async fn with_docker(registry: Registry) {
-    let Some(engine) = Engine::start().await else { return };
+    let engine = Engine::start().await;
     let (address, image) = (registry.address(), format!("{}/team/docker:v1", registry.address()));
     let made = engine.make(&image).await;
     engine.refused(&format!("push {image}")).await;
@@ -122,8 +122,7 @@ async fn with_docker(registry: Registry) {
     engine.refused(&format!("pull {image}")).await;
 }
 
-async fn with_store(registry: Registry, client: Option<Buildah>) {
-    let Some(client) = client else { return };
+async fn with_store(registry: Registry, client: Buildah) {
     let (address, remote, built) = (
         registry.address(),
         format!("{}/team/built:v1", registry.address()),
@@ -148,13 +147,43 @@ async fn with_store(registry: Registry, client: Option<Buildah>) {
     client.refused(&format!("pull -q --tls-verify=false docker://{remote}")).await;
 }
 
-in_both_shapes!(docker_pushes_and_pulls_with_tokens, guarded, with_docker);
-in_both_shapes!(buildah_pushes_and_pulls_with_tokens, guarded, |registry| async move {
-    with_store(registry, buildah::buildah().await).await;
-});
-in_both_shapes!(podman_pushes_and_pulls_with_tokens, guarded, |registry| async move {
-    with_store(registry, buildah::podman().await).await;
-});
-in_both_shapes!(skopeo_pushes_and_pulls_with_tokens, guarded, with_skopeo);
-in_both_shapes!(oras_pushes_and_pulls_with_tokens, guarded, with_oras);
-in_both_shapes!(crane_logs_in_with_tokens, guarded, with_crane);
+in_both_shapes!(
+    #[ignore = "needs Docker and root"]
+    docker_pushes_and_pulls_with_tokens,
+    guarded,
+    with_docker
+);
+in_both_shapes!(
+    #[ignore = "needs buildah"]
+    buildah_pushes_and_pulls_with_tokens,
+    guarded,
+    |registry| async move {
+        with_store(registry, buildah::buildah().await).await;
+    }
+);
+in_both_shapes!(
+    #[ignore = "needs podman and buildah"]
+    podman_pushes_and_pulls_with_tokens,
+    guarded,
+    |registry| async move {
+        with_store(registry, buildah::podman().await).await;
+    }
+);
+in_both_shapes!(
+    #[ignore = "needs skopeo"]
+    skopeo_pushes_and_pulls_with_tokens,
+    guarded,
+    with_skopeo
+);
+in_both_shapes!(
+    #[ignore = "needs oras"]
+    oras_pushes_and_pulls_with_tokens,
+    guarded,
+    with_oras
+);
+in_both_shapes!(
+    #[ignore = "needs crane"]
+    crane_logs_in_with_tokens,
+    guarded,
+    with_crane
+);

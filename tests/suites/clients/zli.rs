@@ -7,10 +7,11 @@ use zot_tests::{Image, Manifest, in_both_shapes, wait};
 use crate::program::Program;
 
 in_both_shapes!(
+    #[ignore = "needs zli"]
     images_are_listed_and_searched,
     |settings| settings.set("/extensions/search", json!({ "enable": true })),
     |registry| async move {
-        let Some(zli) = Program::find("zli") else { return };
+        let zli = Program::find("zli");
         let client = registry.client();
         let base = Image::small(1);
         let derived = Image::with_layers(2, vec![base.layers[0].clone(), vec![2; 1000]]);

@@ -7,7 +7,13 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
-use zot_tests::{Cluster, Image, cluster::Member, sandbox::Output, stall::unless_stalled, wait};
+use zot_tests::{
+    Cluster, Image,
+    cluster::Member,
+    sandbox::Output,
+    stall::{assert_in_time, unless_stalled},
+    wait,
+};
 
 use crate::{
     start::{STALL, print_note, repositories, shared},
@@ -36,13 +42,14 @@ async fn write(members: &[&Member], text: &str, line: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_cluster_outlives_its_secret_and_all_of_its_machines() {
     // The worker does not retry, so it fails if the machine stands still.
     unless_stalled(STALL, outlive_secret_and_machines).await;
 }
 
 async fn outlive_secret_and_machines() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let mut cluster =
         builder.tolerate_errors("could not load the new `cluster.claimKeyFile`").prepare();
     let later = cluster.directory().join("claim.key");
@@ -86,7 +93,7 @@ async fn the_secret_changes(cluster: &mut Cluster, front: &zot_tests::Front) {
         status = cluster.shows("status").await;
         status.lines().filter(|line| line.trim_end().ends_with(" new")).count() == 3
     });
-    assert!(all_have_it.await, "{status}");
+    assert_in_time(all_have_it.await, status);
 
     let ends = "expires in this process in 24 hours";
     write(&members(cluster), NEW, ends).await;
@@ -131,7 +138,7 @@ async fn reports(command: impl Fn() -> Output, texts: &[&str]) {
         told = (output.stdout + &output.stderr).replace('\\', "");
         texts.iter().all(|text| told.contains(text))
     });
-    assert!(has_all.await, "{texts:?} in {told}");
+    assert_in_time(has_all.await, format!("{texts:?} in {told}"));
 }
 
 /// The addresses of the nodes, in the order in which the cluster names them.

@@ -43,8 +43,9 @@ fn print_gaps(of: &str, [reads, writes]: [Vec<Duration>; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn the_repositories_of_a_killed_node_answer_again() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let mut cluster = builder.start().await;
     let front = cluster.front().await;
     let image = Image::small(1);
@@ -58,8 +59,9 @@ async fn the_repositories_of_a_killed_node_answer_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn the_repositories_of_a_frozen_node_answer_again_and_it_comes_back() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let mut cluster = builder.start().await;
     let front = cluster.front().await;
     let image = Image::small(1);
@@ -72,8 +74,9 @@ async fn the_repositories_of_a_frozen_node_answer_again_and_it_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn clients_of_a_killed_gateway_try_again_and_succeed() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let mut cluster = builder.start().await;
     let front = cluster.front().await;
     let image = Image::small(1);

@@ -51,8 +51,9 @@ async fn lists_are_complete(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn catalog_and_tags_are_complete_through_any_gateway() {
-    let Some(builder) = shared_with_dynamodb().await else { return };
+    let builder = shared_with_dynamodb().await;
     lists_are_complete(&builder.start().await).await;
 }
 

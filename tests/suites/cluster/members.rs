@@ -1,7 +1,7 @@
 //! zot's scale-out configurations: all-in-one processes that name each other's HTTP addresses serve
 //! as one registry.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -9,7 +9,6 @@ use zot_services::{Haproxy, port};
 use zot_tests::{
     Client, Image, Sandbox,
     cluster::{prepare_members, start_members},
-    skip::skip,
     wait,
 };
 
@@ -93,19 +92,14 @@ async fn a_member_without_a_majority_says_so_in_its_log() {
 
 /// Returns a published configuration for members with shared storage.
 fn shipped(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/scale-out-cluster-cloud");
+    let folder = zot_tests::repository().join("examples/scale-out-cluster-cloud");
     fs::read_to_string(folder.join(name)).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and HAProxy"]
 async fn the_files_that_are_shipped_make_one_registry_behind_their_load_balancer() {
-    let Some(endpoints) = shared_endpoints().await else { return };
-    if let Err(reason) = Haproxy::available() {
-        return skip(
-            "members::the_files_that_are_shipped_make_one_registry_behind_their_load_balancer",
-            &reason,
-        );
-    }
+    let endpoints = shared_endpoints().await;
     let names = [
         "config-cluster-member0.json",
         "config-cluster-member1.json",

@@ -8,12 +8,16 @@ use http_body_util::BodyExt;
 use hyper::{Response, body::Incoming};
 use tokio::task::JoinHandle;
 use zot_tests::{
-    Client, Front, Image, Reply, content::bytes, digest_of, sandbox::Signal, stall::unless_stalled,
+    Client, Front, Image, Reply,
+    content::bytes,
+    digest_of,
+    sandbox::Signal,
+    stall::{missed_deadline, unless_stalled},
     wait,
 };
 
 use crate::{
-    start::{STALL, print_note, repositories, shared},
+    start::{STALL, in_time, print_note, repositories, shared, start_upload},
     worker::Worker,
 };
 
@@ -24,9 +28,10 @@ async fn push_to_all(front: &Front) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_fourth_node_takes_its_share_while_everything_goes_on() {
     unless_stalled(STALL, async || {
-        let Some(builder) = shared().await else { return };
+        let builder = shared().await;
         let mut cluster = builder.start().await;
         let front = cluster.front().await;
         push_to_all(&front).await;
@@ -48,9 +53,10 @@ async fn a_fourth_node_takes_its_share_while_everything_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn no_request_fails_while_a_node_is_drained_and_removed() {
     unless_stalled(STALL, async || {
-        let Some(builder) = shared().await else { return };
+        let builder = shared().await;
         let mut cluster = builder.start().await;
         let front = cluster.front().await;
         push_to_all(&front).await;
@@ -102,7 +108,7 @@ impl Transfers {
             .into_data()
             .expect("bytes")
             .to_vec();
-        let upload = client.start_upload(&repository).await;
+        let upload = start_upload(client, &repository).await;
         let (mut more, body) = mpsc::channel(0);
         let (sender, path) = (client.clone(), upload.clone());
         let patch = tokio::spawn(async move {
@@ -127,10 +133,13 @@ impl Transfers {
             .await
             .expect("the upload is read");
         drop(self.more);
-        self.patch.await.expect("an answer").expect(202);
-        client.finish_upload(&self.upload, &digest_of(&self.blob), b"").await.expect(201);
-        self.pulled
-            .extend(self.pull.into_body().collect().await.expect("the blob is whole").to_bytes());
+        in_time(self.patch.await.expect("an answer")).expect(202);
+        in_time(client.finish_upload(&self.upload, &digest_of(&self.blob), b"").await).expect(201);
+        // A gateway cuts a download whose node seems dead.
+        let rest = self.pull.into_body().collect().await;
+        let rest =
+            rest.unwrap_or_else(|error| missed_deadline(format!("the pull was cut: {error}")));
+        self.pulled.extend(rest.to_bytes());
         assert!(
             self.pulled.len() == LONG_BYTES && self.pulled.starts_with(&self.blob),
             "other bytes than were pushed"
@@ -140,9 +149,10 @@ impl Transfers {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn long_transfers_come_to_their_end_while_their_node_is_drained_and_ends() {
     unless_stalled(STALL, async || {
-        let Some(builder) = shared().await else { return };
+        let builder = shared().await;
         // The transfers take half a minute on a busy machine.
         let mut cluster = builder.set("/http/limits/drainTimeout", "300s").start().await;
         let front = cluster.front().await;

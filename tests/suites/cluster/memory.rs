@@ -39,8 +39,9 @@ fn print_peaks(cluster: &Cluster, what: &str) -> (u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn two_hundred_transfers_under_way_take_bounded_memory() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let cluster = builder.sized(1, 1).tolerate_errors("reap-uploads failed").start().await;
     let client = cluster.gateways()[0].client();
     let digest = transfers::push(&client, "app", 0, 16).await;

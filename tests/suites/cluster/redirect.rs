@@ -2,16 +2,9 @@
 
 use serde_json::json;
 use zot_services::wrong_clock;
-use zot_tests::{
-    Client, Sandbox,
-    client::Reply,
-    cluster::{Endpoints, Services},
-    content, digest_of,
-    skip::skip,
-    wait,
-};
+use zot_tests::{Client, Sandbox, client::Reply, content, digest_of, wait};
 
-use crate::start::shared;
+use crate::start::{shared, shared_endpoints};
 
 /// The sizes of an object under its blob's key, and of one with several parts.
 const OBJECTS: [usize; 2] = [40_000, 9_000_000];
@@ -72,32 +65,18 @@ async fn serves(client: &Client, repository: &str, lengths: &[usize]) {
     }
 }
 
-/// Returns the servers that all tests share. If they cannot run, reports that this test is skipped,
-/// and returns `None`.
-async fn endpoints(test: &str) -> Option<Endpoints> {
-    match Services::available() {
-        Ok(()) => Some(Services::shared().await.endpoints()),
-        Err(reason) => {
-            skip(test, &reason);
-            None
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_cluster_sends_clients_to_s3_for_blobs() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let cluster = builder.sized(1, 1).set("/storage/redirectBlobURL", true).start().await;
     redirects(&cluster.gateways()[0].client(), "team/app").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and libfaketime"]
 async fn links_are_good_whatever_the_clock_of_the_process_says() {
-    let test = "redirect::links_are_good_whatever_the_clock_of_the_process_says";
-    if let Err(reason) = wrong_clock::available() {
-        return skip(test, &reason);
-    }
-    let Some(endpoints) = endpoints(test).await else { return };
+    let endpoints = shared_endpoints().await;
     for offset in ["+2h", "-2h"] {
         let builder = Sandbox::builder()
             .set("/storage/storageDriver", endpoints.storage_driver())
@@ -115,12 +94,9 @@ async fn links_are_good_whatever_the_clock_of_the_process_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn each_store_of_a_process_sends_clients_to_s3_or_does_not() {
-    let Some(endpoints) =
-        endpoints("redirect::each_store_of_a_process_sends_clients_to_s3_or_does_not").await
-    else {
-        return;
-    };
+    let endpoints = shared_endpoints().await;
     let builder = Sandbox::builder();
     let beside = builder.directory().join("beside");
     let sub_path = json!({
@@ -136,11 +112,9 @@ async fn each_store_of_a_process_sends_clients_to_s3_or_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn clients_are_sent_to_where_they_reach_s3() {
-    let Some(endpoints) = endpoints("redirect::clients_are_sent_to_where_they_reach_s3").await
-    else {
-        return;
-    };
+    let endpoints = shared_endpoints().await;
     let mut driver = endpoints.storage_driver();
     // The same server under another name. The signature is valid only for this name.
     let public = driver["regionendpoint"].as_str().unwrap().replace("127.0.0.1", "localhost");
@@ -157,8 +131,9 @@ async fn clients_are_sent_to_where_they_reach_s3() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn what_is_at_hand_is_served() {
-    let Some(endpoints) = endpoints("redirect::what_is_at_hand_is_served").await else { return };
+    let endpoints = shared_endpoints().await;
     let builder = Sandbox::builder();
     let directory = builder.directory().join("cache");
     let cache = json!({"directory": &directory, "size": "1GiB"});

@@ -1,7 +1,7 @@
 //! Nodes that are removed from a cluster: the content that is lost with them, and how they return.
 
 use zot_services::port;
-use zot_tests::{Client, Cluster, Image, cluster::Services, skip::skip, wait};
+use zot_tests::{Client, Cluster, Image, cluster::Services, wait};
 
 use crate::start::{repositories, shared};
 
@@ -26,8 +26,9 @@ async fn all_are_served(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_node_that_was_removed_is_a_new_member_when_it_starts_again() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let builder = builder.tolerate_errors("was removed from its cluster before it started");
     let (mut cluster, port) = (builder.prepare(), port::free());
     cluster.node(1).set("/extensions/metrics/prometheus/listen", format!("127.0.0.1:{port}"));
@@ -95,8 +96,9 @@ async fn a_node_with_a_disk_of_its_own_is_removed_only_if_its_repositories_may_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn gateways_go_over_to_a_cluster_that_was_formed_anew() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let mut cluster = builder.start().await;
     push_to_all(&cluster.gateway(0).client()).await;
     // The new cluster's first views have numbers that the old cluster has already passed.
@@ -127,13 +129,8 @@ async fn gateways_go_over_to_a_cluster_that_was_formed_anew() {
 
 /// It has servers of its own, because the test reads all notes about members in Redis.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn the_only_node_that_the_files_name_returns_to_its_cluster_without_its_disk() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "removal::the_only_node_that_the_files_name_returns_to_its_cluster_without_its_disk",
-            &reason,
-        );
-    }
     let services = Services::start().await;
     let mut cluster = Cluster::builder().sized(1, 1).shared(&services.endpoints()).start().await;
     cluster.add_node();

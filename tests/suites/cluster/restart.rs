@@ -30,8 +30,9 @@ async fn everything_is_there_after_a_restart(mut cluster: Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_cluster_with_shared_storage_starts_again() {
-    let Some(builder) = shared_with_dynamodb().await else { return };
+    let builder = shared_with_dynamodb().await;
     everything_is_there_after_a_restart(builder.start().await).await;
 }
 

@@ -15,12 +15,11 @@ use zot_tests::{
     Cluster,
     cluster::{Endpoints, Member},
     content, digest_of,
-    skip::skip,
     stall::unless_stalled,
     wait,
 };
 
-use crate::start::shared_endpoints;
+use crate::start::{in_time, shared_endpoints};
 
 const SEGMENT: usize = 4 << 20;
 const NODES: usize = 3;
@@ -30,8 +29,8 @@ const SEGMENTS: usize = 12;
 const LOST_AFTER: Duration = Duration::from_secs(1);
 
 /// Starts a cluster whose nodes have blob caches. Also returns the proxy in front of its bucket.
-async fn cached_cluster(postgresql: Option<String>) -> Option<(Cluster, Proxy)> {
-    let mut endpoints = Endpoints { postgresql, ..shared_endpoints().await? };
+async fn cached_cluster(postgresql: Option<String>) -> (Cluster, Proxy) {
+    let mut endpoints = Endpoints { postgresql, ..shared_endpoints().await };
     let bucket = Proxy::before(&mut endpoints.s3).await;
     let builder = Cluster::builder().shared(&endpoints).sized(1, NODES);
     let mut cluster = builder
@@ -44,7 +43,7 @@ async fn cached_cluster(postgresql: Option<String>) -> Option<(Cluster, Proxy)> 
     }
     cluster.start().await;
     cluster.all_nodes_up().await;
-    Some((cluster, bucket))
+    (cluster, bucket)
 }
 
 /// Returns the files in the blob cache of each node.
@@ -56,13 +55,14 @@ fn cached_files(cluster: &Cluster) -> Vec<Vec<PathBuf>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_large_blob_is_spread_over_the_nodes_and_survives_their_faults() {
     // A gateway that takes a node for lost has another one fetch its segments.
     unless_stalled(Duration::from_millis(400), spread_replicate_and_fail_over).await;
 }
 
 async fn spread_replicate_and_fail_over() {
-    let Some((mut cluster, bucket)) = cached_cluster(None).await else { return };
+    let (mut cluster, bucket) = cached_cluster(None).await;
     let client = cluster.gateways()[0].client();
     let bytes = content::bytes(1, SEGMENTS * SEGMENT - 1000);
     let digest = client.patient().push_blob("app", &bytes).await;
@@ -81,7 +81,7 @@ async fn spread_replicate_and_fail_over() {
     wait::until("hot segments are replicated", async || {
         let parts = (0..6).map(async |_| client.get(&path).header("range", &range).await);
         for part in join_all(parts).await {
-            assert!(part.expect(206).body == bytes[first..=last]);
+            assert!(in_time(part).expect(206).body == bytes[first..=last]);
         }
         copies(&cluster) > SEGMENTS
     })
@@ -98,8 +98,9 @@ async fn spread_replicate_and_fail_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn wrong_segments_are_fetched_again_after_a_download_or_repeated_ranges() {
-    let Some((cluster, _bucket)) = cached_cluster(None).await else { return };
+    let (cluster, _bucket) = cached_cluster(None).await;
     // A gateway remembers the check of a blob, so each round needs new ones.
     let mut seed = 0;
     wait::until("wrong segments are read and replaced", async || {
@@ -162,13 +163,11 @@ async fn swap_and_repair(cluster: &Cluster, whole: &[u8], ranged: &[u8]) -> bool
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_download_outlives_the_database() {
-    if let Err(reason) = Postgres::available() {
-        return skip("segments::a_download_outlives_the_database", &reason);
-    }
     let mut database = Postgres::start().await;
     let url = database.url("postgres");
-    let Some((cluster, _bucket)) = cached_cluster(Some(url)).await else { return };
+    let (cluster, _bucket) = cached_cluster(Some(url)).await;
     let client = cluster.gateways()[0].client();
     let bytes = content::bytes(3, 8 * SEGMENT);
     let digest = client.patient().push_blob("app", &bytes).await;

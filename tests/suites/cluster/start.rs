@@ -3,9 +3,9 @@
 use std::{thread, time::Duration};
 
 use zot_tests::{
-    Cluster,
+    Client, Cluster, Reply,
     cluster::{Builder, Endpoints, Services},
-    skip::skip,
+    stall::missed_deadline,
     wait,
 };
 
@@ -21,26 +21,34 @@ pub(crate) fn repositories() -> Vec<String> {
     (0..REPOSITORIES).map(|number| format!("team-{number}/app")).collect()
 }
 
-/// Prepares a cluster with S3, PostgreSQL and Redis. If it cannot run, reports that this test is
-/// skipped, and returns `None`.
-pub(crate) async fn shared() -> Option<Builder> {
-    shared_endpoints().await?;
-    Some(Cluster::builder().shared_with_redis(&Services::shared_with_postgresql().await))
+/// Prepares a cluster with S3, PostgreSQL and Redis.
+pub(crate) async fn shared() -> Builder {
+    Cluster::builder().shared_with_redis(&Services::shared_with_postgresql().await)
 }
 
 /// Like [`shared`], with DynamoDB instead of PostgreSQL.
-pub(crate) async fn shared_with_dynamodb() -> Option<Builder> {
-    Some(Cluster::builder().shared(&shared_endpoints().await?))
+pub(crate) async fn shared_with_dynamodb() -> Builder {
+    Cluster::builder().shared(&shared_endpoints().await)
 }
 
-/// Returns the URLs of the shared storage. If it cannot run, reports that this test is skipped, and
-/// returns `None`.
-pub(crate) async fn shared_endpoints() -> Option<Endpoints> {
-    if let Err(reason) = Services::available() {
-        skip(&this_test(), &reason);
-        return None;
+/// Returns the URLs of the shared storage.
+pub(crate) async fn shared_endpoints() -> Endpoints {
+    Services::shared().await.endpoints()
+}
+
+/// Treats 503 as a missed deadline, because a stall makes healthy processes count as dead. Every
+/// other status is left to the caller.
+#[track_caller]
+pub(crate) fn in_time(reply: Reply) -> Reply {
+    if reply.status == 503 {
+        missed_deadline(format!("the cluster is unavailable: {}", reply.text()));
     }
-    Some(Services::shared().await.endpoints())
+    reply
+}
+
+/// Like [`Client::start_upload`], but [`in_time`].
+pub(crate) async fn start_upload(client: &Client, repository: &str) -> String {
+    in_time(client.post(&format!("/v2/{repository}/blobs/uploads/")).await).expect(202).location()
 }
 
 /// Waits until a node is up and hears the leader. The cluster's status does not show that: it may

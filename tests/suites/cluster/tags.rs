@@ -64,8 +64,9 @@ async fn assert_all_tags(cluster: &Cluster, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn of_24_and_of_240_concurrent_tags_none_is_lost() {
-    let Some(builder) = shared_with_dynamodb().await else { return };
+    let builder = shared_with_dynamodb().await;
     let cluster = builder.start().await;
     for count in [24, 240] {
         all_tags_are_present(&cluster, count).await;
@@ -73,8 +74,9 @@ async fn of_24_and_of_240_concurrent_tags_none_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn of_240_concurrent_tags_none_is_lost_with_metadata_in_redis() {
-    let Some(endpoints) = shared_endpoints().await else { return };
+    let endpoints = shared_endpoints().await;
     let database = json!({"name": "redis", "url": endpoints.redis, "keyprefix": "tags"});
     let cluster =
         Cluster::builder().shared(&endpoints).set("/storage/cacheDriver", database).start().await;
@@ -84,8 +86,9 @@ async fn of_240_concurrent_tags_none_is_lost_with_metadata_in_redis() {
 /// An overloaded DynamoDB answers no call in time if all clients call at once and retry without
 /// limits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn of_240_concurrent_tags_none_is_lost_though_dynamodb_serves_one_call_at_a_time() {
-    let Some(mut endpoints) = shared_endpoints().await else { return };
+    let mut endpoints = shared_endpoints().await;
     let proxy = HttpProxy::before(&mut endpoints.dynamodb).await;
     // Work in the background gives way to the pushes, and is done later.
     let cluster = OUTAGE

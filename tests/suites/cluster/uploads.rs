@@ -8,12 +8,11 @@ use zot_tests::{
     cluster::{Builder, Services},
     content, digest_of,
     sandbox::OUTAGE,
-    skip::skip,
     stall::unless_stalled,
     wait,
 };
 
-use crate::start::{STALL, print_note, repositories, shared, spread};
+use crate::start::{STALL, in_time, print_note, repositories, shared, spread, start_upload};
 
 /// An unfinished upload.
 struct Upload {
@@ -28,9 +27,10 @@ impl Upload {
     async fn begin(client: &Client, repository: &str, length: usize) -> Self {
         let content = content::bytes(length as u64, length);
         let acknowledged = length / 2 + 1;
-        let location = client.start_upload(repository).await;
-        let location =
-            client.append(&location, 0, &content[..acknowledged]).await.expect(202).location();
+        let location = start_upload(client, repository).await;
+        let location = in_time(client.append(&location, 0, &content[..acknowledged]).await)
+            .expect(202)
+            .location();
         Self { repository: repository.to_owned(), location, content, acknowledged }
     }
 
@@ -43,12 +43,10 @@ impl Upload {
             self.acknowledged + (self.content.len() - self.acknowledged) / 2,
             digest_of(&self.content),
         );
-        let location = client
-            .append(&self.location, self.acknowledged, &self.content[self.acknowledged..next])
-            .await
-            .expect(202)
-            .location();
-        client.finish_upload(&location, &digest, &self.content[next..]).await.expect(201);
+        let chunk = &self.content[self.acknowledged..next];
+        let appended = client.append(&self.location, self.acknowledged, chunk).await;
+        let location = in_time(appended).expect(202).location();
+        in_time(client.finish_upload(&location, &digest, &self.content[next..]).await).expect(201);
         assert!(client.get_blob(&self.repository, &digest).await.expect(200).body == self.content);
         status.took
     }
@@ -58,9 +56,10 @@ impl Upload {
 const LENGTHS: [usize; 4] = [3_000, 40_000, 1_500_000, 13_000_000];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn an_upload_goes_on_where_it_was_acknowledged_after_its_gateway_and_its_node_died() {
     unless_stalled(STALL, async || {
-        let Some(builder) = shared().await else { return };
+        let builder = shared().await;
         let mut cluster = builder.start().await;
         let first = cluster.gateway(0).client();
         let begun = repositories().into_iter().zip(LENGTHS.into_iter().cycle());
@@ -83,9 +82,10 @@ async fn an_upload_goes_on_where_it_was_acknowledged_after_its_gateway_and_its_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn every_request_of_an_upload_may_meet_another_gateway() {
     unless_stalled(STALL, async || {
-        let Some(builder) = shared().await else { return };
+        let builder = shared().await;
         let cluster = builder.start().await;
         let front = cluster.front().await;
         for (repository, length) in repositories().into_iter().zip(LENGTHS.into_iter().cycle()) {
@@ -133,8 +133,9 @@ async fn is_under_way(client: &Client, upload: &str, request: &JoinHandle<Reply>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_small_chunk_that_is_being_sent_when_its_node_dies_goes_to_another_node() {
-    let Some(builder) = shared().await else { return };
+    let builder = shared().await;
     let mut cluster = builder.start().await;
     let client = cluster.gateway(0).client();
     let half = Bytes::from(content::bytes(3, 10_000));
@@ -163,13 +164,8 @@ async fn a_small_chunk_that_is_being_sent_when_its_node_dies_goes_to_another_nod
 
 /// Uses its own servers, because other tests have unfinished uploads in the shared ones.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn an_upload_that_redis_forgot_is_unknown_whenever_it_forgot_it() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "uploads::an_upload_that_redis_forgot_is_unknown_whenever_it_forgot_it",
-            &reason,
-        );
-    }
     let services = Services::start().await;
     let builder = Cluster::builder().sized(1, 1).shared(&services.endpoints());
     let cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).start().await;

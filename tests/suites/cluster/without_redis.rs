@@ -7,7 +7,6 @@ use zot_tests::{
     Client, Cluster,
     cluster::{Endpoints, Services},
     content, digest_of,
-    skip::skip,
 };
 
 use crate::start::until_ready;
@@ -33,10 +32,8 @@ async fn with_session(gateway: &Client, cookie: &str) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn uploads_and_sessions_outlive_all_processes() {
-    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
-        return skip("without_redis::uploads_and_sessions_outlive_all_processes", &reason);
-    }
     let server = Postgres::start().await;
     let endpoints = Endpoints {
         postgresql: Some(server.url("postgres")),

@@ -8,7 +8,7 @@ use std::sync::{
 use tokio::task::JoinHandle;
 use zot_tests::{Client, Image};
 
-use crate::start::repositories;
+use crate::start::{in_time, repositories};
 
 /// A client that reads and writes all repositories, and does not retry.
 pub(crate) struct Worker {
@@ -25,11 +25,10 @@ impl Worker {
             let mut requests = 0;
             while !stopped.load(Ordering::Relaxed) {
                 for repository in repositories() {
-                    client
-                        .put_manifest(&repository, "moving", &Image::small(1).manifest)
-                        .await
+                    let manifest = Image::small(1).manifest;
+                    in_time(client.put_manifest(&repository, "moving", &manifest).await)
                         .expect(201);
-                    client.get_manifest(&repository, "moving").await.expect(200);
+                    in_time(client.get_manifest(&repository, "moving").await).expect(200);
                     requests += 2;
                 }
             }

@@ -62,8 +62,9 @@ async fn refuses(cluster: &mut Cluster, mistake: &Mistake) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn a_node_with_another_store_acknowledges_nothing_and_says_which_setting_is_wrong() {
-    let Some(builder) = shared_with_dynamodb().await else { return };
+    let builder = shared_with_dynamodb().await;
     let mut cluster = builder.sized(1, 3).tolerate_errors("storage").start().await;
     Services::shared().await.s3.lock().await.create_bucket("elsewhere");
     let client = cluster.gateway(0).client().patient();

@@ -21,9 +21,9 @@ async fn pull(client: &Client, name: &str, image: &Image) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn a_cache_with_a_full_disk_passes_images_through_and_serves_what_it_has() {
-    let name = "a_cache_with_a_full_disk_passes_images_through_and_serves_what_it_has";
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let there = Sandbox::start().await;
     let images = [("cached", 1), ("large", 12_000_000), ("small", 1000)]
         .map(|(name, size)| (name, Image::with_layers(1, vec![bytes(2, size)])));

@@ -9,13 +9,11 @@ use zot_tests::{
     cluster::{Endpoints, Services},
     content,
     sandbox::{Builder, OUTAGE},
-    skip::skip,
     wait,
 };
 
 use crate::disk::{Disk, PLAIN};
 
-const NAME: &str = "database_disk_full::pushes_are_refused_until_there_is_room_and_nothing_is_lost";
 /// A new database takes 40.
 const DISK_MEBIBYTES: u64 = 96;
 /// More than fit into the pages that the tables have already.
@@ -29,11 +27,9 @@ fn annotated(image: &Image, number: u64) -> Manifest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL, Redis and root"]
 async fn pushes_are_refused_until_there_is_room_and_nothing_is_lost() {
-    if let Err(reason) = Services::available().and_then(|()| Postgres::available()) {
-        return skip(NAME, &reason);
-    }
-    let Some(disk) = Disk::new(NAME, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     // The server runs as another user.
     for directory in disk.path().ancestors().take(2) {
         fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();

@@ -9,18 +9,15 @@ use zot_tests::{
     content::bytes,
     digest_of,
     sandbox::OUTAGE,
-    skip::skip,
     wait,
 };
 
 const PRIVATE: &[u8] = b"only for users who have logged in";
 
-async fn database(test: &str) -> Option<(Postgres, Endpoints)> {
-    let available = Services::available().and_then(|()| Postgres::available());
-    available.inspect_err(|reason| skip(&format!("database_outage::{test}"), reason)).ok()?;
+async fn database() -> (Postgres, Endpoints) {
     let (server, shared) = (Postgres::start().await, Services::shared().await.endpoints());
     let endpoints = Endpoints { postgresql: Some(server.url("postgres")), ..shared };
-    Some((server, endpoints))
+    (server, endpoints)
 }
 
 /// Returns the responses for a manifest and its blobs, after checking their content.
@@ -132,9 +129,9 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_cluster_serves_recent_content_by_digest() {
-    let test = "a_cluster_serves_recent_content_by_digest";
-    let Some((mut server, endpoints)) = database(test).await else { return };
+    let (mut server, endpoints) = database().await;
     let builder = Cluster::builder().sized(1, 3).shared(&endpoints);
     let builder = with_policy().into_iter().fold(builder, |all, (key, value)| all.set(key, value));
     let mut cluster = OUTAGE.into_iter().fold(builder, Builder::tolerate_errors).prepare();
@@ -148,9 +145,9 @@ async fn a_cluster_serves_recent_content_by_digest() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn one_process_serves_recent_tags_if_they_may_be_stale() {
-    let test = "one_process_serves_recent_tags_if_they_may_be_stale";
-    let Some((mut server, endpoints)) = database(test).await else { return };
+    let (mut server, endpoints) = database().await;
     let builder = Sandbox::builder().shared(&endpoints);
     let builder = with_policy().into_iter().fold(builder, |all, (key, value)| all.set(key, value));
     let mut registry =
@@ -160,9 +157,9 @@ async fn one_process_serves_recent_tags_if_they_may_be_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn the_last_known_projects_decide_about_pulls() {
-    let test = "the_last_known_projects_decide_about_pulls";
-    let Some((mut server, endpoints)) = database(test).await else { return };
+    let (mut server, endpoints) = database().await;
     let team = json!({"name": "team", "members": [{"user": "alice", "role": "owner"}]});
     let builder = Cluster::builder()
         .sized(1, 1)

@@ -15,10 +15,10 @@ const READS: usize = 100;
 const DISK_MEBIBYTES: u64 = 256;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn a_disk_that_fails_under_load_makes_nothing_wrong_and_loses_nothing() {
     let rounds = Rounds::of("I/O errors under load", 6);
-    let name = "a_disk_that_fails_under_load_makes_nothing_wrong_and_loses_nothing";
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     // The registry also logs these when it ends without its disk.
     let sandbox = disk.sandbox().tolerate_errors("could not serve");
     let mut sandbox = sandbox.tolerate_errors("could not shut down cleanly").start().await;

@@ -48,10 +48,10 @@ pub(crate) async fn until_pushes_work(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn a_disk_that_fills_up_again_and_again_loses_nothing_and_needs_no_restart() {
-    let name = "a_disk_that_fills_up_again_and_again_loses_nothing_and_needs_no_restart";
     let rounds = Rounds::of("disk full under load", 10);
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let mut sandbox = disk.sandbox().start().await;
     let load = Load::new(&rounds.random);
     let model = load.model.clone();
@@ -90,9 +90,9 @@ async fn a_disk_that_fills_up_again_and_again_loses_nothing_and_needs_no_restart
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_upload_that_fills_the_disk_goes_on_where_it_was_when_there_is_space() {
-    let name = "an_upload_that_fills_the_disk_goes_on_where_it_was_when_there_is_space";
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let sandbox = disk.sandbox().start().await;
     let client = sandbox.client();
     // The first part is in memory or on the disk. The second part has no space, or space for some
@@ -146,9 +146,9 @@ async fn expect_readable(client: &Client, repository: &str, blobs: &[String]) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn metadata_that_finds_no_space_refuses_the_push_and_stays_readable() {
-    let name = "metadata_that_finds_no_space_refuses_the_push_and_stays_readable";
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let mut sandbox = disk.sandbox().start().await;
     let client = sandbox.client();
     let image = Image::small(1);
@@ -181,9 +181,9 @@ fn image_with_large_manifest() -> Image {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_manifest_that_finds_no_space_is_refused_and_can_be_pushed_again() {
-    let name = "a_manifest_that_finds_no_space_is_refused_and_can_be_pushed_again";
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let sandbox = disk.sandbox().start().await;
     let (client, image) = (sandbox.client(), image_with_large_manifest());
     for blob in image.blobs() {
@@ -199,9 +199,9 @@ async fn a_manifest_that_finds_no_space_is_refused_and_can_be_pushed_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn image_layouts_that_find_no_space_catch_up_when_there_is_some() {
-    let name = "image_layouts_that_find_no_space_catch_up_when_there_is_some";
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let sandbox = disk.sandbox().start().await;
     let (client, model) = (sandbox.client(), Model::default());
     push(&client, &model, 0).await;
@@ -225,14 +225,9 @@ async fn image_layouts_that_find_no_space_catch_up_when_there_is_some() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn deletions_on_a_disk_without_any_space_make_room_for_pushes() {
-    let Some(disk) = Disk::new(
-        "deletions_on_a_disk_without_any_space_make_room_for_pushes",
-        DISK_MEBIBYTES,
-        PLAIN,
-    ) else {
-        return;
-    };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let mut sandbox = disk.sandbox().start().await;
     let client = sandbox.client();
     let images = [1, 2, 3].map(|seed| Image::with_layers(seed, vec![bytes(seed, LAYER_BYTES)]));
@@ -277,14 +272,9 @@ async fn deletions_on_a_disk_without_any_space_make_room_for_pushes() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_rebuild_that_finds_no_space_keeps_the_records_of_users() {
-    let Some(disk) = Disk::new(
-        "a_rebuild_that_finds_no_space_keeps_the_records_of_users",
-        DISK_MEBIBYTES,
-        PLAIN,
-    ) else {
-        return;
-    };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let mut sandbox = disk
         .sandbox()
         .set("/http/auth/htpasswd/path", PASSWORDS)

@@ -31,11 +31,11 @@ struct Setting {
 }
 
 impl Setting {
-    async fn new(name: &str) -> Option<Self> {
-        let disk = Disk::new(name, DISK_MEBIBYTES, PLAIN)?;
+    async fn new() -> Self {
+        let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
         let sandbox = disk.sandbox().start().await;
         let client = sandbox.client();
-        Some(Self { sandbox, client, _disk: disk })
+        Self { sandbox, client, _disk: disk }
     }
 
     fn freeze(&self, path: &str) -> Frozen {
@@ -63,12 +63,9 @@ fn staged(root: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_upload_that_cannot_be_staged_is_refused_and_goes_on_later() {
-    let Some(it) =
-        Setting::new("an_upload_that_cannot_be_staged_is_refused_and_goes_on_later").await
-    else {
-        return;
-    };
+    let it = Setting::new().await;
     let content = bytes(1, 300_000);
     let upload = it.client.start_upload("a").await;
     let frozen = it.freeze("_uploads");
@@ -81,13 +78,9 @@ async fn an_upload_that_cannot_be_staged_is_refused_and_goes_on_later() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_chunk_whose_session_cannot_be_saved_is_refused_and_can_be_sent_again() {
-    let Some(it) =
-        Setting::new("a_chunk_whose_session_cannot_be_saved_is_refused_and_can_be_sent_again")
-            .await
-    else {
-        return;
-    };
+    let it = Setting::new().await;
     let content = bytes(2, 300_000);
     let (first, second) = content.split_at(100_000);
     let upload = it.client.start_upload("a").await;
@@ -102,14 +95,9 @@ async fn a_chunk_whose_session_cannot_be_saved_is_refused_and_can_be_sent_again(
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_chunk_that_can_be_neither_written_nor_undone_leaves_the_upload_where_it_was() {
-    let Some(it) = Setting::new(
-        "a_chunk_that_can_be_neither_written_nor_undone_leaves_the_upload_where_it_was",
-    )
-    .await
-    else {
-        return;
-    };
+    let it = Setting::new().await;
     let content = bytes(3, 3 << 20);
     let (first, rest) = content.split_at(1 << 20);
     let upload = it.client.start_upload("a").await;
@@ -154,12 +142,9 @@ fn sync<T: Send + 'static>(
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_blob_that_cannot_get_its_name_is_refused_and_can_be_finished_later() {
-    let Some(it) =
-        Setting::new("a_blob_that_cannot_get_its_name_is_refused_and_can_be_finished_later").await
-    else {
-        return;
-    };
+    let it = Setting::new().await;
     it.client.push_blob("a", &bytes(4, 100_000)).await;
     let content = bytes(5, 200_000);
     let hex = digest_of(&content)["sha256:".len()..].to_owned();
@@ -177,12 +162,9 @@ async fn a_blob_that_cannot_get_its_name_is_refused_and_can_be_finished_later() 
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn metadata_that_cannot_be_written_refuses_pushes_until_it_can() {
-    let Some(mut it) =
-        Setting::new("metadata_that_cannot_be_written_refuses_pushes_until_it_can").await
-    else {
-        return;
-    };
+    let mut it = Setting::new().await;
     let (old, new) = (Image::small(1), Image::small(2));
     it.client.push_image("a", "v", &old).await;
     for blob in new.blobs() {
@@ -212,12 +194,9 @@ async fn metadata_that_cannot_be_written_refuses_pushes_until_it_can() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_upload_whose_rows_cannot_be_written_can_be_finished_later() {
-    let Some(it) =
-        Setting::new("an_upload_whose_rows_cannot_be_written_can_be_finished_later").await
-    else {
-        return;
-    };
+    let it = Setting::new().await;
     let (small, large) = (bytes(6, 1_000), bytes(7, 200_000));
     let mut uploads = Vec::new();
     for content in [&small, &large] {
@@ -243,12 +222,9 @@ async fn an_upload_whose_rows_cannot_be_written_can_be_finished_later() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn image_layouts_that_cannot_be_written_catch_up_when_they_can() {
-    let Some(it) =
-        Setting::new("image_layouts_that_cannot_be_written_catch_up_when_they_can").await
-    else {
-        return;
-    };
+    let it = Setting::new().await;
     let model = Model::default();
     push(&it.client, &model, "a", 1).await;
     layouts::catch_up(&model, it.sandbox.root()).await;

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use zot_tests::{
     Client, Cluster, Image, Sandbox, cluster::Services, content::bytes, digest_of, in_both_shapes,
-    print_note, sandbox::Signal, skip::skip, wait,
+    print_note, sandbox::Signal, wait,
 };
 
 use zot_services::SeededRandom;
@@ -326,13 +326,8 @@ async fn a_registry_that_is_killed_during_collections_loses_nothing_and_leaves_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn nodes_that_freeze_during_collections_take_nothing_from_others_when_they_wake_up() {
-    if let Err(reason) = Services::available() {
-        return skip(
-            "garbage::nodes_that_freeze_during_collections_take_nothing_from_others_when_they_wake_up",
-            &reason,
-        );
-    }
     let services = Services::shared().await;
     let builder = Cluster::builder().shared(&services.endpoints());
     let mut cluster = SETTINGS

@@ -14,7 +14,6 @@ use zot_tests::{
     content::bytes,
     digest_of,
     sandbox::OUTAGE,
-    skip::skip,
     wait,
 };
 
@@ -84,13 +83,10 @@ impl Upload {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and root"]
 async fn a_node_that_cannot_write_its_log_finishes_the_requests_under_way_before_it_ends() {
-    let name = "a_node_that_cannot_write_its_log_finishes_the_requests_under_way_before_it_ends";
-    if let Err(reason) = Services::available() {
-        return skip(name, &reason);
-    }
     let endpoints = Services::shared().await.endpoints();
-    let Some(disk) = Disk::new(name, DISK_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let builder =
         Cluster::builder().sized(1, 3).shared(&endpoints).set("/http/limits/drainTimeout", "120s");
     let mut cluster =
@@ -127,13 +123,10 @@ const CACHED_BYTES: usize = 4 << 20;
 const DISK_WITH_CACHE_MEBIBYTES: u64 = 160;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, Redis and root"]
 async fn a_cache_gives_room_back_when_something_else_fills_the_disk_of_its_node() {
-    let name = "a_cache_gives_room_back_when_something_else_fills_the_disk_of_its_node";
-    if let Err(reason) = Services::available() {
-        return skip(name, &reason);
-    }
     let endpoints = Services::shared().await.endpoints();
-    let Some(disk) = Disk::new(name, DISK_WITH_CACHE_MEBIBYTES, PLAIN) else { return };
+    let disk = Disk::new(DISK_WITH_CACHE_MEBIBYTES, PLAIN);
     let mut cluster = Cluster::builder().sized(1, 1).shared(&endpoints).prepare();
     let below = |name: &str| disk.path().join(name).to_str().expect("a readable path").to_owned();
     cluster.node(0).set("/cluster/directory", below("cluster"));

@@ -25,16 +25,13 @@ struct Tally {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn acknowledged_pushes_survive_a_power_cut() {
     let rounds = Rounds::of("power cut", 24);
     let mut total = Tally::default();
     for number in 0..rounds.count.div_ceil(CUTS_PER_DISK) {
         let flavour = [LAZY, PLAIN][number % 2];
-        let Some(disk) =
-            Disk::new("acknowledged_pushes_survive_a_power_cut", DISK_MEBIBYTES, flavour)
-        else {
-            return;
-        };
+        let disk = Disk::new(DISK_MEBIBYTES, flavour);
         disk_that_loses_power(&disk, number % 4 != 3, rounds.random.fork(), &mut total).await;
     }
     println!("{total:?}");
@@ -80,13 +77,13 @@ async fn lose_power(sandbox: &mut Sandbox, disk: &Disk, load: Load, random: &See
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn without_commit_a_power_cut_loses_pushes_but_never_serves_anything_wrong() {
     let rounds = Rounds::of("power cut without commit", 8);
     let mut lost = 0;
     for number in 0..rounds.count {
         let flavour = [LAZY, PLAIN][number % 2];
-        let name = "without_commit_a_power_cut_loses_pushes_but_never_serves_anything_wrong";
-        let Some(disk) = Disk::new(name, DISK_MEBIBYTES, flavour) else { return };
+        let disk = Disk::new(DISK_MEBIBYTES, flavour);
         lost += disk_that_forgets(&disk, rounds.random.fork()).await;
     }
     println!("{lost} facts lost");

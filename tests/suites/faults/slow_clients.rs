@@ -5,7 +5,13 @@ use std::{fs, io, time::Duration};
 
 use futures::{StreamExt as _, future::join_all};
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
-use zot_tests::{Client, Sandbox, content::bytes, digest_of, stall::unless_stalled, wait};
+use zot_tests::{
+    Client, Reply, Sandbox,
+    content::bytes,
+    digest_of,
+    stall::{assert_in_time, unless_stalled},
+    wait,
+};
 
 use crate::load::offset;
 
@@ -156,7 +162,12 @@ async fn push_slowly(client: &Client) {
     let upload = client.start_upload("a").await;
     let call =
         client.patch(&upload).header("content-type", "application/octet-stream").stream(slow);
-    call.await.expect(202);
+    // An upload rightly expires if the machine stalls.
+    let unexpired = |reply: Reply| {
+        assert_in_time(reply.status != 404, "the upload expired");
+        reply
+    };
+    unexpired(call.await).expect(202);
     trickling.await.unwrap().unwrap();
-    client.finish_upload(&upload, &digest_of(&content), b"").await.expect(201);
+    unexpired(client.finish_upload(&upload, &digest_of(&content), b"").await).expect(201);
 }

@@ -10,7 +10,6 @@ use zot_tests::{
     content::bytes,
     digest_of,
     sandbox::OUTAGE,
-    skip::skip,
 };
 
 use crate::{
@@ -47,11 +46,9 @@ async fn sigterm_under_load_drains_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3 and PostgreSQL"]
 async fn sigterm_during_a_database_outage_is_reported_as_a_failed_shutdown() {
     const FAILURE: &str = "could not shut down cleanly";
-    if let Err(reason) = S3::available().and_then(|()| Postgres::available()) {
-        return skip("sigterm_during_a_database_outage_is_reported_as_a_failed_shutdown", &reason);
-    }
     let (s3, mut database) = tokio::join!(S3::start(), Postgres::start());
     s3.create_bucket(BUCKET);
     let (dynamodb, redis) = (String::new(), String::new());

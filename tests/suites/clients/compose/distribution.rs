@@ -51,9 +51,9 @@ struct DockerHost {
 }
 
 impl DockerHost {
-    async fn prepare() -> Option<Self> {
-        let (curl, engine) = (Program::find("curl")?, Engine::start().await?);
-        stand_in::make_our_image(&engine, curl.home()).await?;
+    async fn prepare() -> Self {
+        let (curl, engine) = (Program::find("curl"), Engine::start().await);
+        stand_in::make_our_image(&engine, curl.home()).await;
         let variant = deploy().join("distribution");
         for (image, options) in [(RELEASE_2, ""), (RELEASE_3, "--build-arg RELEASE=3")] {
             engine.build(image, &variant.join("Dockerfile"), options, &variant).await;
@@ -64,7 +64,7 @@ impl DockerHost {
         }
         fs::write(curl.home().join("auth/htpasswd"), ALICE).unwrap();
         write_certificates(curl.home());
-        Some(Self { engine, curl })
+        Self { engine, curl }
     }
 
     /// Sends a request. Returns the headers of the response; nothing if there is none.
@@ -157,9 +157,9 @@ async fn secured_registries(host: &DockerHost) {
 
 /// The guide's Compose file, which has the settings of "Native basic auth". It starts with Distribution,
 /// and then follows the steps of our migration guide.
-async fn compose_changes_the_image(host: &DockerHost) -> Option<()> {
+async fn compose_changes_the_image(host: &DockerHost) {
     let (engine, home) = (&host.engine, host.curl.home().display());
-    let compose = Program::find("docker-compose-v2")?.environment("DOCKER_HOST", engine.host());
+    let compose = Program::find("docker-compose-v2").environment("DOCKER_HOST", engine.host());
     let write_file = |image: &str| {
         let file = json!({"services": {"registry": {
             "restart": "always", "image": image, "ports": ["5000:5000"],
@@ -189,7 +189,6 @@ async fn compose_changes_the_image(host: &DockerHost) -> Option<()> {
     host.expect("https://localhost:5000/v2/old/manifests/latest", "401").await;
     engine.run("pull localhost:5000/old").await;
     copy_an_image(engine, "localhost:5000/new").await;
-    Some(())
 }
 
 /// Writes a ConfigMap or Secret with one file, which the kubelet puts behind two symbolic links.
@@ -273,8 +272,9 @@ async fn other_files(host: &DockerHost) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Docker, docker-compose-v2, Distribution, trivy, curl and root"]
 async fn the_commands_for_distributions_image_work_with_ours() {
-    let Some(host) = DockerHost::prepare().await else { return };
+    let host = DockerHost::prepare().await;
     let context = host.curl.home().join("small");
     fs::create_dir(&context).unwrap();
     fs::write(context.join("Dockerfile"), "FROM scratch\nCOPY Dockerfile /\n").unwrap();
@@ -282,8 +282,7 @@ async fn the_commands_for_distributions_image_work_with_ours() {
     local_registries(&host).await;
     secured_registries(&host).await;
     other_files(&host).await;
-    if stand_in::make_distribution(&host.engine, host.curl.home()).await.is_some() {
-        compose_changes_the_image(&host).await;
-        chart_changes_the_image(&host).await;
-    }
+    stand_in::make_distribution(&host.engine, host.curl.home()).await;
+    compose_changes_the_image(&host).await;
+    chart_changes_the_image(&host).await;
 }

@@ -3,12 +3,9 @@
 
 use std::{path::Path, process::Command, thread};
 
-use zot_tests::skip::skip;
+use zot_tests::needs;
 
-use crate::{
-    daemon::Daemon,
-    program::{Program, this_test},
-};
+use crate::{daemon::Daemon, program::Program};
 
 /// The number of log lines of each container that a failed test shows.
 const LOG_LINES: &str = "40";
@@ -22,26 +19,11 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    /// Starts the engine, or reports why this test is skipped.
-    pub(super) async fn start() -> Option<Self> {
+    pub(super) async fn start() -> Self {
         let (docker, dockerd, unshare) =
-            (Program::find("docker")?, Program::find("dockerd")?, Program::find("unshare")?);
-        let (nsenter, _) = (Program::find("nsenter")?, Program::find("iptables")?);
-        match Self::try_start(docker, &dockerd, unshare, nsenter).await {
-            Ok(engine) => Some(engine),
-            Err(reason) => {
-                skip(&this_test("compose"), &reason);
-                None
-            }
-        }
-    }
-
-    async fn try_start(
-        docker: Program,
-        dockerd: &Program,
-        unshare: Program,
-        nsenter: Program,
-    ) -> Result<Self, String> {
+            (Program::find("docker"), Program::find("dockerd"), Program::find("unshare"));
+        let nsenter = Program::find("nsenter");
+        needs::program("iptables");
         let home = unshare.home().display().to_string();
         let host = format!("unix://{home}/socket");
         let places =
@@ -51,11 +33,11 @@ impl Engine {
             "",
             &format!("{} --log-level warn {places}", dockerd.path().display()),
         )
-        .await?;
+        .await;
         // Every engine supports the old builder. The new one needs a plugin that may be missing.
         let docker = docker.environment("DOCKER_HOST", &host).environment("DOCKER_BUILDKIT", 0);
-        daemon.answers(&docker, "version").await?;
-        Ok(Self { docker, nsenter, host, daemon, _home: unshare })
+        daemon.answers(&docker, "version").await;
+        Self { docker, nsenter, host, daemon, _home: unshare }
     }
 
     /// Returns its address in the format of `DOCKER_HOST`.

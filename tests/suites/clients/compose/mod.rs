@@ -8,17 +8,17 @@ mod stand_in;
 
 use std::{
     fs,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::Command,
     time::{Duration, Instant},
 };
 
-use zot_tests::wait;
+use zot_tests::{needs, wait};
 
 use self::{engine::Engine, others::Artifact};
 use crate::{
     layout::{Layout, Packing},
-    program::{Program, locate},
+    program::Program,
 };
 
 /// The time limit for what includes the start of a container, or several commands. It is the
@@ -27,7 +27,7 @@ const LONG_PATIENCE: Duration = Duration::from_secs(300);
 
 /// Returns the directory `deploy/`.
 fn deploy() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy")
+    zot_tests::repository().join("deploy")
 }
 
 /// A cluster that can be started and stopped, with `deploy/` copied to its own directory.
@@ -42,15 +42,15 @@ struct Cluster {
 
 impl Cluster {
     /// Starts an engine with all images and no containers.
-    async fn prepare() -> Option<Self> {
-        let crane = Program::find("crane")?;
-        let engine = Engine::start().await?;
-        stand_in::make_images(&engine, crane.home()).await?;
+    async fn prepare() -> Self {
+        let crane = Program::find("crane");
+        let engine = Engine::start().await;
+        stand_in::make_images(&engine, crane.home()).await;
         let copied =
             Command::new("cp").arg("-r").arg(deploy()).arg(crane.home().join("deploy")).status();
         assert!(copied.expect("cp runs").success());
         let authority = crane.home().join("deploy/certificates/ca.pem");
-        Some(Self { engine, crane, authority, registry: "localhost:8080", pushed: Vec::new() })
+        Self { engine, crane, authority, registry: "localhost:8080", pushed: Vec::new() }
     }
 
     fn folder(&self) -> PathBuf {
@@ -193,12 +193,11 @@ impl Cluster {
     }
 }
 
-/// Returns a version of compose for `engine`. If it is missing, reports that this test is skipped,
-/// and returns `None`.
-fn compose(engine: &Engine, name: &str) -> Option<Program> {
+/// Returns a version of compose for `engine`.
+fn compose(engine: &Engine, name: &str) -> Program {
     // The first version gives up on a busy engine after a minute.
-    let compose = Program::find(name)?.environment("COMPOSE_HTTP_TIMEOUT", LONG_PATIENCE.as_secs());
-    Some(compose.environment("DOCKER_HOST", engine.host()))
+    let compose = Program::find(name).environment("COMPOSE_HTTP_TIMEOUT", LONG_PATIENCE.as_secs());
+    compose.environment("DOCKER_HOST", engine.host())
 }
 
 const PLAIN: &[&str] = &["compose.yaml"];
@@ -206,9 +205,10 @@ const TLS: &[&str] = &["compose.yaml", "compose.tls.yaml"];
 const DYNAMODB: &[&str] = &["compose.yaml", "compose.dynamodb.yaml"];
 
 #[tokio::test]
+#[ignore = "needs docker-compose and docker-compose-v2"]
 async fn both_versions_of_compose_take_the_files() {
     for name in ["docker-compose", "docker-compose-v2"] {
-        let Some(compose) = Program::find(name) else { continue };
+        let compose = Program::find(name);
         for files in [PLAIN, TLS, DYNAMODB] {
             let files: Vec<String> =
                 files.iter().map(|file| format!("-f {}/{file}", deploy().display())).collect();
@@ -219,28 +219,19 @@ async fn both_versions_of_compose_take_the_files() {
 }
 
 #[tokio::test]
+#[ignore = "needs Docker, both versions of Compose, the programs of its images, clients and root"]
 async fn a_cluster_outlives_a_gateway_and_a_node_and_grows_and_changes_to_tls() {
-    let Some(mut cluster) = Cluster::prepare().await else { return };
-    let (engine, find) = (&cluster.engine, Program::find);
-    let (Some(first), Some(second)) =
-        (compose(engine, "docker-compose"), compose(engine, "docker-compose-v2"))
-    else {
-        return;
-    };
-    let (Some(skopeo), Some(oras), Some(_)) = (find("skopeo"), find("oras"), find("openssl"))
-    else {
-        return;
-    };
+    let mut cluster = Cluster::prepare().await;
+    let [first, second] =
+        ["docker-compose", "docker-compose-v2"].map(|name| compose(&cluster.engine, name));
+    let [skopeo, oras] = ["skopeo", "oras"].map(Program::find);
+    needs::program("openssl");
     cluster.compose(&second, PLAIN, "up -d").await;
     let scanner = cluster
         .engine
         .run(&format!("exec {} trivy --version", cluster.container("node1").await))
         .await;
-    assert_eq!(
-        scanner.starts_with("Version: "),
-        locate("trivy").is_some(),
-        "the image brings Trivy along: {scanner}"
-    );
+    assert!(scanner.starts_with("Version: "), "the image brings Trivy along: {scanner}");
     // With zot's arguments, and with the configuration in the image.
     cluster.engine.run("run --rm --network none localhost/zot verify /etc/zot/config.json").await;
 

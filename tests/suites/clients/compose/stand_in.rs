@@ -8,46 +8,45 @@ use std::{
     process::Command,
 };
 
+use zot_tests::needs;
+
 use super::engine::Engine;
-use crate::program::{Program, build_directory, built, locate};
+use crate::program::{build_directory, built_zot, locate};
 
 /// Builds all images that `compose.yaml` and the Dockerfile pull from a registry, and then our
-/// image from the Dockerfile. If a program is missing, reports it and returns `None`.
-pub(super) async fn make_images(engine: &Engine, scratch: &Path) -> Option<()> {
-    let services = [load_balancer(scratch)?, s3(scratch)?, postgres(scratch)?];
-    for image in services.into_iter().chain([rust(scratch)?]) {
+/// image from the Dockerfile.
+pub(super) async fn make_images(engine: &Engine, scratch: &Path) {
+    let services = [load_balancer(scratch), s3(scratch), postgres(scratch)];
+    for image in services.into_iter().chain([rust(scratch)]) {
         image.make(engine).await;
     }
-    make_our_image(engine, scratch).await?;
+    make_our_image(engine, scratch).await;
     // The image that compiles the programs itself, as far as a test has time for it.
     let dockerfile = super::deploy().join("Dockerfile");
     engine.build("skeleton", &dockerfile, &stage("skeleton"), &super::deploy().join("..")).await;
-    Some(())
 }
 
 /// Builds `localhost/zot` with the binary under test.
-pub(super) async fn make_our_image(engine: &Engine, scratch: &Path) -> Option<()> {
-    for image in [debian(scratch)?, trivy(scratch)?] {
+pub(super) async fn make_our_image(engine: &Engine, scratch: &Path) {
+    for image in [debian(scratch), trivy(scratch)] {
         image.make(engine).await;
     }
     let programs = scratch.join("programs");
     fs::create_dir(&programs).expect("a directory");
     // Symbols are much of a binary's size, and slow down all that the engine does with the image.
     let stripped =
-        Command::new("strip").arg("-o").arg(programs.join("zot")).arg(built("zot")).status();
+        Command::new(locate("strip")).arg("-o").arg(programs.join("zot")).arg(built_zot()).status();
     assert!(stripped.expect("strip runs").success(), "zot is built");
     let dockerfile = super::deploy().join("Dockerfile");
     engine.build("localhost/zot", &dockerfile, &stage("prebuilt"), &programs).await;
-    Some(())
 }
 
 /// Builds `registry:2` with Debian's Distribution.
-pub(super) async fn make_distribution(engine: &Engine, scratch: &Path) -> Option<()> {
-    let image = Image::of(scratch, "registry:2").with_programs(&["docker-registry"])?;
+pub(super) async fn make_distribution(engine: &Engine, scratch: &Path) {
+    let image = Image::of(scratch, "registry:2").with_programs(&["docker-registry"]);
     symlink("docker-registry", image.tree.join("usr/bin/registry")).expect("a link");
     image.add(&super::deploy().join("distribution/default2.yml"), "config.yml");
     image.says(r#"CMD ["registry", "serve", "/config.yml"]"#).make(engine).await;
-    Some(())
 }
 
 /// The options that build a stage. No stand-in has the digest that the Dockerfile pins.
@@ -57,19 +56,17 @@ fn stage(name: &str) -> String {
 
 const TRIVY: &str = "localhost/trivy:stand-in";
 
-fn load_balancer(scratch: &Path) -> Option<Image> {
-    let image = Image::of(scratch, "haproxy:3.0").with_programs(&["haproxy", "bash"])?;
-    Some(
-        image
-            .says(r#"CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]"#)
-            .says("USER 99"),
-    )
+fn load_balancer(scratch: &Path) -> Image {
+    let image = Image::of(scratch, "haproxy:3.0").with_programs(&["haproxy", "bash"]);
+    image
+        .says(r#"CMD ["haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]"#)
+        .says("USER 99")
 }
 
-fn s3(scratch: &Path) -> Option<Image> {
-    let image = Image::of(scratch, "chrislusf/seaweedfs:4.48").with_programs(&["wget"])?;
-    image.add(&installed("py/bin/weed")?, "usr/bin/weed");
-    Some(image.says(r#"ENTRYPOINT ["weed"]"#))
+fn s3(scratch: &Path) -> Image {
+    let image = Image::of(scratch, "chrislusf/seaweedfs:4.48").with_programs(&["wget"]);
+    image.add(&installed("py/bin/weed"), "usr/bin/weed");
+    image.says(r#"ENTRYPOINT ["weed"]"#)
 }
 
 /// Makes the database at its first start, like the official image.
@@ -84,12 +81,9 @@ fi
 exec postgres -D $data -c 'listen_addresses=*' -c unix_socket_directories=
 "#;
 
-fn postgres(scratch: &Path) -> Option<Image> {
-    let image = Image::of(scratch, "postgres:17-bookworm").with_programs(&["sh", "chown"])?;
-    let Some(programs) = zot_services::postgres::programs() else {
-        zot_tests::skip::skip(&crate::program::this_test("compose"), "postgresql is not installed");
-        return None;
-    };
+fn postgres(scratch: &Path) -> Image {
+    let image = Image::of(scratch, "postgres:17-bookworm").with_programs(&["sh", "chown"]);
+    let programs = zot_services::postgres::programs();
     let version = programs.parent().expect("a directory of the version");
     let shared = Path::new("/usr/share/postgresql").join(version.file_name().expect("a version"));
     for directory in [version, &shared] {
@@ -99,51 +93,43 @@ fn postgres(scratch: &Path) -> Option<Image> {
     fs::create_dir_all(image.tree.join("var/lib/postgresql/data")).expect("a directory");
     fs::write(image.tree.join("etc/passwd"), "root:x:0:0::/:\npostgres:x:999:999::/:\n")
         .expect("a file");
-    Some(
-        image
-            .says("RUN chown 999:999 /var/lib/postgresql/data")
-            .says(&format!("ENV PATH={}:/usr/bin", programs.display()))
-            .says("USER 999:999")
-            .says(r#"ENTRYPOINT ["sh", "/start"]"#),
-    )
+    image
+        .says("RUN chown 999:999 /var/lib/postgresql/data")
+        .says(&format!("ENV PATH={}:/usr/bin", programs.display()))
+        .says("USER 999:999")
+        .says(r#"ENTRYPOINT ["sh", "/start"]"#)
 }
 
 /// The base of our image. It already has the packages that the Dockerfile installs, so the package
 /// manager has nothing to do.
-fn debian(scratch: &Path) -> Option<Image> {
+fn debian(scratch: &Path) -> Image {
     let image = Image::of(scratch, "debian:bookworm-slim")
-        .with_programs(&["sh", "rm", "install", "ln", "sleep", "true"])?;
+        .with_programs(&["sh", "rm", "install", "ln", "sleep", "true"]);
     image.add(Path::new("/etc/ssl/certs/ca-certificates.crt"), "etc/ssl/certs/ca-certificates.crt");
     symlink("true", image.tree.join("usr/bin/apt-get")).expect("a link");
-    image.add_libraries(&[built("zot")]);
-    Some(image)
+    image.add_libraries(&[built_zot()]);
+    image
 }
 
-/// If Trivy could not be built, a program that does nothing has its place.
-fn trivy(scratch: &Path) -> Option<Image> {
+fn trivy(scratch: &Path) -> Image {
     let image = Image::of(scratch, TRIVY);
-    image.add(&locate("trivy").or_else(|| locate("true"))?, "usr/local/bin/trivy");
-    Some(image)
+    image.add(&locate("trivy"), "usr/local/bin/trivy");
+    image
 }
 
 /// The compiler's image, with what the Dockerfile runs before the compiler.
-fn rust(scratch: &Path) -> Option<Image> {
+fn rust(scratch: &Path) -> Image {
     Image::of(scratch, "rust:1.95-bookworm")
         .with_programs(&["sh", "find", "mkdir", "dirname", "cp"])
 }
 
-/// Returns a file that `tests/install/services.sh` installed. If it is missing, reports it and
-/// returns `None`.
-fn installed(name: &str) -> Option<PathBuf> {
+/// Returns a file that `tests/install/run` installed.
+fn installed(name: &str) -> PathBuf {
     let path = build_directory().join("services").join(name);
-    let found = path.exists();
-    if !found {
-        zot_tests::skip::skip(
-            &crate::program::this_test("compose"),
-            &format!("{} is not installed", path.display()),
-        );
+    if !path.exists() {
+        needs::missing(format!("{} is not installed", path.display()));
     }
-    found.then_some(path)
+    path
 }
 
 /// An image that is being built.
@@ -164,14 +150,12 @@ impl Image {
         Self { name, dockerfile: "FROM scratch\nCOPY . /\n".to_owned(), tree }
     }
 
-    /// Adds programs and their libraries. If a program is not installed, reports it and returns
-    /// `None`.
-    fn with_programs(self, names: &[&str]) -> Option<Self> {
+    /// Adds programs and their libraries.
+    fn with_programs(self, names: &[&str]) -> Self {
         for name in names {
-            let program = Program::find(name)?;
-            self.add(program.path(), &format!("usr/bin/{name}"));
+            self.add(&locate(name), &format!("usr/bin/{name}"));
         }
-        Some(self)
+        self
     }
 
     /// Adds an instruction.
@@ -188,9 +172,8 @@ impl Image {
     }
 
     fn add_libraries(&self, linked: &[PathBuf]) {
-        let Some(ldd) = locate("ldd") else { return };
         // ldd fails for files without libraries, but still lists those of the other files.
-        let output = Command::new(ldd).args(linked).output().expect("ldd runs");
+        let output = Command::new(locate("ldd")).args(linked).output().expect("ldd runs");
         for library in String::from_utf8_lossy(&output.stdout)
             .split_whitespace()
             .filter(|word| word.starts_with("/lib") && !word.ends_with(':'))

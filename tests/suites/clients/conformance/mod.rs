@@ -17,7 +17,6 @@ use zot_tests::{
     Cluster, Sandbox,
     cluster::{Endpoints, Services},
     shapes::Shape,
-    skip::skip,
 };
 
 use crate::authority::Authority;
@@ -33,41 +32,42 @@ const PATIENCE: Duration = Duration::from_secs(900);
 const PLAIN: &[(&str, &str)] = &[("OCI_TLS", "disabled")];
 
 #[tokio::test]
+#[ignore = "needs the conformance suite"]
 async fn nothing_fails_or_is_skipped_in_profile_1_1() {
     let registry = Sandbox::start().await;
     run_main("1.1", registry.address(), registry.directory(), PLAIN).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the conformance suite"]
 async fn nothing_fails_or_is_skipped_in_the_profile_of_what_comes_next() {
     let registry = Sandbox::start().await;
     run_main("dev", registry.address(), registry.directory(), PLAIN).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the conformance suite, S3, DynamoDB and Redis"]
 async fn nothing_fails_or_is_skipped_in_a_cluster_with_dynamodb() {
     run_in_cluster("dev", async || Services::shared().await.endpoints()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the conformance suite, S3, DynamoDB, PostgreSQL and Redis"]
 async fn nothing_fails_or_is_skipped_in_a_cluster_with_postgresql() {
     run_in_cluster("1.1", Services::shared_with_postgresql).await;
 }
 
 /// Each request of a test reaches another gateway.
 async fn run_in_cluster(profile: &str, servers: impl AsyncFnOnce() -> Endpoints) {
-    if let Err(reason) = Services::available() {
-        return skip(&format!("conformance {profile} in a cluster"), &reason);
-    }
     let cluster = Cluster::builder().shared(&servers().await).start().await;
     let front = cluster.front().await;
-    if run_main(profile, front.address(), cluster.directory(), PLAIN).await {
-        assert!(front.shares().iter().all(|requests| *requests > 500), "{:?}", front.shares());
-    }
+    run_main(profile, front.address(), cluster.directory(), PLAIN).await;
+    assert!(front.shares().iter().all(|requests| *requests > 500), "{:?}", front.shares());
 }
 
 /// Go uses HTTP/2 if a server offers it over TLS.
 #[tokio::test]
+#[ignore = "needs the conformance suite"]
 async fn nothing_fails_or_is_skipped_over_tls() {
     let authority = Authority::new();
     let (registry, home) =
@@ -80,12 +80,13 @@ async fn nothing_fails_or_is_skipped_over_tls() {
 
 /// The suite of release 1.1.1 is a different program from the current one.
 #[tokio::test]
+#[ignore = "needs the conformance suite"]
 async fn nothing_fails_in_the_suite_of_release_1_1_1() {
     let (registry, settings) = (
         Sandbox::start().await,
         "OCI_TEST_PULL OCI_TEST_PUSH OCI_TEST_CONTENT_DISCOVERY OCI_TEST_CONTENT_MANAGEMENT",
     );
-    let Some(counts) = run(&RELEASE_1_1_1, "1.1.1", |command| {
+    let counts = run(&RELEASE_1_1_1, "1.1.1", |command| {
         command
             .arg("-ginkgo.no-color")
             .env("OCI_ROOT_URL", registry.url())
@@ -98,25 +99,17 @@ async fn nothing_fails_in_the_suite_of_release_1_1_1() {
             .env("OCI_HIDE_SKIPPED_WORKFLOWS", "0")
             .envs(settings.split(' ').map(|workflow| (workflow, "1")));
     })
-    .await
-    else {
-        return;
-    };
+    .await;
     // The four skipped tests are alternatives: content that the environment names instead of
     // pushing it (2), and the answer to a mount that the registry did not give (2).
     assert_eq!((counts.failed, counts.skipped), (0, 4));
     assert_eq!(counts.passed, 75);
 }
 
-/// Runs the current suite. Returns whether it could run.
-async fn run_main(
-    profile: &str,
-    address: SocketAddr,
-    directory: &Path,
-    settings: &[(&str, &str)],
-) -> bool {
+/// Runs the current suite.
+async fn run_main(profile: &str, address: SocketAddr, directory: &Path, settings: &[(&str, &str)]) {
     let what = format!("{profile} at {address}");
-    let Some(counts) = run(&MAIN, &what, |command| {
+    let counts = run(&MAIN, &what, |command| {
         command
             .env("OCI_REGISTRY", address.to_string())
             .envs(settings.iter().copied())
@@ -125,25 +118,14 @@ async fn run_main(
             .env("OCI_RESULTS_DIR", directory.join(format!("conformance-{profile}")))
             .current_dir(directory);
     })
-    .await
-    else {
-        return false;
-    };
+    .await;
     assert_eq!((counts.failed, counts.skipped), (0, 0), "{what}");
     assert!(counts.passed > 800, "{what}: only {} tests ran", counts.passed);
-    true
 }
 
-/// Runs a suite and returns its counts, or reports why it cannot run here.
-async fn run(suite: &Suite, what: &str, set_up: impl FnOnce(&mut Command)) -> Option<Counts> {
-    let program = match suite.program().await {
-        Ok(program) => program,
-        Err(reason) => {
-            skip(&format!("conformance {what}"), &reason);
-            return None;
-        }
-    };
-    let mut command = Command::new(program);
+/// Runs a suite and returns its counts.
+async fn run(suite: &Suite, what: &str, set_up: impl FnOnce(&mut Command)) -> Counts {
+    let mut command = Command::new(suite.program().await);
     set_up(&mut command);
     let output = timeout(PATIENCE, command.kill_on_drop(true).output())
         .await
@@ -158,7 +140,7 @@ async fn run(suite: &Suite, what: &str, set_up: impl FnOnce(&mut Command)) -> Op
         say(&lines.join("\n"));
     }
     say(&format!("conformance {what} ({}): {counts}", suite.version));
-    Some(counts)
+    counts
 }
 
 fn say(text: &str) {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use tokio::{process::Command, sync::Mutex, time::timeout};
+use zot_tests::needs;
 
 use crate::program::{build_directory, locate};
 
@@ -42,22 +43,25 @@ pub(super) const RELEASE_1_1_1: Suite = Suite {
 static BUILDING: Mutex<()> = Mutex::const_new(());
 
 impl Suite {
-    /// Returns the program, or why there is none.
-    pub(super) async fn program(&self) -> Result<PathBuf, String> {
+    /// Returns the program, or ends the test through [`needs::missing`] if it cannot be built.
+    pub(super) async fn program(&self) -> PathBuf {
+        needs::tools();
         if let Some(program) = env::var_os(self.variable) {
-            return Ok(program.into());
+            return program.into();
         }
         let directory = build_directory().join("conformance").join(self.version);
         let program = directory.join("conformance");
         let _turn = BUILDING.lock().await;
-        if !program.is_file() {
-            self.compile(&directory, &program).await?;
+        if !program.is_file()
+            && let Err(reason) = self.compile(&directory, &program).await
+        {
+            needs::missing(reason);
         }
-        Ok(program)
+        program
     }
 
     async fn compile(&self, directory: &Path, program: &Path) -> Result<(), String> {
-        let go = locate("go").ok_or("go is not installed")?;
+        let go = locate("go");
         self.write_module(directory)
             .map_err(|error| format!("cannot write {}: {error}", directory.display()))?;
         // The directory has another name until the build is complete, because a build may be

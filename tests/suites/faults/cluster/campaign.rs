@@ -1,9 +1,9 @@
 //! Causes one kind of fault several times in one cluster under load, then compares the registry
 //! with the model.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
-use zot_tests::{Cluster, cluster::Services, print_note, skip::skip};
+use zot_tests::{Cluster, cluster::Services, print_note};
 
 use super::{
     nemesis::Nemesis,
@@ -22,9 +22,6 @@ const FULL_SPEED_FOR: Duration = Duration::from_secs(2);
 /// Causes a fault `times` times in a cluster under load, and checks everything that it
 /// acknowledged.
 pub(super) async fn campaign(nemesis: Nemesis, times: usize) {
-    if let Err(reason) = Services::available().and_then(|()| nemesis.available()) {
-        return skip(&this_test(), &reason);
-    }
     // A full run has enough kills to measure how long the cluster needs to recover.
     let is_full = is_full_run();
     let times = if is_full && nemesis.kills_nodes() { KILLS_OF_A_FULL_RUN } else { times };
@@ -71,8 +68,4 @@ pub(super) async fn campaign(nemesis: Nemesis, times: usize) {
         ));
     }
     print_note(&format!("{nemesis:?}: {}", Distribution::of(&gaps)));
-}
-
-fn this_test() -> String {
-    thread::current().name().unwrap_or("campaign").to_owned()
 }

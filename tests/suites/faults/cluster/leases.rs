@@ -15,7 +15,6 @@ use zot_tests::{
     cluster::{Builder, Services},
     print_note,
     sandbox::{OUTAGE, Signal},
-    skip::skip,
     wait,
 };
 
@@ -181,44 +180,34 @@ async fn tags_stay_linearizable(test: &str, database: Option<Value>) {
     assert!(lowered.code == Some(0) && text.contains("has format 2"), "{lowered:?}");
 }
 
-fn is_available(test: &str, more: Result<(), String>) -> bool {
-    Services::available().and(more).inspect_err(|reason| skip(test, reason)).is_ok()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn cached_tags_stay_linearizable_with_dynamodb() {
     let test = "cluster::leases::cached_tags_stay_linearizable_with_dynamodb";
-    if is_available(test, Ok(())) {
-        tags_stay_linearizable(test, None).await;
-    }
+    tags_stay_linearizable(test, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn cached_tags_stay_linearizable_with_postgresql() {
     let test = "cluster::leases::cached_tags_stay_linearizable_with_postgresql";
-    if is_available(test, Postgres::available()) {
-        let server = Postgres::start().await;
-        let database = json!({"name": "postgresql", "url": server.url("postgres")});
-        tags_stay_linearizable(test, Some(database)).await;
-    }
+    let server = Postgres::start().await;
+    let database = json!({"name": "postgresql", "url": server.url("postgres")});
+    tags_stay_linearizable(test, Some(database)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB and Redis"]
 async fn cached_tags_stay_linearizable_with_redis() {
     let test = "cluster::leases::cached_tags_stay_linearizable_with_redis";
-    if is_available(test, Ok(())) {
-        let url = Services::shared().await.endpoints().redis;
-        let database = json!({"name": "redis", "url": url, "keyprefix": "leases"});
-        tags_stay_linearizable(test, Some(database)).await;
-    }
+    let url = Services::shared().await.endpoints().redis;
+    let database = json!({"name": "redis", "url": url, "keyprefix": "leases"});
+    tags_stay_linearizable(test, Some(database)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn shared_and_cached_pulls_of_a_gateway_are_counted() {
-    let test = "cluster::leases::shared_and_cached_pulls_of_a_gateway_are_counted";
-    if !is_available(test, Postgres::available()) {
-        return;
-    }
     let server = Postgres::start().await;
     let builder = Cluster::builder().sized(1, 1).shared(&Services::shared().await.endpoints());
     let database = json!({"name": "postgresql", "url": server.url("postgres")});

@@ -66,15 +66,6 @@ pub(super) struct NemesisTools {
 }
 
 impl Nemesis {
-    /// Returns why the fault cannot be caused here, if it cannot.
-    pub(super) fn available(self) -> Result<(), String> {
-        match self {
-            Self::FailOverPostgres => Postgres::available(),
-            Self::FailOverPatroni => Patroni::available(),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns whether the fault affects servers that other clusters use.
     pub(super) fn breaks_services(self) -> bool {
         matches!(self, Self::EmptyRedis | Self::PauseS3 | Self::PauseDynamoDb)

@@ -19,9 +19,8 @@ use std::{
 
 use tempfile::TempDir;
 use zot_tests::{
-    Sandbox,
+    Sandbox, needs,
     sandbox::{Builder, OUTAGE},
-    skip::{find_program, skip},
 };
 
 pub(crate) use self::frozen::Frozen;
@@ -63,22 +62,18 @@ pub(crate) struct Disk {
 pub(crate) struct Copy(PathBuf);
 
 impl Disk {
-    /// Creates a file system of `mebibytes`. If the machine does not allow it, reports that the
-    /// test `name` is skipped.
-    pub(crate) fn new(name: &str, mebibytes: u64, flavour: Flavour) -> Option<Self> {
-        match Self::make(mebibytes, flavour) {
-            Ok(disk) => Some(disk),
-            Err(reason) => {
-                skip(name, &format!("no disk of its own can be made here ({reason})"));
-                None
-            }
+    /// Creates a file system of `mebibytes`, or ends the test through [`needs::missing`].
+    pub(crate) fn new(mebibytes: u64, flavour: Flavour) -> Self {
+        needs::root();
+        for program in PROGRAMS {
+            needs::program(program);
         }
+        // In a container, even root may be unable to mount a loop device.
+        Self::make(mebibytes, flavour)
+            .unwrap_or_else(|reason| needs::missing(format!("cannot mount a disk: {reason}")))
     }
 
     fn make(mebibytes: u64, flavour: Flavour) -> Result<Self, String> {
-        for program in PROGRAMS {
-            find(program).ok_or_else(|| format!("there is no program {program}"))?;
-        }
         let directory =
             tempfile::Builder::new().prefix("zot-disk-").tempdir().expect("a temporary directory");
         let outer = Mount::make(directory.path(), "outer", 2 * mebibytes, PLAIN)?;
@@ -159,14 +154,8 @@ impl Disk {
     }
 }
 
-/// Finds a program, also in the administrators' directories that a user's search path may lack.
-fn find(program: &str) -> Option<PathBuf> {
-    let administrators = ["/usr/sbin", "/sbin"].map(|directory| Path::new(directory).join(program));
-    find_program(program).or_else(|| administrators.into_iter().find(|path| path.is_file()))
-}
-
 fn command(program: &str) -> Command {
-    Command::new(find(program).unwrap_or_else(|| program.into()))
+    Command::new(needs::program(program))
 }
 
 /// Runs a program and waits for its end. The error is the first line of its output.

@@ -8,13 +8,10 @@ use std::{
 use super::{Disk, Frozen, LAZY, PLAIN};
 
 #[test]
+#[ignore = "needs root"]
 fn a_power_cut_keeps_what_was_synced_and_loses_the_rest() {
     for flavour in [LAZY, PLAIN] {
-        let Some(disk) =
-            Disk::new("a_power_cut_keeps_what_was_synced_and_loses_the_rest", 64, flavour)
-        else {
-            return;
-        };
+        let disk = Disk::new(64, flavour);
         let mut synced = File::create(disk.path().join("synced")).unwrap();
         synced.write_all(b"kept").unwrap();
         synced.sync_all().unwrap();
@@ -30,10 +27,9 @@ fn a_power_cut_keeps_what_was_synced_and_loses_the_rest() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_disk_that_fails_takes_and_gives_nothing() {
-    let Some(disk) = Disk::new("a_disk_that_fails_takes_and_gives_nothing", 64, PLAIN) else {
-        return;
-    };
+    let disk = Disk::new(64, PLAIN);
     let file = disk.path().join("file");
     fs::write(&file, b"1").unwrap();
     disk.fail();
@@ -43,11 +39,9 @@ fn a_disk_that_fails_takes_and_gives_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_takes_nothing_until_it_has_space_again() {
-    let Some(disk) = Disk::new("a_full_disk_takes_nothing_until_it_has_space_again", 32, PLAIN)
-    else {
-        return;
-    };
+    let disk = Disk::new(32, PLAIN);
     disk.fill(0);
     let refused = fs::write(disk.path().join("more"), [0; 65536]).unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::StorageFull);
@@ -56,10 +50,9 @@ fn a_full_disk_takes_nothing_until_it_has_space_again() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_frozen_file_refuses_those_who_have_it_open() {
-    let Some(disk) = Disk::new("a_frozen_file_refuses_those_who_have_it_open", 32, PLAIN) else {
-        return;
-    };
+    let disk = Disk::new(32, PLAIN);
     let mut open = File::create(disk.path().join("file")).unwrap();
     let frozen = Frozen::new(&disk.path().join("file"));
     assert!(open.write_all(b"1").is_err());

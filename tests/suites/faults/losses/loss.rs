@@ -112,26 +112,9 @@ impl Loss {
             )
     }
 
-    /// Returns why the fault cannot be caused here, if it cannot.
-    pub(super) fn missing(self) -> Option<String> {
+    /// Puts a proxy between the servers and a cluster that has not started.
+    pub(super) async fn between(self, endpoints: &mut Endpoints, upstream: &mut String) -> Way {
         match self {
-            Self::Clocks(_) => wrong_clock::available().err(),
-            Self::PostgreSqlDown | Self::PostgreSqlFrozen | Self::PostgreSqlFailsOver => {
-                Postgres::available().err()
-            }
-            _ => None,
-        }
-    }
-
-    /// Puts a proxy between the servers and a cluster that has not started. If that is impossible,
-    /// reports it and returns `None`.
-    pub(super) async fn between(
-        self,
-        endpoints: &mut Endpoints,
-        upstream: &mut String,
-        test: &str,
-    ) -> Option<Way> {
-        let way = match self {
             Self::RedisEmptied => {
                 let redis = Redis::start().await;
                 endpoints.redis = redis.url();
@@ -154,10 +137,9 @@ impl Loss {
             Self::S3Fails | Self::S3Slow => Way::Http(HttpProxy::before(&mut endpoints.s3).await),
             Self::UpstreamRefuses(_) => Way::Http(HttpProxy::before(upstream).await),
             Self::UpstreamSilent => Way::Wire(Proxy::before(upstream).await),
-            Self::DiskFull => Way::Disk(Disk::new(test, DISK_MEBIBYTES, PLAIN)?),
+            Self::DiskFull => Way::Disk(Disk::new(DISK_MEBIBYTES, PLAIN)),
             Self::Majority | Self::NodeFrozen | Self::Clocks(_) => Way::Nothing,
-        };
-        Some(way)
+        }
     }
 
     /// Accepts the errors that processes log because of the fault.

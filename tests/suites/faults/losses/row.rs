@@ -1,7 +1,5 @@
 //! One row of the table: a fault in a cluster while users run all actions, and the recovery.
 
-use std::thread;
-
 use futures::future::join_all;
 use serde_json::json;
 use zot_services::OpenIdProvider;
@@ -10,7 +8,6 @@ use zot_tests::{
     browser::{REGISTRY, auth, callback},
     cluster::{Builder, Services},
     print_note,
-    skip::skip,
 };
 
 use super::{
@@ -31,13 +28,6 @@ const PULLS: usize = 2;
 /// Causes a fault in a cluster. Fails the test unless every column has the expected result. Prints
 /// the row.
 pub(super) async fn row(loss: Loss, expected: [Expected; 5], clean_up: CleanUp) {
-    let test = thread::current().name().unwrap_or("row").to_owned();
-    if let Err(reason) = Services::available()
-        .and_then(|()| OpenIdProvider::available())
-        .and_then(|()| loss.missing().map_or(Ok(()), Err))
-    {
-        return skip(&test, &reason);
-    }
     let is_on_postgresql = !is_full_run() && loss.suits_any_database();
     let mut endpoints = if is_on_postgresql {
         Services::shared_with_postgresql().await
@@ -46,7 +36,7 @@ pub(super) async fn row(loss: Loss, expected: [Expected; 5], clean_up: CleanUp) 
     };
     let there = if loss.is_of_upstream() { Some(Sandbox::start().await) } else { None };
     let mut upstream = there.as_ref().map(Sandbox::url).unwrap_or_default();
-    let Some(mut way) = loss.between(&mut endpoints, &mut upstream, &test).await else { return };
+    let mut way = loss.between(&mut endpoints, &mut upstream).await;
     let provider = OpenIdProvider::start(&callback()).await;
     let share = if is_on_postgresql { Builder::shared_with_redis } else { Builder::shared };
     let builder = loss.tolerating(share(Cluster::builder().sized(1, 3), &endpoints));
