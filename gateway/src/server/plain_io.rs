@@ -3,11 +3,11 @@
 
 use std::{
     io::{self, IoSlice},
+    os::fd::AsFd as _,
     pin::Pin,
     task::{Context, Poll, ready},
 };
 
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::{
     io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
     net::TcpStream,
@@ -38,10 +38,7 @@ impl PlainIo {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
-        self.poll_by_system(cx, || {
-            Ok(sendmsg(&self.socket, slices, &mut SendAncillaryBuffer::default(), flags)?)
-        })
+        self.poll_by_system(cx, || zot_os::current().send_more(self.socket.as_fd(), slices))
     }
 
     fn poll_by_system(

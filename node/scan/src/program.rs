@@ -10,15 +10,14 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{
-    Pid, Resource, Rlimit, Signal, kill_process_group, prlimit, setpriority_pgrp,
-};
+use rustix::process::{Pid, Signal, kill_process_group, setpriority_pgrp};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     process::Command,
     time::timeout,
 };
 use zot_config::for_scanners;
+use zot_os::ProcessLimits;
 
 use crate::memory;
 
@@ -150,7 +149,9 @@ pub(crate) async fn run(
     };
     let scratch = scratch(directory);
     tokio::fs::create_dir_all(&scratch).await.map_err(failed)?;
-    let mut command = Command::new(program);
+    let (os, memory) = (zot_os::current(), memory::for_scanner());
+    let limits = ProcessLimits { memory_bytes: memory, file_bytes: FILE_BYTES_MAX };
+    let mut command = Command::from(os.limited_command(program, limits).map_err(failed)?);
     command
         .args(arguments)
         .env_clear()
@@ -158,7 +159,6 @@ pub(crate) async fn run(
         .env("HOME", directory)
         .env("TMPDIR", scratch);
     command.envs(environment.iter().map(|(name, value)| (name, value)));
-    let memory = memory::for_scanner();
     // Go collects more garbage from here on, to stay below the limit.
     command.env("GOMEMLIMIT", (memory / 4 * 3).to_string());
     command
@@ -170,11 +170,8 @@ pub(crate) async fn run(
     let mut child = command.spawn().map_err(failed)?;
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     let _group = ProcessGroup(pid);
-    // `Data` counts memory that the process can write to. Its address space says little: Go
-    // reserves much of it, and maps the database there.
-    for (resource, bytes) in [(Resource::Data, memory), (Resource::Fsize, FILE_BYTES_MAX)] {
-        prlimit(pid, resource, Rlimit { current: Some(bytes), maximum: Some(bytes) })
-            .map_err(|error| failed(error.into()))?;
+    if let Some(pid) = pid {
+        os.apply_limits(pid, limits).map_err(failed)?;
     }
     // Some systems do not allow it, and then the scan is only less polite.
     setpriority_pgrp(pid, NICE).ok();

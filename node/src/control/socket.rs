@@ -2,14 +2,11 @@
 //! open.
 
 use std::{
-    fs::{self, DirBuilder, File},
+    fs::{self, DirBuilder},
     io,
-    os::{
-        fd::AsRawFd,
-        unix::{
-            fs::{DirBuilderExt, PermissionsExt},
-            net,
-        },
+    os::unix::{
+        fs::{DirBuilderExt, PermissionsExt},
+        net,
     },
     path::{Path, PathBuf},
 };
@@ -101,12 +98,12 @@ pub(super) async fn connect(directory: &Path) -> io::Result<Option<UnixStream>> 
 }
 
 /// Calls `with` the address of the socket in a directory. If its path is too long for an address,
-/// it leads through the open directory.
+/// it leads through a shorter path to the directory.
 fn addressed<T>(directory: &Path, with: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let path = directory.join(NAME);
     if path.as_os_str().len() <= PATH_BYTES_MAX {
         return with(&path);
     }
-    let opened = File::open(directory)?;
-    with(&Path::new("/proc/self/fd").join(opened.as_raw_fd().to_string()).join(NAME))
+    let short = zot_os::current().short_path(directory)?;
+    with(&short.join(NAME))
 }

@@ -13,6 +13,7 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("coset", &["zot-trust"]),
     ("fearless_simd", &["zot-sha256"]),
     ("globset", &["zot-config"]),
+    ("nix", &["zot-os"]),
     ("openraft", &["zot-consensus"]),
     ("redis", &["zot-redis"]),
     ("tokio-postgres", &["zot-postgresql"]),

@@ -6,17 +6,16 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// limit.
 pub fn raise_limit() -> Option<u64> {
     let found = getrlimit(Resource::Nofile);
-    let limit = match setrlimit(
-        Resource::Nofile,
-        Rlimit { current: found.maximum, maximum: found.maximum },
-    ) {
-        Ok(()) => found.maximum,
-        // A supervisor may forbid it.
-        Err(error) => {
-            tracing::warn!(%error, "could not raise the limit on open files");
-            found.current
-        }
-    };
+    let raised = zot_os::current().open_files_max();
+    let limit =
+        match setrlimit(Resource::Nofile, Rlimit { current: raised, maximum: found.maximum }) {
+            Ok(()) => raised,
+            // A supervisor may forbid it.
+            Err(error) => {
+                tracing::warn!(%error, "could not raise the limit on open files");
+                found.current
+            }
+        };
     tracing::info!(limit, raised = limit != found.current, "limit on open files");
     limit
 }

@@ -1,12 +1,14 @@
 //! One end of a lane. It reads in large pieces and passes them on without a copy, or leaves the
 //! bytes in the kernel.
 
-use std::{io, time::Duration};
+use std::{
+    io::{self, IoSlice},
+    os::fd::AsFd as _,
+    time::Duration,
+};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::FutureExt as _;
-use nix::{libc, setsockopt_impl, sockopt_impl, sys::socket::setsockopt};
-use rustix::net::{SendFlags, send};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, Interest},
     net::TcpStream,
@@ -33,15 +35,6 @@ const ROOM_BYTES_MIN: usize = 64 * 1024;
 /// How long bytes wait for more, to go through a pipe together: each move costs as much as many
 /// bytes.
 const WAIT_FOR_OTHERS_MAX: Duration = Duration::from_millis(2);
-
-sockopt_impl!(
-    /// How many bytes must have arrived before the kernel wakes the reader (socket(7)).
-    ReceiveLowWater,
-    SetOnly,
-    libc::SOL_SOCKET,
-    libc::SO_RCVLOWAT,
-    usize
-);
 
 /// One end of a lane, with the received bytes that are not handled yet.
 pub(super) struct LaneConnection {
@@ -180,7 +173,7 @@ impl LaneConnection {
     ) -> io::Result<()> {
         while head.has_remaining() {
             let sent = self
-                .send(|socket| Ok(send(socket, &head, SendFlags::MORE | SendFlags::NOSIGNAL)?))
+                .send(|socket| zot_os::current().send_more(socket.as_fd(), &[IoSlice::new(&head)]))
                 .await?;
             head.advance(sent);
         }
@@ -207,7 +200,7 @@ impl LaneConnection {
     fn wake_at(&mut self, bytes: usize) {
         if self.wakes_at != bytes
             && let Some(socket) = self.io.plain_socket()
-            && setsockopt(socket, ReceiveLowWater, &bytes).is_ok()
+            && zot_os::current().set_receive_low_water(socket.as_fd(), bytes)
         {
             self.wakes_at = bytes;
         }

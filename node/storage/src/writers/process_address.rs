@@ -1,6 +1,6 @@
 //! Identifies a process that writes to a store.
 
-use std::{fmt, fs};
+use std::fmt;
 
 use rustix::{io::Errno, process::Pid};
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,7 @@ pub struct ProcessAddress {
 
 impl ProcessAddress {
     pub(super) fn current() -> Self {
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-        let pid_space = match (boot, fs::read_link("/proc/self/ns/pid")) {
-            (Ok(boot), Ok(namespace)) => format!("{} {}", boot.trim(), namespace.display()),
-            _ => String::new(),
-        };
+        let pid_space = zot_os::current().pid_space().unwrap_or_default();
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         Self { host, pid: std::process::id(), pid_space }
     }

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{Advice, fadvise, fstatvfs};
+use rustix::fs::fstatvfs;
 
 use crate::{
     ArchiveError, Result,
@@ -126,7 +126,7 @@ impl ArchiveWriter {
             self.written += now.len() as u64;
             if self.written - self.written_back >= WRITTEN_BACK_BYTES {
                 // It is only advice, which a pipe does not take.
-                fadvise(&self.file, self.written_back, None, Advice::DontNeed).ok();
+                zot_os::current().evict(&self.file, self.written_back, None);
                 self.written_back = self.written;
             }
             bytes = later;

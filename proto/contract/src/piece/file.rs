@@ -1,18 +1,9 @@
 //! Parts of files.
 
-use std::{
-    fs::File,
-    io::{self, IoSliceMut},
-    os::fd::AsFd,
-    sync::Arc,
-};
+use std::{fs::File, io, os::fd::AsFd, sync::Arc};
 
 use bytes::Bytes;
-use rustix::{
-    buffer::spare_capacity,
-    fs::sendfile,
-    io::{ReadWriteFlags, pread, preadv2},
-};
+use rustix::{buffer::spare_capacity, io::pread};
 
 use super::ended;
 
@@ -28,16 +19,11 @@ pub struct FilePart {
 }
 
 impl FilePart {
-    /// Returns whether the first `most` bytes can be read without waiting for the disk. Files are
+    /// Returns whether the first `most` bytes are known to be in the page cache. Files are
     /// read ahead in order, so the last of these bytes shows that.
     pub fn is_cached(&self, most: u64) -> bool {
         let Some(last) = self.length.min(most).checked_sub(1) else { return true };
-        preadv2(
-            &self.file,
-            &mut [IoSliceMut::new(&mut [0])],
-            self.first + last,
-            ReadWriteFlags::NOWAIT,
-        ) == Ok(1)
+        zot_os::current().is_cached(&self.file, self.first + last)
     }
 
     /// Removes and returns the first `most` bytes, or all if there are fewer.
@@ -79,8 +65,8 @@ impl FilePart {
     }
 
     pub(super) fn send(&mut self, socket: impl AsFd, most: usize) -> io::Result<usize> {
-        let mut at = self.first;
-        match sendfile(socket, &self.file, Some(&mut at), self.at_most(most))? {
+        let most = self.at_most(most);
+        match zot_os::current().send_file(socket.as_fd(), &self.file, self.first, most)? {
             0 if self.length > 0 => Err(ended()),
             sent => {
                 self.skip(sent as u64);

@@ -1,18 +1,10 @@
 //! Bytes in pipes. The kernel splices them from one socket to another without copying them.
 
-use std::{
-    io,
-    os::fd::{AsFd, OwnedFd},
-    sync::Arc,
-};
+use std::{io, os::fd::AsFd, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::{
-    buffer::spare_capacity,
-    io::read,
-    pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice},
-};
+use zot_os::SplicePipe;
 
 use super::{HELD_BYTES_MAX, ended};
 
@@ -32,21 +24,15 @@ pub struct PipePool(Arc<Mutex<PipePoolState>>);
 
 #[derive(Debug, Default)]
 struct PipePoolState {
-    empty: Vec<PipeEnds>,
+    empty: Vec<Box<dyn SplicePipe>>,
     full: usize,
-}
-
-#[derive(Debug)]
-struct PipeEnds {
-    entrance: OwnedFd,
-    exit: OwnedFd,
 }
 
 /// Bytes in a pipe.
 #[derive(Debug)]
 pub struct PipePart {
     /// `None` only before the pipe is filled and while it is dropped.
-    ends: Option<PipeEnds>,
+    pipe: Option<Box<dyn SplicePipe>>,
     length: usize,
     pipes: PipePool,
 }
@@ -59,34 +45,23 @@ impl PipePool {
     /// Returns `WouldBlock` if no bytes have arrived, `UnexpectedEof` if the socket has ended, and
     /// all other errors of the socket.
     pub fn fill(&self, socket: impl AsFd, most: usize) -> io::Result<Option<PipePart>> {
-        let Some(ends) = self.open() else { return Ok(None) };
-        let mut part = PipePart { ends: None, length: 0, pipes: self.clone() };
-        let flags = SpliceFlags::MOVE | SpliceFlags::NONBLOCK;
-        let moved = splice(socket, None, &ends.entrance, None, most.min(HELD_BYTES_MAX), flags);
-        part.ends = Some(ends);
+        let Some(pipe) = self.open() else { return Ok(None) };
+        let mut part = PipePart { pipe: None, length: 0, pipes: self.clone() };
+        let moved = pipe.fill(socket.as_fd(), most.min(HELD_BYTES_MAX));
+        part.pipe = Some(pipe);
         part.length = moved?;
         if part.length == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(Some(part)) }
     }
 
     /// Returns an empty pipe, if one is available.
-    fn open(&self) -> Option<PipeEnds> {
+    fn open(&self) -> Option<Box<dyn SplicePipe>> {
         let mut pool = self.0.lock();
         if pool.full == FULL_MAX {
             return None;
         }
-        let ends = pool.empty.pop().or_else(|| PipeEnds::open().ok())?;
+        let pipe = pool.empty.pop().or_else(|| zot_os::current().open_pipe(PIPE_BYTES))?;
         pool.full += 1;
-        Some(ends)
-    }
-}
-
-impl PipeEnds {
-    fn open() -> io::Result<Self> {
-        let (exit, entrance) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-        // With many open pipes the kernel may refuse the larger size. A small pipe works too, but
-        // is slower.
-        fcntl_setpipe_size(&entrance, PIPE_BYTES).ok();
-        Ok(Self { entrance, exit })
+        Some(pipe)
     }
 }
 
@@ -97,15 +72,14 @@ impl PipePart {
 
     pub(super) fn send(&mut self, socket: impl AsFd, most: usize) -> io::Result<usize> {
         let most = most.min(self.length);
-        let flags = SpliceFlags::MOVE | SpliceFlags::NONBLOCK;
-        self.moved(|exit| splice(exit, None, socket, None, most, flags))
+        self.moved(|pipe| pipe.send(socket.as_fd(), most))
     }
 
     pub(super) fn take(&mut self, memory: Vec<u8>) -> io::Result<Bytes> {
         let mut bytes = memory;
         while bytes.is_empty() && self.length > 0 {
             // The pipe contains only this part, so a larger buffer does no harm.
-            match self.moved(|exit| read(exit, spare_capacity(&mut bytes))) {
+            match self.moved(|pipe| pipe.read(&mut bytes)) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Ok(0) => return Err(ended()),
                 moved => moved.map(drop)?,
@@ -117,10 +91,9 @@ impl PipePart {
     /// Subtracts the bytes that leave the pipe.
     fn moved(
         &mut self,
-        leave: impl FnOnce(&OwnedFd) -> rustix::io::Result<usize>,
+        leave: impl FnOnce(&dyn SplicePipe) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        let ends = self.ends.as_ref().ok_or_else(ended)?;
-        let moved = leave(&ends.exit)?;
+        let moved = leave(self.pipe.as_deref().ok_or_else(ended)?)?;
         self.length = self.length.checked_sub(moved).ok_or_else(ended)?;
         Ok(moved)
     }
@@ -131,11 +104,11 @@ impl Drop for PipePart {
     fn drop(&mut self) {
         let mut pool = self.pipes.0.lock();
         pool.full -= 1;
-        if let Some(ends) = self.ends.take()
+        if let Some(pipe) = self.pipe.take()
             && self.length == 0
             && pool.empty.len() < EMPTY_MAX
         {
-            pool.empty.push(ends);
+            pool.empty.push(pipe);
         }
     }
 }

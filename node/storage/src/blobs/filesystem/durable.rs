@@ -87,10 +87,9 @@ impl FileDurability {
     }
 }
 
-/// Syncs the whole file system of a directory in one call.
+/// Syncs everything below a directory. On Linux, one call syncs its whole file system.
 pub(crate) fn sync_file_system(directory: &Path) -> Result<()> {
-    let opened = File::open(directory).map_err(Error::file("open", directory))?;
-    measured(|| Ok(rustix::fs::syncfs(&opened)?)).map_err(Error::file("sync", directory))
+    measured(|| zot_os::current().sync_tree(directory)).map_err(Error::file("sync", directory))
 }
 
 fn measured(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {

@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures::{StreamExt, stream};
-use rustix::fs::{Advice, CWD, Mode, OFlags, ResolveFlags, fadvise, openat2};
 use zot_contract::{BlobPiece, FilePart, HELD_BYTES_MAX, KernelBytes};
 use zot_oci::ByteRange;
 
@@ -55,7 +54,7 @@ pub(super) async fn read_aside(path: PathBuf, size: u64) -> Result<Opened> {
     let reading = blocking(move || {
         let file = File::open(&path).map_err(Error::stored_file("open", &path))?;
         // Otherwise the kernel reads ahead, and it would look as if others had read the next bytes.
-        fadvise(&file, 0, None, Advice::Random).ok();
+        zot_os::current().disable_readahead(&file);
         let whole = ByteRange::full(size).ok_or_else(|| {
             Error::damaged(format!("file `{}`", path.display()), "it should have bytes")
         })?;
@@ -112,15 +111,8 @@ impl BlobFileReader {
     /// Opens a file if the kernel has its name and the next piece in memory. Nothing means that it
     /// may have to read from disk.
     fn open_cached(path: &Path, size: u64, range: ByteRange) -> Option<Self> {
-        let file = openat2(
-            CWD,
-            path,
-            OFlags::RDONLY | OFlags::CLOEXEC,
-            Mode::empty(),
-            ResolveFlags::CACHED,
-        )
-        .ok()?;
-        let reading = Self::of(file.into(), path.to_owned(), size, range).ok()?;
+        let file = zot_os::current().open_cached(path)?;
+        let reading = Self::of(file, path.to_owned(), size, range).ok()?;
         reading.is_held().then_some(reading)
     }
 
@@ -159,7 +151,7 @@ impl BlobFileReader {
         let was_cached = self.left.is_cached(length);
         let piece = self.piece(memory)?;
         if !was_cached {
-            fadvise(&self.left.file, first, NonZeroU64::new(length), Advice::DontNeed).ok();
+            zot_os::current().evict(&self.left.file, first, NonZeroU64::new(length));
         }
         Ok(piece)
     }

@@ -7,15 +7,10 @@
 
 use std::{
     fs::{File, OpenOptions},
-    io,
+    io::{self, ErrorKind},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, Ordering},
-};
-
-use rustix::{
-    fs::{FallocateFlags, fallocate},
-    io::Errno,
 };
 
 use zot_metrics::DiskSpace;
@@ -74,13 +69,17 @@ impl DeletionReserve {
             None if bytes < whole => return Ok(true),
             _ => {}
         }
-        match fallocate(self.open().map_err(failed())?, FallocateFlags::empty(), 0, bytes) {
+        match zot_os::current().allocate(&self.open().map_err(failed())?, bytes) {
             // Others were faster.
-            Err(Errno::NOSPC | Errno::DQUOT) => Ok(false),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
+            {
+                Ok(false)
+            }
             Err(error) => {
                 // Without the space, the size of the file says nothing.
                 std::fs::remove_file(&self.path).ok();
-                Err(failed()(error.into()))
+                Err(failed()(error))
             }
             Ok(()) => Ok(bytes == whole),
         }
@@ -111,7 +110,7 @@ impl DeletionReserve {
     fn held(&self) -> io::Result<Option<u64>> {
         match std::fs::metadata(&self.path) {
             Ok(file) => Ok(Some(file.len())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
     }
