@@ -12,11 +12,10 @@ fn what_is_sent_to_the_builder_holds_every_crate_and_nothing_else() {
     let ignored = fs::read_to_string(path("../.dockerignore")).unwrap();
     let sent: BTreeSet<&str> = ignored.lines().filter_map(|line| line.strip_prefix('!')).collect();
     let manifest = fs::read_to_string(path("../Cargo.toml")).unwrap();
-    let members = manifest.split_once("\nmembers = [").unwrap().1.split(']').next().unwrap();
-    let folders = members
-        .split('"')
-        .skip(1)
-        .step_by(2)
+    // Both `members` and `default-members`.
+    let lists = manifest.split("members = [").skip(1).map(|rest| rest.split(']').next().unwrap());
+    let folders = lists
+        .flat_map(|list| list.split('"').skip(1).step_by(2))
         .map(|member| member.split('/').next().unwrap())
         .filter(|folder| *folder != ".");
     let needed: BTreeSet<&str> =
