@@ -245,7 +245,8 @@ in_both_shapes!(an_upload_is_continued_where_the_connection_broke, |registry| as
     client.finish_upload(&upload, &digest_of(&bytes), b"").await.expect(201);
 });
 
-in_both_shapes!(a_blob_is_mounted_from_the_repository_that_has_it, |registry| async move {
+// Nodes with their own disks mount a blob only if both repositories have the same owner.
+in_both_shapes!(shared: a_blob_is_mounted_from_the_repository_that_has_it, |registry| async move {
     let client = registry.client();
     let digest = client.push_blob("a", b"to be mounted").await;
     let reply =
@@ -257,7 +258,7 @@ in_both_shapes!(a_blob_is_mounted_from_the_repository_that_has_it, |registry| as
     client.get_blob("b", &digest).await.expect(200);
 });
 
-in_both_shapes!(without_a_source_a_blob_is_mounted_from_wherever_it_is, |registry| async move {
+in_both_shapes!(shared: without_a_source_a_blob_is_mounted_from_wherever_it_is, |registry| async move {
     let client = registry.client();
     let bytes = content::bytes(1, 100_000);
     let digest = client.push_blob("a", &bytes).await;
