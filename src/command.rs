@@ -6,11 +6,16 @@ use clap::{Parser, Subcommand};
 use zot_process::{ReferenceCommand, VerifyArguments};
 use zot_project_commands::ManagementCommand;
 
-use crate::{cluster, control, mirror_config::MirrorArguments};
+use crate::{
+    cluster, control, help,
+    mirror_config::MirrorArguments,
+    setup::{InitArguments, ServeFlags},
+    users::UserCommand,
+};
 
 /// A registry for container images and other OCI artifacts.
 #[derive(Debug, Parser)]
-#[command(name = "zot", disable_version_flag = true)]
+#[command(name = "zot", disable_version_flag = true, help_template = help::template())]
 pub(crate) struct ZotArguments {
     /// Show the versions of this binary and of the OCI distribution specification.
     #[arg(short = 'v', long, global = true)]
@@ -22,13 +27,24 @@ pub(crate) struct ZotArguments {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ZotCommand {
-    /// Start the registry.
+    /// Start the registry. Without a configuration file, it serves this machine, with the web UI and
+    /// without a login.
     Serve {
         /// The configuration file: JSON, YAML or TOML.
-        config: PathBuf,
+        #[arg(conflicts_with_all = ["dir", "port", "address", "mirror"])]
+        config: Option<PathBuf>,
+        #[command(flatten)]
+        flags: ServeFlags,
         /// Accepted for compatibility with zot; this registry never walks the storage at startup.
         #[arg(long, hide = true)]
         force_reparse: bool,
+    },
+    /// Write a configuration with an administrator, projects and optionally TLS. Overwrites nothing.
+    Init(InitArguments),
+    /// List, add and remove the users of the htpasswd file, and change their passwords.
+    User {
+        #[command(subcommand)]
+        command: UserCommand,
     },
     /// Validate a configuration file, and the files and services that it names. Changes nothing.
     Verify(VerifyArguments),
@@ -74,7 +90,8 @@ pub(crate) enum ZotCommand {
     /// Import the images of a `zot export` archive. Resumes after an interruption, and is safe to
     /// repeat.
     Import(control::import::ImportArguments),
-    /// Adopt the storage of Distribution (`registry:2`, `registry:3`) in place, or copy any registry over HTTP, and compare every tag and digest. Resumes after an interruption, and is safe to repeat.
+    /// Adopt the storage of Distribution (`registry:2`, `registry:3`), or copy any registry. Compares
+    /// every tag and digest, resumes after an interruption, and is safe to repeat.
     Migrate(control::migrate::MigrateArguments),
     /// Show what garbage collection will remove, or run it now. Works whether the registry is
     /// running or stopped.

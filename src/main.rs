@@ -5,12 +5,15 @@ mod command;
 mod control;
 mod distribution_command;
 mod downgrade;
+mod help;
 mod mirror_config;
 mod pair;
 mod progress;
 mod readable;
 mod rebuild;
 mod serve;
+mod setup;
+mod users;
 
 use std::{
     env,
@@ -52,7 +55,10 @@ fn run_program() -> ExitCode {
     };
     match arguments.command {
         _ if arguments.version => output::version("all-in-one"),
-        Some(ZotCommand::Serve { config, .. }) => serve::serve(&config),
+        Some(ZotCommand::Serve { config: Some(config), .. }) => serve::serve(&config),
+        Some(ZotCommand::Serve { config: None, flags, .. }) => setup::serve(&flags),
+        Some(ZotCommand::Init(arguments)) => setup::init(&arguments),
+        Some(ZotCommand::User { command }) => users::run(&command),
         Some(ZotCommand::Verify(arguments)) => {
             zot_process::verify(&arguments, ServerProgram::AllInOne, async |config, answering| {
                 check(config, answering)

@@ -13,11 +13,22 @@ use zot_runtime::schedule::StandaloneRoles;
 
 /// Serves until a signal to stop.
 pub(crate) fn serve(path: &Path) -> ExitCode {
+    serve_with(path, &|| {}, |error| error)
+}
+
+/// Like [`serve`]. Calls `introduce` once the log is open, and lets `explain` add advice to a failure.
+pub(crate) fn serve_with(
+    path: &Path,
+    introduce: &dyn Fn(),
+    explain: fn(anyhow::Error) -> anyhow::Error,
+) -> ExitCode {
     zot_process::serve(ServerProgram::AllInOne, path, async |process| {
-        match &process.config.cluster {
+        introduce();
+        let served = match &process.config.cluster {
             None => alone(process).await,
             Some(cluster) => together(process, cluster).await,
-        }
+        };
+        served.map_err(explain)
     })
 }
 

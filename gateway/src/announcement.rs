@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use zot_config::http::HttpConfig;
+use zot_config::Config;
 
 /// The address of the registry for users.
 #[derive(Debug)]
@@ -12,11 +12,13 @@ pub(crate) struct Announcement {
     is_port_chosen: bool,
     /// The URL to open.
     url: String,
+    has_web_ui: bool,
 }
 
 impl Announcement {
     /// The announcement of a process that listens at `address`.
-    pub(crate) fn of(http: &HttpConfig, address: SocketAddr) -> Self {
+    pub(crate) fn of(config: &Config, address: SocketAddr) -> Self {
+        let http = &config.http;
         let scheme = if http.tls.is_some() { "https" } else { "http" };
         let url = match http.external_url.as_str() {
             "" if address.ip().is_unspecified() => {
@@ -25,7 +27,8 @@ impl Announcement {
             "" => format!("{scheme}://{address}"),
             url => url.to_owned(),
         };
-        Self { address, is_port_chosen: http.port == 0, url }
+        let has_web_ui = config.extensions.ui.as_ref().is_some_and(|ui| ui.enable);
+        Self { address, is_port_chosen: http.port == 0, url, has_web_ui }
     }
 
     /// Logs the address. The command to push comes last, where users see it.
@@ -42,7 +45,8 @@ impl Announcement {
     fn text(&self) -> String {
         // Names of images have no scheme.
         let host = self.url.split_once("://").map_or(self.url.as_str(), |(_, host)| host);
-        format!("Ready on {}. Push with: docker push {host}/NAME:TAG", self.url)
+        let served = if self.has_web_ui { " (registry and web UI)" } else { "" };
+        format!("Ready on {}{served}. Push with: docker push {host}/NAME:TAG", self.url)
     }
 }
 
@@ -53,9 +57,9 @@ mod tests {
     #[test]
     fn the_address_is_one_that_can_be_used_as_it_stands() {
         let text = |external_url: &str, address: &str| {
-            let http =
-                HttpConfig { external_url: external_url.to_owned(), ..HttpConfig::default() };
-            Announcement::of(&http, address.parse().unwrap()).text()
+            let mut config = Config::default();
+            config.http.external_url = external_url.to_owned();
+            Announcement::of(&config, address.parse().unwrap()).text()
         };
         assert_eq!(
             text("", "0.0.0.0:8082"),

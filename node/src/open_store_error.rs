@@ -19,7 +19,8 @@ impl OpenStoreError {
     }
 
     /// The directory that another process has locked, if that is the reason.
-    pub(crate) fn locked(&self) -> Option<&Path> {
+    #[must_use]
+    pub fn locked(&self) -> Option<&Path> {
         match self.source.downcast_ref() {
             Some(zot_storage::Error::InUse { path }) => Some(path),
             _ => None,

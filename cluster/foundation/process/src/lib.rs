@@ -6,6 +6,7 @@ mod claim_keys;
 pub mod escape;
 mod log_disks;
 mod metrics;
+pub mod open_access;
 pub mod output;
 mod ready;
 mod reference;

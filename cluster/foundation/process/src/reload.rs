@@ -17,11 +17,11 @@ use zot_config::{
 };
 use zot_runtime::{
     fingerprint::FileSetFingerprint,
-    tasks::BackgroundTasks,
+    tasks::{BackgroundTasks, spawn_blocking},
     telemetry::{self, LogHandle},
 };
 
-use crate::output;
+use crate::{open_access, output};
 
 /// The pause between two checks of the file. Polling also notices when the file or a link to it is
 /// replaced.
@@ -94,7 +94,7 @@ impl ConfigWatcher {
     async fn reload(&mut self) {
         self.tried = Self::state_of(&self.path);
         let path = self.path.clone();
-        match tokio::task::spawn_blocking(move || Config::load(&path)).await {
+        match spawn_blocking(move || Config::load(&path)).await {
             Ok(loaded) => self.take(loaded),
             Err(error) => tracing::error!(%error, "could not reload the configuration"),
         }
@@ -113,6 +113,7 @@ impl ConfigWatcher {
         }
         let old = self.current.borrow().clone();
         let config = taken_up(&old, &new);
+        open_access::end_if_restricted(&config);
         let restart = waiting_for_restart(&config, &new);
         if !restart.is_empty() {
             tracing::warn!(

@@ -28,7 +28,7 @@ use zot_runtime::{
 };
 
 use crate::{
-    claim_keys, log_disks, metrics, output, plane_tls_files,
+    claim_keys, log_disks, metrics, open_access, output, plane_tls_files,
     reload::ConfigWatcher,
     reopen,
     shutdown_steps::{ShutdownDeadline, ShutdownStep},
@@ -128,6 +128,7 @@ impl ServerProcess {
         let signals = Mutex::new(ShutdownSignals::listen().context("listen for signals")?);
         log_settings(&config, &logs)?;
         output::warn(&warnings);
+        open_access::end_if_restricted(&config);
         let descriptors_max = descriptors::raise_limit();
         let tasks = BackgroundTasks::new();
         let audit = config.log.audit.as_ref().map(AuditLog::open).transpose()?;

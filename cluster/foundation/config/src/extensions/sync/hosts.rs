@@ -25,8 +25,11 @@ pub struct HostPattern {
 }
 
 impl HostPattern {
-    /// Parses an entry, or says what to write instead.
-    fn parse(text: &str) -> Result<Self, &'static str> {
+    /// Parses an entry.
+    ///
+    /// # Errors
+    /// The text is no pattern. The error says what to write instead.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
         let text = text.to_ascii_lowercase();
         let (scheme, host) = match text.strip_prefix("http://") {
             Some(host) => ("http", host),
