@@ -36,4 +36,5 @@ mod signatures;
 mod skopeo;
 mod tls;
 mod tokens;
+mod tutorial;
 mod zli;
