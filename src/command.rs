@@ -15,7 +15,7 @@ use crate::{
 
 /// A registry for container images and other OCI artifacts.
 #[derive(Debug, Parser)]
-#[command(name = "zot", disable_version_flag = true, help_template = help::template())]
+#[command(name = "zot", disable_version_flag = true, help_template = help::template::<ZotCommand>())]
 pub(crate) struct ZotArguments {
     /// Show the versions of this binary and of the OCI distribution specification.
     #[arg(short = 'v', long, global = true)]
@@ -155,5 +155,17 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         ZotArguments::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let program = ZotArguments::command();
+        let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut commands: Vec<&str> = visible.map(clap::Command::get_name).collect();
+        let mut grouped: Vec<&str> =
+            help::GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, commands);
     }
 }

@@ -1,11 +1,9 @@
 //! The text of `zot --help`. clap cannot group subcommands, so a template lists them.
 
-use clap::{Command, Subcommand as _};
-
-use crate::command::ZotCommand;
+use clap::{Command, Subcommand};
 
 /// The headings with their commands, as in the reference of the command line.
-const GROUPS: [(&str, &[&str]); 7] = [
+pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Server and configuration",
         &["serve", "init", "user", "verify", "ready", "schema", "completions"],
@@ -32,8 +30,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
 ];
 
 /// Returns the template for [`Command::help_template`].
-pub(crate) fn template() -> String {
-    let program = ZotCommand::augment_subcommands(Command::new("zot"));
+pub(crate) fn template<C: Subcommand>() -> String {
+    let program = C::augment_subcommands(Command::new("zot"));
     let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
     let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max();
     let width = width.unwrap_or_default();
@@ -52,23 +50,4 @@ pub(crate) fn template() -> String {
 fn first_sentence(command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     about.split(". ").next().unwrap_or_default().to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory as _;
-
-    use super::*;
-    use crate::command::ZotArguments;
-
-    #[test]
-    fn every_command_is_in_exactly_one_group() {
-        let program = ZotArguments::command();
-        let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
-        let mut commands: Vec<&str> = visible.map(Command::get_name).collect();
-        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
-        commands.sort_unstable();
-        grouped.sort_unstable();
-        assert_eq!(grouped, commands);
-    }
 }

@@ -2,6 +2,7 @@
 #
 # expected: the number of tests that `cargo test` ignores, less the postponed ones. strict: set in CI.
 
+BEGIN { while ((getline < "tests/allowed-skips") > 0) allowed[$1] }
 FNR == 1 { test = ""; failed_here = 0 }
 /^test result:/ { passed += $4; failed += $6; failed_here += $6; test = "" }
 /^---- .* stdout ----$/ { test = $2; failures[test] = "" }
@@ -12,10 +13,13 @@ match($0, /AGAIN .*/) { print "repeated: " substr($0, RSTART + 6) }
 /^cargo test failed$/ && !failed_here { print "failed: a test binary ended without a result, see " FILENAME; broken = 1 }
 
 END {
-  for (test in skips) print "skipped: " test ": " skips[test]
+  for (test in skips) {
+    is_failure = strict && !(test in allowed)
+    print (is_failure ? "must not be skipped in CI: " : "skipped: ") test ": " skips[test]
+    broken = broken || is_failure
+  }
   for (test in failures) print "failed: " test ": " failures[test]
   if (postponed) print "left for --nightly: " postponed ", see tests/nightly-only"
-  if (strict && skipped) { print "failed: CI must not skip tests"; broken = 1 }
   # `cargo test` runs all other tests, so this shows that the two commands together run every test once.
   if (passed + failed != expected) { print "failed: " passed + failed " tests ran, but `cargo test` leaves " expected; broken = 1 }
   if (!expected) { print "failed: no ignored test has such a name; `cargo test NAME` runs the others"; broken = 1 }

@@ -117,5 +117,5 @@ jobs:
             target
           key: build-macos-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml') }}
 
-      - run: cargo check --locked -p zot
+      - run: cargo run --locked -p zot -- --version
       - run: cargo test --locked -p zot-os

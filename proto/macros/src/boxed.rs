@@ -8,8 +8,8 @@
 use proc_macro2::TokenStream;
 use quote::{ToTokens as _, format_ident, quote};
 use syn::{
-    Attribute, Block, Error, Expr, FnArg, ImplItem, Item, Lifetime, ParenthesizedGenericArguments,
-    Pat, ReceiverKind, ReturnType, Signature, Stmt, TraitItem, Type, TypeFnPtr, TypeImplTrait,
+    Block, Error, Expr, FnArg, ImplItem, Item, Lifetime, ParenthesizedGenericArguments, Pat,
+    ReceiverKind, ReturnType, Signature, Stmt, TraitItem, Type, TypeFnPtr, TypeImplTrait,
     TypeReference, parse_quote,
     visit_mut::{self, VisitMut},
 };
@@ -18,19 +18,19 @@ use syn::{
 pub(crate) fn expand(mut item: Item) -> Result<TokenStream, Error> {
     match &mut item {
         Item::Fn(function) if function.sig.asyncness.is_some() => {
-            box_future(&mut function.attrs, &mut function.sig, Some(&mut function.block))?;
+            box_future(&mut function.sig, Some(&mut function.block))?;
         }
         Item::Trait(declaration) => {
             for item in &mut declaration.items {
                 if let TraitItem::Fn(method) = item {
-                    box_future(&mut method.attrs, &mut method.sig, method.default.as_mut())?;
+                    box_future(&mut method.sig, method.default.as_mut())?;
                 }
             }
         }
         Item::Impl(implementation) => {
             for item in &mut implementation.items {
                 if let ImplItem::Fn(method) = item {
-                    box_future(&mut method.attrs, &mut method.sig, Some(&mut method.block))?;
+                    box_future(&mut method.sig, Some(&mut method.block))?;
                 }
             }
         }
@@ -40,15 +40,10 @@ pub(crate) fn expand(mut item: Item) -> Result<TokenStream, Error> {
 }
 
 /// Rewrites a function if it is `async`.
-fn box_future(
-    attributes: &mut Vec<Attribute>,
-    signature: &mut Signature,
-    body: Option<&mut Block>,
-) -> Result<(), Error> {
+fn box_future(signature: &mut Signature, body: Option<&mut Block>) -> Result<(), Error> {
     if signature.asyncness.take().is_none() {
         return Ok(());
     }
-    attributes.push(parse_quote!(#[allow(clippy::type_complexity)]));
     let lifetime = unify_lifetimes(signature)?;
     let output = match &signature.output {
         ReturnType::Default => quote!(()),
@@ -69,9 +64,7 @@ fn box_future(
                 return output;
             }
             #(#arguments)*
-            let output: #output = { #(#statements)* };
-            #[allow(unreachable_code)]
-            output
+            #(#statements)*
         })
     };
     body.stmts = vec![Stmt::Expr(Expr::Verbatim(future), None)];

@@ -1,7 +1,7 @@
 //! The messages and services of `zot/v1/*.proto`. Only `zot-rpc` uses them.
 //!
 //! `generated.rs` is part of the repository, so that nobody has to compile the generator. After a
-//! change, `cargo test -p zot-proto generated` regenerates it.
+//! change, `cargo test --lib generated` regenerates it.
 #![expect(
     missing_docs,
     clippy::large_enum_variant,

@@ -123,7 +123,7 @@ pub(crate) fn main() -> anyhow::Result<()> {
     ensure!(processes < 250, "--nodes asks for too many processes");
     S3::available()
         .and_then(|()| Postgres::available())
-        .map_err(|why| anyhow!("{why}: run tests/install/services.sh"))?;
+        .map_err(|why| anyhow!("{why}: run tests/install/run"))?;
     fs::create_dir_all(&options.data)?;
     let scratch =
         tempfile::Builder::new().prefix("scale-").tempdir_in(options.data.canonicalize()?)?;

@@ -39,7 +39,7 @@ const CLIENTS: usize = 4;
 pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
     let available = [S3::available, Postgres::available, DynamoDb::available, Redis::available];
     if let Err(reason) = available.into_iter().try_for_each(|available| available()) {
-        return bench.report.skip(&format!("{reason}; tests/install/services.sh installs it"));
+        return bench.report.skip(&format!("{reason}; tests/install/run installs it"));
     }
     let Some(us) = bench.sides.iter().find(|side| side.is_us).cloned() else { return Ok(()) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -44,7 +44,7 @@ enum FrozenProcess {
 /// Runs the program under test on a local disk, and as clusters.
 pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
     if let Err(reason) = S3::available().and_then(|()| Postgres::available()) {
-        return bench.report.skip(&format!("{reason}; tests/install/services.sh installs it"));
+        return bench.report.skip(&format!("{reason}; tests/install/run installs it"));
     }
     let Some(us) = bench.sides.iter().find(|side| side.is_us).cloned() else { return Ok(()) };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

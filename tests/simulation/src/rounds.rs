@@ -52,7 +52,7 @@ impl Rounds {
 
 /// Returns the command that repeats a seed.
 pub(crate) fn command(seed: u64) -> String {
-    format!("{SEED}={seed} cargo test -p zot-simulation what_is_promised")
+    format!("{SEED}={seed} cargo test --lib what_is_promised")
 }
 
 /// Prints a message even if the test passes, which the test harness would otherwise hide.

@@ -1,4 +1,4 @@
-//! Checks that the shared building blocks of ARCHITECTURE.md are not written a second time.
+//! Checks that the shared building blocks of CONTRIBUTING.md are not written a second time.
 
 use super::{assert_nothing, is_product, sources};
 

@@ -1,9 +1,8 @@
 //! A node's data on disk, in one redb file: its identity, Raft's vote and log, and the newest
 //! snapshot.
 //!
-//! Votes, entries and snapshots are synced before Raft learns that they are written. The commit
-//! index is written without a sync: the next entry syncs it, and a node that lost it learns it from
-//! the leader.
+//! Votes, entries, the commit index and snapshots are synced before Raft learns that they are
+//! written.
 
 mod before;
 mod disk_thread;

@@ -2,10 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 use zot_config::Config;
 use zot_metrics::DiskSpace;
-use zot_runtime::tasks::BackgroundTasks;
+use zot_runtime::tasks::{BackgroundTasks, spawn_blocking};
 
 /// How often to measure.
 const MEASURE_EVERY: Duration = Duration::from_secs(30);

@@ -20,7 +20,7 @@ use zot_config::{Config, ServerProgram};
 use zot_metrics::Gauges;
 use zot_runtime::{
     listening::{BACKLOG, bind},
-    tasks::BackgroundTasks,
+    tasks::{BackgroundTasks, spawn},
     version::{self, VERSION},
 };
 
@@ -79,7 +79,7 @@ async fn accept(listener: TcpListener, path: Arc<str>) {
         match listener.accept().await {
             Ok((connection, _)) => {
                 let path = Arc::clone(&path);
-                tokio::spawn(async move {
+                spawn(async move {
                     serve_scrapes(connection, &path).await;
                     drop(place);
                 });

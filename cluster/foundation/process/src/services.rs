@@ -7,6 +7,7 @@ use tokio::{
     time::timeout,
 };
 use zot_config::{ConfigWarning, ExternalService, KeyPath};
+use zot_runtime::tasks::spawn;
 
 /// The longest wait for a connection to a service.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,7 +49,7 @@ pub(crate) async fn probe(
 ) -> (ReachableServices, Vec<ConfigWarning>) {
     let asked: Vec<_> = services
         .into_iter()
-        .map(|service| (service.path, tokio::spawn(connect(service.address))))
+        .map(|service| (service.path, spawn(connect(service.address))))
         .collect();
     let (mut answering, mut warnings) = (ReachableServices::default(), Vec::new());
     for (path, connected) in asked {

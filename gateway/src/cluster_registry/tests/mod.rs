@@ -5,6 +5,7 @@ mod contract;
 mod failures;
 mod moves;
 mod own_node;
+mod recorded_calls;
 mod remembered;
 
 use std::{

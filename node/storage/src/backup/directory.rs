@@ -8,7 +8,6 @@ use std::{
 
 use bytes::Bytes;
 use futures::StreamExt;
-use rustix::fs::{Advice, fadvise};
 use uuid::Uuid;
 use zot_macros::boxed;
 
@@ -156,7 +155,7 @@ impl PartialFile {
         let durability = FileDurability::new(true);
         durability.sync_file(&self.file, &self.path)?;
         // The registry needs the memory more.
-        fadvise(&self.file, 0, None, Advice::DontNeed).ok();
+        zot_os::current().evict(&self.file, 0, None);
         durability.rename(&self.path, target)
     }
 }
@@ -168,7 +167,7 @@ impl Drop for PartialFile {
     }
 }
 
-#[async_trait::async_trait]
+#[boxed]
 impl BackupFiles for BackupDirectory {
     async fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
         let path = self.root.join(folder);

@@ -44,7 +44,7 @@ struct ChangeStorm {
 async fn three_sites_agree_whatever_happens() {
     let seed = env::var("ZOT_FAULTS_SEED").map(|seed| seed.parse().unwrap());
     let seed = seed.unwrap_or_else(|_| SeededRandom::fresh_seed() % 1_000_000_000);
-    println!("ZOT_FAULTS_SEED={seed} cargo test --workspace --test sites three_sites_agree");
+    println!("ZOT_FAULTS_SEED={seed} cargo test --test sites three_sites_agree");
     let random = SeededRandom::new(seed);
     let world = SiteWorld::new(random.fork());
     let sites = world.mesh(["a", "b", "c"]).await;

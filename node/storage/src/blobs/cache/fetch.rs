@@ -5,13 +5,10 @@ use std::{fs::File, io, os::unix::fs::FileExt as _, path::PathBuf, sync::Arc, ti
 
 use bytes::Bytes;
 use futures::StreamExt;
-use rustix::{
-    fs::{FallocateFlags, fallocate},
-    io::Errno,
-};
 use tokio::time::timeout;
 use zot_contract::GrowingFile;
 use zot_oci::DigestHasher;
+use zot_runtime::tasks::spawn_blocking;
 
 use super::{
     BlobCache, VERIFIED_FOR, WAIT_MAX,
@@ -201,8 +198,10 @@ impl SegmentFile {
 /// Takes the space of a whole segment before its first byte, so that the free space of the disk is
 /// what others have. Not every file system can.
 fn allocate(file: &File, size: u64) -> io::Result<()> {
-    match fallocate(file, FallocateFlags::empty(), 0, size) {
-        Err(Errno::NOSPC | Errno::DQUOT) => Err(io::ErrorKind::StorageFull.into()),
+    match zot_os::current().allocate(file, size).map_err(|error| error.kind()) {
+        Err(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            Err(io::ErrorKind::StorageFull.into())
+        }
         _ => Ok(()),
     }
 }
@@ -212,7 +211,7 @@ impl BlobCache {
     async fn failed(self: Arc<Self>, error: &Error) {
         if error.is_full_disk() {
             let cache = self.clone();
-            tokio::task::spawn_blocking(move || cache.make_room()).await.ok();
+            spawn_blocking(move || cache.make_room()).await.ok();
         }
         if self.state.lock().rest.begin(Instant::now()) {
             tracing::warn!(
