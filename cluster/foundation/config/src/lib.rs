@@ -148,11 +148,19 @@ impl Config {
     /// # Errors
     /// The file cannot be read or parsed, or has invalid settings. The error lists all problems.
     pub fn load(path: &Path) -> Result<LoadedConfig, ConfigError> {
+        if path.is_dir() {
+            let advice = format!(
+                "it is a directory; name the configuration file, such as `{}`",
+                path.join("config.yaml").display()
+            );
+            let source = std::io::Error::new(std::io::ErrorKind::IsADirectory, advice);
+            return Err(ConfigError::Read { path: path.to_owned(), source });
+        }
         Self::parse_with(path, &source::read(path)?, &DistributionVariables::of_process())
     }
 
-    /// Parses and checks the text of a file. `path` names the file in errors, and its extension
-    /// names the format.
+    /// Parses and checks the text of a file. `path` names the file in errors, its extension names
+    /// the format, and its directory replaces `${configDir}`.
     ///
     /// # Errors
     /// As [`Self::load`].
@@ -169,10 +177,12 @@ impl Config {
         text: &str,
         variables: &DistributionVariables,
     ) -> Result<LoadedConfig, ConfigError> {
-        let tree = source::parse(path, text)?;
+        let mut tree = source::parse(path, text)?;
         if let Some(translated) = distribution::translate(path, &tree, variables)? {
             return Ok(translated.loaded);
         }
+        source::config_dir::expand(&mut tree, path)
+            .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         let report = ConfigReport::default();
         let config = Self::check_tree(&tree, &report);
         variables.warn_of_no_effect(&report);

@@ -1,5 +1,6 @@
 //! Reads a file into a tree of values, without interpreting them.
 
+pub(crate) mod config_dir;
 pub(crate) mod format;
 mod json;
 pub(crate) mod tree;
