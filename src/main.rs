@@ -55,7 +55,7 @@ fn run_program() -> ExitCode {
     };
     match arguments.command {
         _ if arguments.version => output::version("all-in-one"),
-        Some(ZotCommand::Serve { config: Some(config), .. }) => serve::serve(&config),
+        Some(ZotCommand::Serve { config: Some(config), .. }) => setup::serve_file(&config),
         Some(ZotCommand::Serve { config: None, flags, .. }) => setup::serve(&flags),
         Some(ZotCommand::Init(arguments)) => setup::init(&arguments),
         Some(ZotCommand::User { command }) => users::run(&command),

@@ -5,7 +5,7 @@
 //! so a client that trusts this CA trusts no other server.
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -41,8 +41,31 @@ impl CertificateHost {
         }
     }
 
-    pub(super) fn is_loopback(&self) -> bool {
-        LOOPBACK.contains(&self.0.as_str())
+    /// The address of the host, if it is known without DNS.
+    fn address(&self) -> Option<IpAddr> {
+        if self.0 == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { self.0.parse().ok() }
+    }
+
+    /// The address on which a registry must listen for clients to reach it as this host.
+    pub(super) fn listen_address(&self) -> IpAddr {
+        match self.address() {
+            Some(address) if address.is_loopback() => address,
+            Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+            Some(IpAddr::V4(_)) | None => Ipv4Addr::UNSPECIFIED.into(),
+        }
+    }
+
+    /// The host under which clients reach a registry that listens on this address. A host beyond
+    /// loopback stays, because DNS or NAT may lead from it to any address.
+    pub(super) fn reachable_at(&self, listen: IpAddr) -> Self {
+        let Some(own) = self.address().filter(IpAddr::is_loopback) else { return self.clone() };
+        let reachable = match listen {
+            _ if !listen.is_unspecified() => listen,
+            _ if listen.is_ipv4() == own.is_ipv4() => own,
+            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        };
+        if reachable == own { self.clone() } else { Self(reachable.to_string()) }
     }
 
     /// Returns `host:port`, as in a URL or an image name.
@@ -61,8 +84,8 @@ pub(super) struct IssuedCertificate {
     pub(super) expiry: String,
 }
 
-/// Issues a certificate for a host and for loopback.
-pub(super) fn issue(host: &CertificateHost) -> anyhow::Result<IssuedCertificate> {
+/// Issues a certificate for a host, for the address that the registry listens on, and for loopback.
+pub(super) fn issue(host: &CertificateHost, listen: IpAddr) -> anyhow::Result<IssuedCertificate> {
     let now = date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(UNIX_EPOCH)?;
     // The clock of a client may be behind.
     let (not_before, not_after) = (now - DAY, now + VALIDITY);
@@ -76,8 +99,11 @@ pub(super) fn issue(host: &CertificateHost) -> anyhow::Result<IssuedCertificate>
     let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?;
 
     let mut names = Vec::from(LOOPBACK.map(str::to_owned));
-    if !host.is_loopback() {
-        names.insert(0, host.0.clone());
+    let address = (!listen.is_unspecified()).then(|| listen.to_string());
+    for name in address.into_iter().chain([host.0.clone()]) {
+        if !names.contains(&name) {
+            names.insert(0, name);
+        }
     }
     let mut server = CertificateParams::new(names)?;
     server.distinguished_name.push(DnType::CommonName, "zot registry");

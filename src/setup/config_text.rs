@@ -5,19 +5,16 @@ use std::net::SocketAddr;
 
 use serde_json::Value;
 
-use super::directory::RegistryDirectory;
+use super::{directory::RegistryDirectory, generated::HEADER};
 
 /// The configuration of `zot serve` without a file.
-pub(super) fn without_login(
-    directory: &RegistryDirectory,
-    listen: SocketAddr,
-    mirrors: &[String],
-) -> String {
+pub(super) fn without_login(listen: SocketAddr, mirrors: &[String]) -> String {
+    let directory = RegistryDirectory::placeholder();
     let (store, address) = (quoted(&directory.store()), quoted(&listen.ip().to_string()));
     let (port, extensions) = (listen.port(), extensions(mirrors));
     format!(
         "\
-# Do not edit: `zot serve` writes this file from its flags at every start. Commands such as
+{HEADER} from its flags at every start. Commands such as
 # `zot gc` and `zot backup` read it. For a configuration of your own, run `zot init` here.
 storage:
   rootDirectory: {store}
@@ -42,14 +39,16 @@ pub(super) struct InitSettings<'a> {
 }
 
 /// The configuration of `zot init`.
-pub(super) fn with_login(directory: &RegistryDirectory, settings: &InitSettings<'_>) -> String {
+pub(super) fn with_login(settings: &InitSettings<'_>) -> String {
+    let directory = RegistryDirectory::placeholder();
     let InitSettings { listen, administrator, mirrors, .. } = settings;
     let (store, htpasswd) = (quoted(&directory.store()), quoted(&directory.htpasswd()));
     let (address, port) = (quoted(&listen.ip().to_string()), listen.port());
-    let (tls, extensions) = (tls(directory, settings), extensions(mirrors));
+    let (tls, extensions) = (tls(&directory, settings), extensions(mirrors));
     format!(
         r#"# The configuration of a zot registry. `zot verify FILE` checks it, and `zot schema` describes
 # every key. Changes to `auth`, `accessControl`, `projects` and `sync` need no restart.
+# ${{configDir}} is the directory of this file, so you can move or copy that directory.
 
 storage:
   # Images and metadata. `zot backup` copies them while the registry runs.
@@ -84,6 +83,8 @@ projects:
 
 log:
   level: info
+  # Or json, for a log collector.
+  format: text
 
 {extensions}"#
     )
@@ -140,7 +141,6 @@ mod tests {
 
     #[test]
     fn the_settings_in_comments_are_valid() {
-        let directory = RegistryDirectory::at("/nowhere".as_ref()).unwrap();
         let settings = InitSettings {
             listen: "127.0.0.1:8080".parse().unwrap(),
             has_tls: false,
@@ -148,7 +148,7 @@ mod tests {
             administrator: "admin",
             mirrors: &[],
         };
-        let mut text = with_login(&directory, &settings).replace("  #   ", "    ");
+        let mut text = with_login(&settings).replace("  #   ", "    ");
         for key in ["tls:", "personal:", "sync:"] {
             text = text.replace(&format!("# {key}"), key);
         }

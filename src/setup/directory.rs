@@ -10,11 +10,11 @@
 
 use std::{env, fs, io, path::Path, path::PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use zot_process::escape;
 
-/// The directory of a registry. Its path is absolute, so that the configuration works from any
-/// working directory, and is text, so that the configuration can hold it.
+/// The directory of a registry. Its path is absolute, so that printed commands work from any
+/// working directory, and is text, so that the configuration can refer to it.
 #[derive(Debug)]
 pub(super) struct RegistryDirectory(String);
 
@@ -35,6 +35,12 @@ impl RegistryDirectory {
              its configuration file, or choose another directory"
         );
         Ok(Self(text.to_owned()))
+    }
+
+    /// Returns the directory as its own configuration files name it, so that they still work after
+    /// it is moved or copied.
+    pub(super) fn placeholder() -> Self {
+        Self("${configDir}".to_owned())
     }
 
     /// Returns the directory in the user's home, by the convention of the operating system.
@@ -59,7 +65,7 @@ impl RegistryDirectory {
     }
 
     pub(super) fn generated_config(&self) -> String {
-        self.join("generated.yaml")
+        self.join(GENERATED_CONFIG)
     }
 
     pub(super) fn config(&self) -> String {
@@ -82,12 +88,18 @@ impl RegistryDirectory {
         self.join("tls/server.key")
     }
 
-    /// Returns what the place of the store holds.
+    /// Returns what the place of the store holds. Fails for images without metadata: nothing shows
+    /// whose they are, or whether they need a login.
     pub(super) fn store_content(&self) -> anyhow::Result<StoreContent> {
         let store = self.store();
         match fs::read_dir(&store).map(|mut entries| entries.next()) {
             Ok(None) => Ok(StoreContent::Nothing),
             Ok(Some(_)) if is_store(Path::new(&store)) => Ok(StoreContent::Registry),
+            Ok(Some(_)) if has_images(Path::new(&store)) => bail!(
+                "`{store}` has images, but no registry metadata (`_zot`). To serve them, run `zot init` \
+                 in another directory, and set `storage.rootDirectory` in its {CONFIG} to this path: \
+                 the first start rebuilds the metadata. To start empty, move `{store}` away"
+            ),
             Ok(Some(_)) => Ok(StoreContent::OtherFiles),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(StoreContent::Nothing),
             Err(error) => Err(error).with_context(|| format!("read the directory `{store}`")),
@@ -102,6 +114,12 @@ impl RegistryDirectory {
 /// The name of the file that `zot init` writes.
 pub(super) const CONFIG: &str = "config.yaml";
 
+/// The name of the file that `zot serve` writes.
+pub(super) const GENERATED_CONFIG: &str = "generated.yaml";
+
+/// Limits the search for an image layout, because another program's tree can be huge.
+const SEARCHED_DIRECTORIES_MAX: usize = 1000;
+
 /// The content of `data/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum StoreContent {
@@ -115,4 +133,22 @@ pub(super) enum StoreContent {
 
 fn is_store(path: &Path) -> bool {
     path.join("_zot").is_dir()
+}
+
+/// Returns whether a directory has the blobs of a store, or an image layout at any depth.
+fn has_images(root: &Path) -> bool {
+    if root.join("_blobs").is_dir() {
+        return true;
+    }
+    let mut waiting = vec![root.to_owned()];
+    for _ in 0..SEARCHED_DIRECTORIES_MAX {
+        let Some(directory) = waiting.pop() else { break };
+        if directory.join("oci-layout").is_file() {
+            return true;
+        }
+        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        let below = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        waiting.extend(below.map(|entry| entry.path()));
+    }
+    false
 }

@@ -3,7 +3,7 @@
 use std::{
     fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
@@ -16,6 +16,7 @@ use super::{
     certificate::{self, CertificateHost},
     config_text::{self, InitSettings},
     directory::{RegistryDirectory, StoreContent},
+    dropped_mirrors, generated,
     new_files::NewFiles,
     parse_address, parse_mirror, shell_word,
 };
@@ -31,34 +32,32 @@ const PUBLIC: u32 = 0o644;
 /// The arguments.
 #[derive(Debug, Args)]
 pub(crate) struct InitArguments {
-    /// The directory for the configuration and the images. In that of `zot serve`, the images stay.
-    #[arg(default_value = ".")]
-    directory: PathBuf,
+    /// The directory for the configuration and the images, by default the working directory. In
+    /// that of `zot serve`, the images stay.
+    directory: Option<PathBuf>,
     /// Serve HTTPS, with a new certificate for this host name or IP address, and for localhost.
     #[arg(long, value_name = "HOST", value_parser = CertificateHost::parse)]
     tls: Option<CertificateHost>,
     /// The port to listen on: 8080 by default, or 8443 with --tls.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
-    /// The address to listen on: 127.0.0.1 by default, or 0.0.0.0 if --tls names another host than
-    /// localhost.
+    /// The address to listen on: loopback by default, or all addresses if --tls names a host beyond
+    /// loopback.
     #[arg(long, value_name = "IP", value_parser = parse_address)]
     address: Option<IpAddr>,
-    /// Cache an upstream registry, such as docker.io, below its own name. Repeatable.
+    /// Cache an upstream registry, such as docker.io, below its own name. A host means HTTPS; write
+    /// http://host:5000 for plain HTTP. Repeatable. The default is the mirrors of the last `zot serve`
+    /// in the directory.
     #[arg(long, value_name = "HOST", value_parser = parse_mirror)]
     mirror: Vec<String>,
 }
 
 impl InitArguments {
-    /// The host under which other machines reach the registry, if they are meant to.
-    fn public_host(&self) -> Option<&CertificateHost> {
-        self.tls.as_ref().filter(|host| !host.is_loopback())
-    }
-
     fn listen(&self) -> SocketAddr {
-        let address = self.public_host().map_or(Ipv4Addr::LOCALHOST, |_| Ipv4Addr::UNSPECIFIED);
+        let address =
+            self.tls.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), CertificateHost::listen_address);
         let port = if self.tls.is_some() { HTTPS_PORT } else { HTTP_PORT };
-        SocketAddr::new(self.address.unwrap_or(address.into()), self.port.unwrap_or(port))
+        SocketAddr::new(self.address.unwrap_or(address), self.port.unwrap_or(port))
     }
 
     /// The URL that clients use, if it is known. Docker needs it to pull from public projects.
@@ -74,7 +73,7 @@ impl InitArguments {
     fn registry(&self) -> String {
         let listen = self.listen();
         match &self.tls {
-            Some(host) => host.with_port(listen.port()),
+            Some(host) => host.reachable_at(listen.ip()).with_port(listen.port()),
             None if listen.ip().is_unspecified() => format!("localhost:{}", listen.port()),
             None => listen.to_string(),
         }
@@ -87,19 +86,22 @@ pub(crate) fn init(arguments: &InitArguments) -> ExitCode {
 }
 
 fn write_setup(arguments: &InitArguments) -> anyhow::Result<()> {
-    let directory = RegistryDirectory::at(&arguments.directory)?;
+    let directory =
+        RegistryDirectory::at(arguments.directory.as_deref().unwrap_or(Path::new(".")))?;
+    let earlier_mirrors = generated::mirrors(&directory);
     let password = Password::generate();
-    let issued = arguments.tls.as_ref().map(certificate::issue).transpose();
-    let issued = issued.context("create the certificate")?;
+    let issued =
+        arguments.tls.as_ref().map(|host| certificate::issue(host, arguments.listen().ip()));
+    let issued = issued.transpose().context("create the certificate")?;
     let settings = InitSettings {
         listen: arguments.listen(),
         has_tls: issued.is_some(),
         external_url: arguments.external_url(),
         administrator: ADMINISTRATOR,
-        mirrors: &arguments.mirror,
+        mirrors: if arguments.mirror.is_empty() { &earlier_mirrors } else { &arguments.mirror },
     };
     let mut files = vec![
-        (directory.config(), config_text::with_login(&directory, &settings), PRIVATE),
+        (directory.config(), config_text::with_login(&settings), PRIVATE),
         (directory.htpasswd(), format!("{ADMINISTRATOR}:{}\n", password.hash()?), PRIVATE),
     ];
     if let Some(issued) = &issued {
@@ -131,6 +133,10 @@ fn write_setup(arguments: &InitArguments) -> anyhow::Result<()> {
             "Kept the images in {store}. If their registry is running, stop it: it does not know these users.\n"
         );
     }
+    report += &mirror_note(earlier_mirrors, &arguments.mirror);
+    if arguments.directory.is_none() {
+        report += &open_registry_note().unwrap_or_default();
+    }
     report += &login_steps(&directory, &password);
     report += &match &issued {
         Some(issued) => tls_client_steps(&directory, &arguments.registry(), &issued.expiry),
@@ -139,7 +145,36 @@ fn write_setup(arguments: &InitArguments) -> anyhow::Result<()> {
     // Without its password, the setup is useless.
     output::print(&report).context("print the password")?;
     created.keep();
+    // The setup is complete, and `zot serve` refuses the file from now on.
+    if let Err(error) = generated::remove_if_unused(&directory) {
+        output::print_stderr(format_args!("Warning: {error:#}"));
+    }
     Ok(())
+}
+
+/// Says what becomes of the mirrors of the last `zot serve`.
+fn mirror_note(earlier: Vec<String>, given: &[String]) -> String {
+    let hosts = dropped_mirrors(earlier, given).join(", ");
+    if hosts.is_empty() {
+        String::new()
+    } else if given.is_empty() {
+        format!("Kept the pull-through cache of {hosts}.\n")
+    } else {
+        format!("Dropped the pull-through cache of {hosts}: its tags are no longer updated.\n")
+    }
+}
+
+/// Points to the registry of a bare `zot serve`, which the user may have meant to protect.
+fn open_registry_note() -> Option<String> {
+    let other = RegistryDirectory::of_user().ok()?;
+    let is_open = generated::is_generated(other.generated_config().as_ref())
+        && !Path::new(&other.config()).exists();
+    is_open.then(|| {
+        format!(
+            "This is a separate registry. That of `zot serve` still needs no login; to protect it, run `zot init {}`.\n",
+            shell_word(other.path())
+        )
+    })
 }
 
 fn login_steps(directory: &RegistryDirectory, password: &Password) -> String {

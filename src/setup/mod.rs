@@ -5,12 +5,13 @@
 mod certificate;
 mod config_text;
 mod directory;
+mod generated;
 mod init;
 mod new_files;
 mod serve;
 
 pub(crate) use init::{InitArguments, init};
-pub(crate) use serve::{ServeFlags, serve};
+pub(crate) use serve::{ServeFlags, serve, serve_file};
 
 use std::net::IpAddr;
 
@@ -23,6 +24,12 @@ const HTTP_PORT: u16 = 8080;
 fn parse_mirror(text: &str) -> Result<String, String> {
     let host = text.trim_end_matches('/');
     HostPattern::parse(host).map(|_| host.to_owned()).map_err(|reason| format!("it {reason}"))
+}
+
+/// Returns the upstreams of `before` that `now` lacks, however they are spelled.
+fn dropped_mirrors(mut before: Vec<String>, now: &[String]) -> Vec<String> {
+    before.retain(|old| now.iter().all(|new| HostPattern::parse(new) != HostPattern::parse(old)));
+    before
 }
 
 /// Parses the value of `--address`.

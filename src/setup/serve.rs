@@ -20,7 +20,7 @@ use zot_process::{open_access, output};
 use super::{
     HTTP_PORT, config_text,
     directory::{CONFIG, RegistryDirectory, StoreContent},
-    parse_address, parse_mirror, shell_word,
+    dropped_mirrors, generated, parse_address, parse_mirror, shell_word,
 };
 
 /// The settings of a registry without a configuration file.
@@ -38,7 +38,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, value_name = "IP", value_parser = parse_address, default_value_t = Ipv4Addr::LOCALHOST.into())]
     address: IpAddr,
     /// Cache an upstream registry, such as docker.io or http://host:5000, below its own name:
-    /// docker.io/library/alpine, host_5000/app. Repeatable.
+    /// docker.io/library/alpine, host_5000/app. A host without http:// means HTTPS. Repeatable.
     #[arg(long, value_name = "HOST", value_parser = parse_mirror)]
     mirror: Vec<String>,
 }
@@ -46,32 +46,70 @@ pub(crate) struct ServeFlags {
 /// Serves until a signal to stop.
 pub(crate) fn serve(flags: &ServeFlags) -> ExitCode {
     match prepare(flags) {
-        Ok((directory, _lock)) => crate::serve::serve_with(
+        Ok((directory, _lock, dropped)) => crate::serve::serve_with(
             Path::new(&directory.generated_config()),
-            &|| introduce(&directory),
+            &|| introduce(&directory, &dropped),
             name_the_flag,
         ),
+        Err(error) if flags.dir.is_none() && Path::new(CONFIG).exists() => {
+            output::failed(&anyhow!("{error:#}. To use ./{CONFIG}, run `zot serve {CONFIG}`"))
+        }
         Err(error) => output::failed(&error),
     }
 }
 
-/// Writes the configuration. Returns the directory with its lock.
-fn prepare(flags: &ServeFlags) -> anyhow::Result<(RegistryDirectory, File)> {
+/// Serves a configuration file. The generated one has no login, so it gets the checks of `--dir`.
+pub(crate) fn serve_file(path: &Path) -> ExitCode {
+    match check_file(path) {
+        Ok(_lock) => crate::serve::serve(path),
+        Err(error) => output::failed(&error),
+    }
+}
+
+/// Returns the lock of the directory, if the file is a generated one.
+fn check_file(path: &Path) -> anyhow::Result<Option<File>> {
+    if path.is_dir() {
+        let config = path.join(CONFIG);
+        let (flag, target) =
+            if config.exists() { ("", config.as_path()) } else { ("--dir ", path) };
+        bail!(
+            "`{}` is a directory: run `zot serve {flag}{}`",
+            path.display(),
+            shell_word(&target.to_string_lossy())
+        );
+    }
+    if !generated::is_generated(path) {
+        return Ok(None);
+    }
+    let directory = RegistryDirectory::at(&path.with_file_name("."))?;
+    check_is_open(&directory)?;
+    lock(&directory).map(Some)
+}
+
+/// Writes the configuration. Returns the directory, its lock, and the mirrors that only the last
+/// start had.
+fn prepare(flags: &ServeFlags) -> anyhow::Result<(RegistryDirectory, File, Vec<String>)> {
     let directory =
         flags.dir.as_deref().map_or_else(RegistryDirectory::of_user, RegistryDirectory::at)?;
     let listen = SocketAddr::new(flags.address, flags.port);
     check_address(listen)?;
     check_is_open(&directory)?;
-    let lock = lock(&directory)?;
     let path = directory.generated_config();
-    let text = config_text::without_login(&directory, listen, &flags.mirror);
+    ensure!(
+        Path::new(&path).symlink_metadata().is_err() || generated::is_generated(path.as_ref()),
+        "`{path}` is unreadable or was not written by `zot serve`: move it away, or choose another \
+         directory with `--dir`"
+    );
+    let lock = lock(&directory)?;
+    let dropped = dropped_mirrors(generated::mirrors(&directory), &flags.mirror);
+    let text = config_text::without_login(listen, &flags.mirror);
     let write = || {
         let mut file = NamedTempFile::new_in(directory.path())?;
         file.write_all(text.as_bytes())?;
         file.persist(&path).map_err(|error| error.error)
     };
     write().with_context(|| format!("write `{path}`"))?;
-    Ok((directory, lock))
+    Ok((directory, lock, dropped))
 }
 
 fn check_address(listen: SocketAddr) -> anyhow::Result<()> {
@@ -129,7 +167,13 @@ fn lock(directory: &RegistryDirectory) -> anyhow::Result<File> {
     }
 }
 
-fn introduce(directory: &RegistryDirectory) {
+fn introduce(directory: &RegistryDirectory, dropped: &[String]) {
+    if !dropped.is_empty() {
+        tracing::warn!(
+            "no longer mirroring {}: cached tags are served without updates; to resume, pass `--mirror` again",
+            dropped.join(", ")
+        );
+    }
     if Path::new(CONFIG).exists() {
         tracing::warn!("ignoring ./{CONFIG}; to use it, run `zot serve {CONFIG}`");
     }

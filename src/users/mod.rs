@@ -108,14 +108,30 @@ fn change_password(arguments: &PasswordArguments) -> anyhow::Result<()> {
 }
 
 fn remove(UserArguments { config, name }: &UserArguments) -> anyhow::Result<()> {
-    let file = htpasswd_file(config)?;
+    let (settings, file) = load(config)?;
     htpasswd::edit(&file, &|lines| {
         require_user(lines, name, &file)?;
         lines.remove(name);
         Ok(())
     })?;
     output::print_stderr(format_args!("Removed {name} from {}{DELAY}", file.display()));
+    if is_administrator(&settings, name)
+        && !HtpasswdLines::read(&file)?.users().iter().any(|user| is_administrator(&settings, user))
+    {
+        output::print_stderr(format_args!(
+            "Warning: {name} was the last administrator in this file. Add the user again with \
+             `zot user add`, or name another in `http.accessControl.adminPolicy`."
+        ));
+    }
     Ok(())
+}
+
+fn is_administrator(config: &Config, name: &str) -> bool {
+    config.http.access_control.as_ref().is_some_and(|access| {
+        let groups = access.admin_policy.groups.iter().filter_map(|group| access.groups.get(group));
+        let members = groups.flat_map(|group| &group.users);
+        access.admin_policy.users.iter().chain(members).any(|user| user == name)
+    })
 }
 
 /// Stores a new password if the file passes `check`: before the user types it, and again under the
@@ -168,12 +184,17 @@ fn validate_name(name: &str) -> anyhow::Result<()> {
 }
 
 fn htpasswd_file(config: &Path) -> anyhow::Result<PathBuf> {
+    load(config).map(|(_, file)| file)
+}
+
+/// Returns a configuration with the path of its htpasswd file.
+fn load(config: &Path) -> anyhow::Result<(Config, PathBuf)> {
     let loaded = Config::load(config).context("read the registry's configuration file")?;
-    let htpasswd = loaded.config.http.auth.htpasswd.with_context(|| {
+    let htpasswd = loaded.config.http.auth.htpasswd.clone().with_context(|| {
         format!(
             "`{}` has no `http.auth.htpasswd.path`: set it, or write a configuration with `zot init`",
             config.display()
         )
     })?;
-    Ok(htpasswd.path)
+    Ok((loaded.config, htpasswd.path))
 }

@@ -13,7 +13,8 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
     server::ParsedCertificate,
 };
-use zot_tests::{Client, Image, client::Trust, sandbox};
+use zot_services::port;
+use zot_tests::{Client, Image, Sandbox, client::Trust, sandbox};
 
 use super::{Home, Started};
 
@@ -31,7 +32,7 @@ async fn the_administrator_creates_a_project_in_which_its_owner_can_push() {
     let registry = Started::ready(home.command(&["serve", "config.yaml"])).await;
     let (client, url) = (registry.client(), registry.url());
     assert!(url.starts_with("http://127.0.0.1:"), "{url}");
-    assert!(!registry.log().contains("warn"), "{}", registry.log());
+    assert!(registry.log().lines().all(|line| line.contains(" INF")), "{}", registry.log());
     client.get("/v2/").await.expect(401);
     client.post(UPLOADS).basic("alice", alice.trim()).await.expect(403);
     let login = ["--registry", &url, "--login", "admin", "--password-stdin"];
@@ -88,6 +89,8 @@ async fn the_certificate_is_valid_for_its_host_and_for_loopback() {
 fn it_listens_beyond_loopback_only_for_a_public_host_or_when_told_to() {
     for (arguments, address, is_warned) in [
         (["--tls", "localhost"], "127.0.0.1", false),
+        (["--tls", "::1"], "::1", false),
+        (["--tls", "2001:db8::1"], "::", false),
         (["--tls", "192.0.2.1"], "0.0.0.0", false),
         (["--address", "0.0.0.0"], "0.0.0.0", true),
     ] {
@@ -106,6 +109,7 @@ async fn it_keeps_the_images_of_a_registry_that_had_no_file() {
     open.stop().await;
     let (output, password) = home.init(&["registry"]);
     assert!(output.contains("Kept the images"), "{output}");
+    assert!(!home.path("registry/generated.yaml").exists());
     let registry = Started::ready(home.command(&["serve", "registry/config.yaml"])).await;
     registry.client().get_manifest("app", "v1").await.expect(401);
     registry.client().get_manifest("app", "v1").basic("admin", &password).await.expect(200);
@@ -140,4 +144,91 @@ async fn it_overwrites_nothing_and_leaves_nothing_after_a_failure() {
     let failed = command.stdout(OwnedFd::from(output)).output().unwrap();
     assert!(String::from_utf8_lossy(&failed.stderr).contains("print the password"), "{failed:?}");
     assert_eq!(home.content(), []);
+}
+
+#[test]
+fn the_printed_host_is_the_listen_address_and_is_in_the_certificate() {
+    for (arguments, host) in [
+        (&["--tls", "localhost", "--address", "127.0.0.2"][..], "127.0.0.2"),
+        (&["--tls", "127.0.0.3"], "127.0.0.3"),
+        (&["--tls", "::1", "--address", "127.0.0.1"], "127.0.0.1"),
+    ] {
+        let home = Home::new();
+        let (output, _) = home.init(arguments);
+        assert!(output.contains(&format!("docker login -u admin {host}:")), "{output}");
+        assert!(home.read("config.yaml").contains(&format!("  address: \"{host}\"\n")));
+        let certificate = CertificateDer::from_pem_file(home.path("tls/server.cert")).unwrap();
+        let certificate = ParsedCertificate::try_from(&certificate).unwrap();
+        verify_server_name(&certificate, &host.try_into().unwrap()).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_copied_or_moved_directory_uses_its_own_files() {
+    let home = Home::new();
+    let open = home.serve(&["--dir", "first"]).await;
+    open.client().push_image("app", "v1", &Image::small(1)).await;
+    open.stop().await;
+    fs::rename(home.path("first"), home.path("original")).unwrap();
+    assert!(home.run(&["scrub", "original/generated.yaml"]).contains("app"));
+    let (_, password) = home.init(&["original"]);
+    let mut copy = Command::new("cp");
+    assert!(
+        copy.arg("-a")
+            .args(["original", "copy"].map(|it| home.path(it)))
+            .status()
+            .unwrap()
+            .success()
+    );
+
+    let outside_the_copy = || {
+        let mut content = home.content();
+        content.retain(|(path, _)| !path.starts_with(home.path("copy")));
+        content
+    };
+    let before = outside_the_copy();
+    home.run(&["user", "add", "copy/config.yaml", "alice", "--generate"]);
+    let staging = Started::ready(home.command(&["serve", "copy/config.yaml"])).await;
+    staging.client().delete("/v2/app/manifests/v1").basic("admin", &password).await.expect(202);
+    staging.stop().await;
+    assert!(outside_the_copy() == before, "the copy changed the original");
+    assert!(!home.path("first").exists());
+}
+
+#[tokio::test]
+async fn the_generated_file_of_a_running_registry_stays_but_cannot_be_served_again() {
+    let home = Home::new();
+    let open = home.serve(&["--dir", "registry"]).await;
+    home.refuses(&["serve", "registry/generated.yaml"], "another `zot serve`").await;
+    home.init(&["registry"]);
+    home.run(&["ready", "registry/generated.yaml"]);
+    open.stop().await;
+    home.refuses(&["serve", "registry/generated.yaml"], "has a configuration file").await;
+
+    Started::ready(home.command(&["serve", "registry/config.yaml"])).await.stop().await;
+    fs::remove_file(home.path("registry/config.yaml")).unwrap();
+    home.refuses(&["serve", "registry/generated.yaml"], "need a login").await;
+}
+
+#[tokio::test]
+async fn it_keeps_the_mirrors_of_the_last_start_unless_it_gets_others() {
+    let upstream = Sandbox::start().await;
+    let url = upstream.url();
+    for (flags, verb) in [(&[][..], "Kept"), (&["--mirror", "other.invalid"], "Dropped")] {
+        let home = Home::new();
+        home.serve(&["--dir", ".", "--mirror", &url]).await.stop().await;
+        let (output, _) = home.init(flags);
+        assert!(output.contains(&format!("{verb} the pull-through cache of {url}")), "{output}");
+        assert_eq!(home.read("config.yaml").contains(&format!("[{url:?}]")), flags.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn without_a_directory_both_commands_point_to_the_other_registry() {
+    let home = Home::new();
+    let _open = home.serve(&[]).await;
+    let (output, _) = home.init(&[]);
+    assert!(output.contains("still needs no login; to protect it, run `zot init "), "{output}");
+    let port = port::free().to_string();
+    home.refuses(&["serve", "--port", &port], "run `zot serve config.yaml`").await;
 }

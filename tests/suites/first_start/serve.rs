@@ -81,6 +81,10 @@ async fn mirrors_shadow_neither_each_other_nor_pushed_images() {
         }
     }
     assert_eq!(client.get_manifest("app", "v1").await.header("docker-content-digest"), own);
+
+    registry.stop().await;
+    let log = home.serve(&["--mirror", &second]).await.log();
+    assert_eq!(log.matches(&format!("no longer mirroring {first}: ")).count(), 1, "{log}");
 }
 
 #[tokio::test]
@@ -121,8 +125,9 @@ async fn a_port_or_directory_in_use_names_its_flag_and_leaves_the_running_regist
     assert_eq!(home.read(&file), before);
     registry.stop().await;
 
-    fs::write(home.path("copy.yaml"), before).unwrap();
-    let _with_file = Started::ready(home.command(&["serve", "copy.yaml"])).await;
+    let copy = format!("{IN_HOME}/copy.yaml");
+    fs::write(home.path(&copy), before).unwrap();
+    let _with_file = Started::ready(home.command(&["serve", &copy])).await;
     home.refuses(&["serve", "--port", &port], "(`--dir`)").await;
 }
 
@@ -131,7 +136,7 @@ async fn a_store_that_had_a_login_does_not_become_open() {
     for is_added_by_reload in [false, true] {
         let home = Home::new();
         home.serve(&["--dir", "registry"]).await.stop().await;
-        let open = home.read("registry/generated.yaml");
+        let open = home.read("registry/generated.yaml").replace("${configDir}", "registry");
         let login = format!("http:\n  auth: {{htpasswd: {{path: {PASSWORDS:?}}}}}\n");
         let closed = open.replace("http:\n", &login);
         fs::write(home.path("own.yaml"), if is_added_by_reload { &open } else { &closed }).unwrap();
@@ -153,15 +158,25 @@ async fn directories_of_others_are_refused_and_left_as_they_are() {
     fs::create_dir_all(home.path("project/data/measurements")).unwrap();
     fs::create_dir_all(home.path("store/_zot")).unwrap();
     fs::write(home.path("file"), "").unwrap();
+    for directory in ["blobs/data/_blobs", "layouts/data/team/app", "generator"] {
+        fs::create_dir_all(home.path(directory)).unwrap();
+    }
+    fs::write(home.path("layouts/data/team/app/oci-layout"), "{}").unwrap();
+    fs::write(home.path("generator/generated.yaml"), "mine: true").unwrap();
     let before = home.content();
     for (directory, message) in [
         ("initialized", "initialized/config.yaml`, or choose another directory with `--dir`"),
         ("project", "has files of another program"),
+        ("blobs", "has images, but no registry metadata"),
+        ("layouts", "has images, but no registry metadata"),
+        ("generator", "was not written by `zot serve`"),
         ("store", "is the store"),
         ("file", "is not a directory"),
     ] {
         home.refuses(&["serve", "--port", &port, "--dir", directory], message).await;
     }
+    home.refuses(&["serve", "initialized"], "run `zot serve initialized/config.yaml`").await;
+    home.refuses(&["serve", "project"], "run `zot serve --dir project`").await;
     assert_eq!(home.content(), before);
 }
 

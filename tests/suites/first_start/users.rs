@@ -92,6 +92,23 @@ async fn mistakes_are_explained_and_change_nothing() {
     home.refuses(&["user", "add", "config.yaml", "alice"], "`--password-stdin`").await;
     home.refuses(&["user", "remove", "config.yaml", "adm"], "no user `adm`").await;
     home.refuses(&["user", "list", "open.yaml"], "has no `http.auth.htpasswd.path`").await;
+    home.refuses(&["user", "list", "."], "such as `./config.yaml`").await;
     home.refuses(&["user", "list", "htpasswd"], "configuration file").await;
     assert_eq!(home.content(), before);
+}
+
+#[test]
+fn removing_the_last_administrator_gets_a_warning() {
+    let home = Home::new();
+    home.init(&[]);
+    let config = home.read("config.yaml").replace("users: [admin]", "users: [admin, alice]");
+    fs::write(home.path("config.yaml"), config).unwrap();
+    for name in ["alice", "bob"] {
+        home.run(&["user", "add", "config.yaml", name, "--generate"]);
+    }
+    for (name, is_warned) in [("admin", false), ("alice", true), ("bob", false)] {
+        let output = home.run_with(&["user", "remove", "config.yaml", name], "");
+        assert_eq!(output.code, Some(0), "{output:?}");
+        assert_eq!(output.stderr.contains("last administrator"), is_warned, "{output:?}");
+    }
 }
