@@ -281,7 +281,7 @@ async fn work_during(client: &Client, nemesis: impl Future<Output = ()>) -> Vec<
 }
 
 in_both_shapes!(
-    what_is_pushed_during_garbage_collection_stays_and_what_is_deleted_goes,
+    shared: what_is_pushed_during_garbage_collection_stays_and_what_is_deleted_goes,
     |settings| SETTINGS
         .into_iter()
         .fold(settings.shared(), |settings, (path, value)| settings.set(path, value)),

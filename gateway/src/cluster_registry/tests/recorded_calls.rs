@@ -62,7 +62,8 @@ async fn calls_say_which_view_they_go_by_and_who_was_passed_over() {
     unless_stalled(async || {
         let (mut cluster, client, recordings, owner) = recorded(SimulatedAnswer::Given).await;
         assert!(!client.has_blob(&Digest::sha256(b"")).await);
-        let (calls, first_routes) = (recordings[owner].calls.lock().len(), routes(&recordings));
+        let calls = recordings[owner].calls.lock().len();
+        let first_routes = routes(&recordings);
         let has_failed_over = first_routes.iter().flatten().any(|route| route.failover);
         assert_in_time(!has_failed_over, "the healthy owner was passed over");
         assert_eq!(calls, 1, "the owner is asked, and nobody else");
