@@ -33,15 +33,13 @@ use process::Course;
 use rounds::Rounds;
 use stores::Broken;
 
-/// The number of simulations by default.
-const ROUNDS: u64 = 30;
 /// The most seeds that are tried until one notices a broken promise. Every change of the product
 /// gives each seed another course, so a few of them may all miss it.
 const NOTICING_SEEDS_MAX: u64 = 24;
 
 #[test]
 fn what_is_promised_holds_whatever_happens() {
-    let (rounds, mut run, mut harms) = (Rounds::of(ROUNDS), 0, [0; 3]);
+    let (rounds, mut run, mut harms) = (Rounds::new(), 0, [0; 3]);
     for seed in rounds.seeds() {
         let Course { events, violations, images } = process::run(seed, Broken::Nothing);
         println!("{}: {images} images", rounds::command(seed));

@@ -12,11 +12,17 @@ use zot_services::SeededRandom;
 /// working for hours.
 const BUDGET: Duration = Duration::from_secs(150);
 
+/// The number of seeds on every change, and in a full run.
+const COUNT: u64 = 15;
+const FULL_COUNT: u64 = 30;
+
 /// How many seeds always run: a test that has hardly seen anything must not pass.
 const LEAST: u64 = 10;
 
 /// Multiplies the number of seeds and the time for them: `ZOT_FAULTS_FACTOR=50` for a long run.
 const FACTOR: &str = "ZOT_FAULTS_FACTOR";
+/// Selects a full run if it is 1.
+const FULL: &str = "ZOT_TEST_FULL";
 /// Runs only this seed.
 const SEED: &str = "ZOT_FAULTS_SEED";
 
@@ -28,7 +34,8 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    pub(crate) fn of(count: u64) -> Self {
+    pub(crate) fn new() -> Self {
+        let count = if variable(FULL) == Some(1) { FULL_COUNT } else { COUNT };
         let factor = variable(FACTOR).unwrap_or(1);
         Self { count: count * factor, budget: BUDGET * factor as u32, only: variable(SEED) }
     }

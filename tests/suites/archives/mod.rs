@@ -172,7 +172,7 @@ in_both_shapes!(
     }
 );
 
-in_both_shapes!(a_killed_import_continues, Settings::shared, async |to: Registry| {
+in_both_shapes!(shared: a_killed_import_continues, Settings::shared, async |to: Registry| {
     let (from, target, medium) = (alone().await, to.client(), Medium::new());
     let images: Vec<Image> = (0..6).map(|seed| on_base(seed, 1_000_000)).collect();
     for (number, image) in images.iter().enumerate() {

@@ -7,7 +7,7 @@ use crate::{
     layouts,
     load::{AfterFailure, Load},
     model::{Checked, Fact, check, push_to_every_repository},
-    rounds::Rounds,
+    rounds::{Rounds, is_full_run},
 };
 use zot_services::SeededRandom;
 
@@ -16,7 +16,7 @@ const KILLS_PER_REGISTRY: usize = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_pushes_survive_kill_9() {
-    let rounds = Rounds::of("kill -9 under load", 50);
+    let rounds = Rounds::of("kill -9 under load", if is_full_run() { 50 } else { 30 });
     let mut total = Tally::default();
     for registry in 0..rounds.count.div_ceil(KILLS_PER_REGISTRY) {
         let dedupe = registry % 3 != 2;
