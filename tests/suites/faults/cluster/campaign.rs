@@ -19,12 +19,16 @@ const KILLS_OF_A_FULL_RUN: usize = 20;
 /// The writers work at full speed until a fault is this old, and again from its end.
 const FULL_SPEED_FOR: Duration = Duration::from_secs(2);
 
-/// Causes a fault `times` times in a cluster under load, and checks everything that it
-/// acknowledged.
+/// Causes a fault in a cluster under load, and checks everything that it acknowledged. Only a full
+/// run causes it `times` times, and others once.
 pub(super) async fn campaign(nemesis: Nemesis, times: usize) {
     // A full run has enough kills to measure how long the cluster needs to recover.
     let is_full = is_full_run();
-    let times = if is_full && nemesis.kills_nodes() { KILLS_OF_A_FULL_RUN } else { times };
+    let times = match is_full {
+        true if nemesis.kills_nodes() => KILLS_OF_A_FULL_RUN,
+        true => times,
+        false => 1,
+    };
     let rounds = Rounds::of(&format!("{nemesis:?} under load"), times);
     // A fault of a shared server would disturb the other tests of this binary.
     let services =
