@@ -80,13 +80,13 @@ jobs:
       - name: Give the clone to a user without privileges
         run: |
           useradd --create-home newcomer
-          cp -r . /home/newcomer/zot
-          chown -R newcomer: /home/newcomer/zot
+          cp -r . ~newcomer/zot
+          chown -R newcomer: ~newcomer/zot
 
       - name: cargo run
         shell: bash
         run: |
-          cd /home/newcomer/zot
+          cd ~newcomer/zot
           runuser -u newcomer -- cargo run -- serve &
           until curl --fail --silent http://127.0.0.1:8080/v2/; do
             kill -0 $!
@@ -95,7 +95,7 @@ jobs:
           kill $!
 
       - name: cargo test
-        run: cd /home/newcomer/zot && runuser -u newcomer -- cargo test
+        run: cd ~newcomer/zot && runuser -u newcomer -- cargo test
 
   macos:
     runs-on: macos-15

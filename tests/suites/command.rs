@@ -353,8 +353,14 @@ fn the_examples_are_valid_but_for_files_that_only_their_users_have() {
             continue;
         }
         let output = run(&["verify", "--offline", path.to_str().unwrap()]);
-        let missing =
-            |line: &str| line.starts_with("  ") && line.contains("no such file or directory");
+        // Directories such as /var/lib/zot are not for a user without root.
+        let is_denied = |line: &str| {
+            !rustix::process::geteuid().is_root() && line.ends_with("permission denied")
+        };
+        let missing = |line: &str| {
+            line.starts_with("  ")
+                && (line.contains("no such file or directory") || is_denied(line))
+        };
         let others: Vec<&str> =
             output.stderr.lines().skip(1).filter(|line| !missing(line)).collect();
         assert!(others.is_empty() && output.code.is_some(), "{}: {output:?}", path.display());
