@@ -77,7 +77,10 @@ async fn with_projects(
     projects: &Value,
     changes: &[ProjectChange],
 ) -> GatewaySandbox {
-    let storage = json!({"rootDirectory": "/tmp/zot", "gc": false});
+    // It holds the sessions and the key of tokens.
+    let root = tempfile::tempdir().unwrap().keep();
+    zot_services::guardian::remove(&root);
+    let storage = json!({"rootDirectory": root, "gc": false});
     let config = json!({"storage": storage, "http": http, "projects": projects});
     let config = Config::parse("config.json".as_ref(), &config.to_string()).unwrap().config;
     let registry = Arc::new(MemoryRegistry::default());
