@@ -12,6 +12,7 @@ use std::{
 use clap::{Args, CommandFactory as _, Parser, Subcommand, builder::BoolishValueParser};
 use zot_config::distribution;
 use zot_process::output;
+use zot_runtime::version::VERSION;
 
 use crate::serve;
 
@@ -22,6 +23,10 @@ struct RegistryArguments {
     /// Show the version.
     #[arg(short = 'v', long)]
     version: bool,
+    /// The script that has this binary as its interpreter. The image's `/entrypoint.sh` does,
+    /// because a shell would drop the variables with a hyphen in their name.
+    #[arg(long = "interpret", hide = true)]
+    _script: Option<PathBuf>,
     #[command(subcommand)]
     command: Option<RegistryCommand>,
 }
@@ -51,7 +56,7 @@ struct CollectArguments {
     /// Explain how to remove untagged images.
     #[arg(short = 'm', long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     delete_untagged: Option<bool>,
-    /// Print nothing.
+    /// Print only warnings.
     #[arg(short = 'q', long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     quiet: Option<bool>,
 }
@@ -63,7 +68,7 @@ pub(crate) fn run() -> ExitCode {
         Err(error) => return output::usage(&error),
     };
     match arguments.command {
-        _ if arguments.version => output::version("all-in-one"),
+        _ if arguments.version => print_version(),
         Some(RegistryCommand::Serve { config }) => {
             let Some(config) = config.or_else(distribution::configuration_path) else {
                 output::print_stderr(
@@ -79,20 +84,31 @@ pub(crate) fn run() -> ExitCode {
     }
 }
 
+/// Prints the command, the project and the version, as Distribution does.
+fn print_version() -> ExitCode {
+    output::print(&format!("registry zot {VERSION}\n"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
 /// Old cron jobs still run the command, so it succeeds. It must not touch the storage: by the rules
 /// of Distribution, content that this registry needs is garbage.
 fn explain_collection(arguments: &CollectArguments) -> ExitCode {
+    // Even with `--quiet`, and where cron reports it: the job would stay green while the disk fills.
+    if arguments.delete_untagged == Some(true) {
+        output::print_stderr(
+            "warning: --delete-untagged has no effect, and untagged images stay unless a retention policy removes them. \
+             Add this to the configuration, restart the registry, and remove this job:\n  \
+             zot: {storage: {retention: {policies: [{repositories: [\"**\"], deleteUntagged: true}]}}}",
+        );
+    }
     if arguments.quiet == Some(true) {
         return ExitCode::SUCCESS;
     }
     let config = arguments.config.as_deref().unwrap_or(Path::new("FILE")).display();
-    let mut text = format!(
+    let text = format!(
         "Nothing was removed: this is zot, which collects garbage while it serves. You can remove this job.\n\
          `zot gc plan {config}` shows what the next collection removes.\n"
     );
-    if arguments.delete_untagged == Some(true) {
-        text += "--delete-untagged has no effect. To remove untagged images, set a retention policy in the section `zot` of the configuration.\n";
-    }
     // A closed output is no reason for a cron job to fail.
     io::stdout().write_all(text.as_bytes()).ok();
     ExitCode::SUCCESS

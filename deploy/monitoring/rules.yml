@@ -72,6 +72,16 @@ groups:
           summary: "{{ $labels.name }} has been failing for an hour"
           action: Its last error is in the node logs. Until it works, space may not be freed.
 
+      - alert: ZotConfigReloadFails
+        expr: max by (instance, part) (zot_config_reload_failed) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not applied its changed configuration ({{ $labels.part }})"
+          action: >-
+            Its log names the cause. Until you correct the file, the old settings stay in use, also the permissions that it revokes. Check that
+            the file is complete before a restart, which applies it as it is.
+
       - alert: ZotRetentionHeld
         expr: sum by (instance, store) (zot_retention_held_repositories) > 0
         labels: {severity: warning}

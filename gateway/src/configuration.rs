@@ -1,6 +1,6 @@
 //! Turns the checked configuration into this crate's options. No other module here knows its keys.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::http::header::InvalidHeaderValue;
 use zot_config::{
@@ -58,6 +58,7 @@ impl GatewayOptions {
             is_read_only: http.read_only,
             allows_delete: http.allow_delete,
             imitates_distribution: http.imitates_distribution(),
+            layer_urls: http.layer_urls.filter().map(Arc::new),
             manifest_bytes_max: http.limits.manifest_bytes_max,
             page_entries_max: http.limits.page_entries_max,
             body_progress: limit(http.read_timeout),

@@ -19,7 +19,7 @@ use zot_cluster::{ClaimKeys, ClaimSealer, GrantedActions, GrantedRights, HashKey
 use zot_config::{Config, cluster::ClusterConfig, extensions as config};
 use zot_contract::{Registry, RegistryChanges};
 use zot_macros::boxed;
-use zot_process::{ServerProcess, ShutdownStep, http_tls_files};
+use zot_process::{ServerProcess, ShutdownStep, http_tls_files, record_reload};
 use zot_projects::ProjectDirectory;
 use zot_redis::RedisConnection;
 use zot_rpc::NodeDialer;
@@ -139,7 +139,7 @@ impl GatewayServer {
         let logs = RequestLogs { access: process.logs.access_log(), audit: process.audit.clone() };
         let gateway = Arc::new(Gateway::new(
             GatewayOptions::configured(&process.config)?,
-            Health::new(),
+            Health::new().with_maintenance(process.maintenance.clone()),
             logs,
         ));
         let options = ServerOptions {
@@ -193,6 +193,7 @@ impl GatewayServer {
             .transpose()?
             .map(|trust| finder(process, &registry, claims.clone(), trust, changes()));
         let signatures = signatures(process, &registry, claims.clone(), Arc::new(verifier()?));
+        let registry = finder.as_ref().map_or(registry, |finder| finder.search.observed_registry());
         let access = ArcSwap::from_pointee(access);
         let opened = GatewayServices {
             registry,
@@ -326,6 +327,7 @@ impl AccessReloader {
                     }
                 }
             }
+            record_reload("access control", has_failed);
         }
         keepers.shutdown(KEEPERS_MAY_TAKE).await;
     }

@@ -38,6 +38,7 @@ use crate::{
     jobs,
     private_copies::PrivateCopies,
     private_reads::PrivateReads,
+    project_markers::{MarkedRegistry, ProjectMarkers},
     projects, quotas,
     reserved_names::ReservedNames,
     retention::{ForecastCache, RetentionPreviews},
@@ -62,6 +63,8 @@ pub struct StorageNode {
     routes: BTreeMap<String, usize>,
     /// The projects, roles and robots.
     projects: ProjectDirectory,
+    /// The markers of the projects in the stores, unless projects are off.
+    project_markers: Option<Arc<ProjectMarkers>>,
     /// Whether projects are off, and the file does not accept that stored ones are ignored.
     pub(crate) expects_no_projects: bool,
     /// The immutable tag rules that the stores enforce.
@@ -129,6 +132,7 @@ impl StorageNode {
             routes.insert(route.clone(), serving(&stores[number], store));
             numbers.insert(route.clone(), number);
         }
+        let project_markers = ProjectMarkers::open(config, &projects, &stores, &numbers).await?;
         let events = EventHub::open(config, &projects, &stores)?;
         let limit = RepositoryLimit::new(
             config.storage.all.max_repos,
@@ -163,6 +167,8 @@ impl StorageNode {
         let journal = JobJournal::default();
         let each: Vec<_> = stores.iter().map(OpenedStore::collecting).collect();
         let registry = RetentionPreviews::around(registry, &each, &numbers, &projects, &journal);
+        let served = project_markers.as_ref().filter(|_| user == StoreUser::Server);
+        let registry = MarkedRegistry::around(registry, served);
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
         let node = Self {
@@ -171,6 +177,7 @@ impl StorageNode {
             stores,
             routes: numbers,
             projects,
+            project_markers,
             expects_no_projects: config.projects.expects_none(),
             pull_through,
             private_copies,
@@ -267,6 +274,11 @@ impl StorageNode {
     /// The projects, roles and robots.
     pub(crate) fn projects(&self) -> &ProjectDirectory {
         &self.projects
+    }
+
+    /// The markers of the projects in the stores, unless projects are off.
+    pub(crate) fn project_markers(&self) -> Option<&Arc<ProjectMarkers>> {
+        self.project_markers.as_ref()
     }
 
     /// The upstreams, with the copies of their repositories.

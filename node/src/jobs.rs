@@ -13,8 +13,8 @@ use zot_runtime::{
 };
 
 use crate::{
-    StorageNode, adoption, metrics, projects, reload, retention, scans, scrub, sizes,
-    stores::OpenedStore,
+    StorageNode, adoption, metrics, project_markers, projects, reload, retention, scans, scrub,
+    sizes, stores::OpenedStore,
 };
 
 /// How often idle uploads are looked for within the time after which they expire.
@@ -55,6 +55,12 @@ pub(crate) fn start(
                 stop.run_until_cancelled(holder.keep()).await;
             });
         }
+        if let Some(object) = store.identity_object.clone() {
+            let stop = tasks.stop();
+            tasks.spawn("keep-store-record", async move {
+                stop.run_until_cancelled(object.keep()).await;
+            });
+        }
         if store.orphans.is_some() {
             let (content, stop) = (store.engine.content.clone(), tasks.stop());
             tasks.spawn("take-over-image-layouts", async move {
@@ -74,8 +80,10 @@ pub(crate) fn start(
         .writing(node.journal().clone());
     scheduler.start(ReapOpenUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
     scheduler.start(ReapUploads { node: Arc::clone(node), expiry: upload_expiry }, every);
+    project_markers::start(node.project_markers(), &scheduler, tasks);
     adoption::start(node, config, &scheduler);
     retention::start(node, &scheduler);
+    retention::log_faults(node.projects(), tasks);
     reload::start(node, config, configurations, &scheduler, tasks);
     scrub::start(node, config, &scheduler);
     sizes::start(node, config, &scheduler);

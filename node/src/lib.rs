@@ -9,6 +9,7 @@
 //! | `plane/` | cluster membership |
 //! | `owned_registry/` | rejects calls for the repositories of other members |
 //! | `guarded_registry.rs` | rejects calls during a rebuild or for a disputed route |
+//! | `project_markers/` | keeps the repositories of lost projects closed |
 //! | `reload.rs` | applies a changed configuration |
 //! | `immutable_tags.rs`, `retention/combined.rs`, `quotas.rs` | merge file and project policies |
 //! | `events/` | routes, formats and orders stored events |
@@ -37,6 +38,7 @@ mod plane_revoker;
 mod private_copies;
 mod private_reads;
 mod program;
+mod project_markers;
 mod projects;
 mod quotas;
 mod rebuild;

@@ -12,12 +12,12 @@ use zot_storage::{Engine, Error, ProjectWriteCheck, metadata::FORMAT};
 
 use crate::{
     OpenStoreError, RepositoryOwnership,
-    stores::{OpenedStore, StoreUser},
+    stores::{MarkerStore, OpenedStore, StoreUser},
     unenforced_projects::UnenforcedProjects,
 };
 
-/// The pause after the marker could not be written.
-const MARK_AGAIN_AFTER: Duration = Duration::from_secs(30);
+/// The pause between two checks of the marker, which a lifecycle rule may delete.
+const MARK_AGAIN_AFTER: Duration = Duration::from_secs(15);
 
 /// Reads the projects from the default store, which `engine` serves. In a cluster with local
 /// storage, one node has them, and the directory is connected when this node joins.
@@ -45,7 +45,7 @@ async fn expect_enforced(
     user: StoreUser,
 ) -> Result<(), BoxError> {
     let stored = stored_projects(Arc::new(default.engine.clone())).await?;
-    match default.project_marker.unenforced(&config.projects, stored).await? {
+    match default.markers.unenforced(&config.projects, stored).await? {
         // A command may be the restore.
         Some(UnenforcedProjects::Lost(_)) if user != StoreUser::Server => Ok(()),
         Some(why) => Err(why.into()),
@@ -76,7 +76,7 @@ pub(crate) fn write_check(
     })
 }
 
-/// Follows the projects among `tasks`, and writes the marker once the default store has any.
+/// Follows the projects among `tasks`, and keeps the marker `_zot/has-projects` once the default store has any.
 pub(crate) fn start(
     projects: &ProjectDirectory,
     default: Option<&OpenedStore>,
@@ -84,21 +84,19 @@ pub(crate) fn start(
     tasks: &BackgroundTasks,
 ) {
     let Some(default) = default.filter(|_| projects.is_enabled()) else { return };
-    let (engine, marker) = (Arc::new(default.engine.clone()), default.project_marker.clone());
+    let (engine, markers) = (Arc::new(default.engine.clone()), default.markers.clone());
     let (mut changes, stop) = (projects.changes(), tasks.stop());
     let marking = async move {
         if changes.wait_for(|snapshot| snapshot.revision() > 0).await.is_err() {
             return;
         }
+        let mut has_failed = false;
         loop {
-            let marked = match stored_projects(engine.clone()).await {
-                // In a cluster with local storage, another node has the rows.
-                Ok(StoredProjects::Never) => Ok(()),
-                Ok(StoredProjects::Empty | StoredProjects::Present) => marker.write().await,
-                Err(error) => Err(error.into()),
-            };
-            let Err(error) = marked else { return };
-            tracing::warn!(error = %chain(&*error), "could not note that the store has projects, retrying; until then, their loss would not stop the start");
+            let marked = note_projects(&engine, &markers).await;
+            if let Some(error) = marked.as_ref().err().filter(|_| !has_failed) {
+                tracing::warn!(error = %chain(&**error), "could not note that the store has projects, retrying; until then, their loss may not stop the start");
+            }
+            has_failed = marked.is_err();
             sleep(MARK_AGAIN_AFTER).await;
         }
     };
@@ -106,4 +104,15 @@ pub(crate) fn start(
     tasks.spawn("follow-projects", async move {
         stop.run_until_cancelled(following).await;
     });
+}
+
+/// Writes the marker for all projects, if the store has their rows and lacks it.
+async fn note_projects(engine: &Arc<Engine>, markers: &MarkerStore) -> Result<(), BoxError> {
+    // In a cluster with local storage, another node may have the rows.
+    if markers.has_had_projects().await?
+        || stored_projects(engine.clone()).await? == StoredProjects::Never
+    {
+        return Ok(());
+    }
+    markers.note_projects().await
 }

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
 use zot_contract::BoxError;
+use zot_process::record_reload;
 use zot_projects::ProjectSnapshot;
 use zot_runtime::{schedule::Scheduler, tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::ProjectQuota;
@@ -76,6 +77,7 @@ pub(crate) fn start(
             let config = Arc::clone(&configurations.borrow_and_update());
             for part in &mut parts {
                 stop.run_until_cancelled(part.follow(&node, &config, &scheduler, &all)).await;
+                record_reload(part.part.name(), part.has_failed);
             }
         }
         parts.iter().for_each(|part| part.jobs.stop().cancel());

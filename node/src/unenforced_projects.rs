@@ -12,7 +12,8 @@ pub(crate) enum UnenforcedProjects {
     /// The marker at this place has outlasted them.
     #[error(
         "the projects were lost with the metadata, so `http.accessControl` alone would decide who may use their repositories: \
-         run `zot restore` before you start the registry, or accept that by deleting {0}"
+         run `zot restore` before you start the registry, or delete {0}, after which only the projects with a marker in \
+         `_zot/projects/` stay closed"
     )]
     Lost(String),
 }

@@ -163,7 +163,7 @@ fn copy(
     let host = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
     anyhow::ensure!(
         !host.contains(['/', '@']),
-        "`--from` takes a scheme, host and port only: use `--repository` for names, and `--credentials` for an account"
+        "`--from` takes the address that `docker pull` uses, without a path (for Nexus and Artifactory, the repository's connector port or subdomain): use `--repository` for names, and `--credentials` for an account"
     );
     if let Some(path) = &arguments.digests {
         let context = || format!("read `{}`", path.display());

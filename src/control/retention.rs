@@ -1,12 +1,13 @@
 //! `zot retention`: shows what the policies keep, and confirms them.
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     process::ExitCode,
     time::{Duration, SystemTime},
 };
 
 use clap::Subcommand;
+use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 use zot_node::control::{ConfirmedRetention, ControlRequest, DecidedTag, TextValue};
 use zot_oci::RepositoryName;
 use zot_process::table::align;
@@ -121,14 +122,17 @@ fn draw(decided: &[DecidedTag], now: SystemTime) -> String {
         removed.len(),
         count(decided.len(), "image")
     );
-    let held: BTreeMap<&str, u64> = decided
+    let held: BTreeSet<(&str, u64)> = decided
         .iter()
         .filter_map(|decided| Some((&*decided.repository, decided.held_until_unix_ms?)))
         .collect();
     for (repository, until) in held {
+        let hold = match until {
+            HELD_UNTIL_CONFIRMED_UNIX_MS => "has removals that a faulty rule causes".to_owned(),
+            until => format!("is held until {}", date(until)),
+        };
         text += &format!(
-            "{repository} is held until {}: correct the rules, or run `zot retention confirm FILE {repository}`\n",
-            date(until)
+            "{repository} {hold}: correct the rules, or run `zot retention confirm FILE {repository}`\n"
         );
     }
     text

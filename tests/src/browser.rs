@@ -66,7 +66,7 @@ impl Browser {
         let reply = self.send_request(gateway, "GET", LOGIN, false).await.expect(302);
         assert_eq!(
             (reply.header("cache-control"), reply.header("referrer-policy")),
-            ("no-store", "no-referrer")
+            ("private, no-store", "no-referrer")
         );
         reply.location()
     }

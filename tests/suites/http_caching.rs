@@ -3,7 +3,7 @@
 use serde_json::json;
 use zot_services::Nginx;
 use zot_tests::{
-    Client, Image, PASSWORDS, content, digest_of, in_each_shape,
+    Client, Image, PASSWORDS, content, digest_of, in_both_shapes, in_each_shape,
     shapes::{Registry, Settings, Shape},
 };
 
@@ -37,6 +37,13 @@ async fn only_what_everybody_may_pull_is_public(shape: Shape) {
 }
 in_each_shape!(cache_control, only_what_everybody_may_pull_is_public);
 
+in_both_shapes!(credentials_for_a_proxy_make_a_response_private, |registry| async move {
+    let client = registry.client();
+    let digest = client.push_blob("app", b"behind a proxy").await;
+    let blob = client.get_blob("app", &digest).basic("bob", "secret").await.expect(200);
+    assert_eq!(blob.header("cache-control"), "private, max-age=31536000, immutable");
+});
+
 async fn caches_store_only_what_everybody_may_pull(shape: Shape) {
     with_images(shape, async |registry, image| {
         let nginx = Nginx::start(|port, directory| {
@@ -60,15 +67,15 @@ async fn headers(client: &Client, image: &Image) {
     let blob = format!("blobs/{}", digest_of(&image.layers[0]));
     let manifest = format!("manifests/{}", image.digest());
     for (team, path, expected) in [
-        ("open", blob.as_str(), "public, max-age=31536000, immutable"),
-        ("open", &manifest, "public, max-age=3600, immutable"),
+        ("open", blob.as_str(), "max-age=31536000, immutable"),
+        ("open", &manifest, "max-age=3600, immutable"),
         ("closed", &blob, "private, max-age=31536000, immutable"),
         ("closed", &manifest, "private, max-age=3600, immutable"),
         ("ruled", &blob, "private, max-age=31536000, immutable"),
         ("ruled", &manifest, "private, max-age=3600, immutable"),
         ("open", "manifests/v1", "private, no-cache"),
         ("open", "tags/list", "private, no-cache"),
-        ("open", "manifests/absent", "no-store"),
+        ("open", "manifests/absent", "private, no-store"),
     ] {
         let path = format!("/v2/{team}/app/{path}");
         for call in [client.get(&path), client.head(&path)] {
@@ -78,6 +85,13 @@ async fn headers(client: &Client, image: &Image) {
                 "{path}"
             );
         }
+    }
+    for (path, expected) in [
+        (format!("/v2/open/app/{blob}"), "public, max-age=31536000, immutable"),
+        (format!("/v2/open/app/{manifest}"), "public, max-age=3600, immutable"),
+        ("/v2/_zot/ext/search?query=%7B__typename%7D".to_owned(), "private, no-store"),
+    ] {
+        assert_eq!(client.get(&path).await.expect(200).header("cache-control"), expected, "{path}");
     }
 }
 

@@ -17,6 +17,7 @@ mod cooldown_trusted;
 mod copies;
 mod credentials;
 mod deploy;
+mod distribution_api;
 mod distribution_settings;
 mod distribution_storage;
 mod docker;

@@ -113,6 +113,34 @@ async fn restart_with(sandbox: &mut Sandbox, key: &str, value: Value) -> Client 
 }
 
 #[tokio::test]
+async fn what_a_shadowed_rule_would_keep_is_held_until_it_is_confirmed() {
+    let rules = json!([{"mostRecentlyPushedCount": 1}, {"patterns": ["^v"]}]);
+    let policies = json!([{"repositories": ["**"], "keepTags": rules}]);
+    let sandbox = Sandbox::builder()
+        .set("/storage/gcInterval", "1s")
+        .set("/storage/retention", json!({"policies": policies, "holdFor": "0s"}))
+        .set("/extensions/metrics", json!({"enable": true}))
+        .start()
+        .await;
+    let client = sandbox.client();
+    for (seed, tag) in (1..).zip(["v1", "build-1", "build-2"]) {
+        client.push_image("web", tag, &Image::small(seed)).await;
+    }
+    wait::until_logged("keepTags[1]", || sandbox.logs()).await;
+    wait::until("the other removal goes on", async || {
+        client.tags("web").await == ["build-2", "v1"] && held(&client).await == 1
+    })
+    .await;
+    let plan = sandbox.run_with("retention plan", &["web"]);
+    assert!(plan.stdout.contains("web has removals that a faulty rule causes"), "{plan:?}");
+    assert_eq!(json_output(&sandbox, "retention confirm", &[])[0]["tags"], 1);
+    wait::until("the confirmed removal takes place", async || {
+        client.tags("web").await == ["build-2"] && held(&client).await == 0
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_comes_back_at_once() {
     let policies = |pattern: &str| json!([{"repositories": ["apps/**"], "keepTags": [{"patterns": [pattern]}]}]);
     let builder = Sandbox::builder()

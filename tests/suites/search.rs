@@ -73,6 +73,35 @@ in_both_shapes!(
 );
 
 in_both_shapes!(
+    a_gateway_finds_the_changes_that_it_has_acknowledged,
+    |settings| settings.set("/extensions/search", json!({})).set("/extensions/ui", json!({})),
+    |registry| async move {
+        let (client, image) = (registry.gateways().remove(0).patient(), Image::small(1));
+        let manifest = |reference: &str| format!("/v2/app/manifests/{reference}");
+        client.push_image("app", "v1", &image).await;
+        assert_eq!(images(&client, "app:").await, ["app:v1"]);
+        client.put_manifest("app", "second", &image.manifest).await.expect(201);
+        client.get("/image/app/tag/second").header("accept", "text/html").await.expect(200);
+
+        let query = "{Image(image: \"app:v1\") {Referrers {Digest}}}";
+        let referrers = async || run_query(&client, query).await["Image"]["Referrers"].take();
+        let sbom = Image::artifact("application/spdx+json", 2, Some(&image.manifest.descriptor()));
+        client.push_image("app", &sbom.digest(), &sbom).await;
+        assert_eq!(referrers().await, json!([{ "Digest": sbom.digest() }]));
+        client.delete(&manifest(&sbom.digest())).await.expect(202);
+        assert_eq!(referrers().await, json!([]));
+
+        client.delete(&manifest("v1")).await.expect(202);
+        assert_eq!(images(&client, "app:").await, ["app:second"]);
+        let restore = format!("/v2/app/_zot/restored/v1?digest={}", image.digest());
+        client.put(&restore).await.expect(204);
+        assert_eq!(images(&client, "app:v1").await, ["app:v1"]);
+        client.delete(&manifest(&image.digest())).await.expect(202);
+        assert!(images(&client, "app:").await.is_empty());
+    }
+);
+
+in_both_shapes!(
     small_requests_are_not_multiplied,
     |settings| settings.set("/extensions/search", json!({})).set("/extensions/ui", json!({})),
     |registry| async move {

@@ -76,6 +76,34 @@ fn assert_signed(request: &Received, secret: &str) {
     hmac::verify(&key, &request.bytes, &hex::decode(signature).unwrap()).unwrap();
 }
 
+/// A pipeline pushes as soon as its webhook is acknowledged. The repositories have different nodes.
+async fn the_next_push_is_sent(client: &Client, hook: &Webhook) {
+    let url = format!("http://127.0.0.1:{}/next", hook.port());
+    for name in ["one", "two", "three"] {
+        let webhook = json!({"name": "next", "url": url, "enable": name != "two"});
+        create_project(client, json!({"name": name, "webhooks": [webhook]})).await;
+        if name == "two" {
+            push(client, name, "early").await;
+            let enable = client.patch(&format!("{API}/projects/{name}/webhooks/next"));
+            api(enable.header("if-match", "*"), json!({"enable": true})).await.expect(200);
+        }
+        push(client, name, name).await;
+        until_received(hook, "/next", "/reference", name).await;
+    }
+}
+
+async fn deliveries_name_only_what_the_caller_can_pull(client: &Client) {
+    let scopes =
+        json!([{"actions": ["viewSettings"]}, {"actions": ["read"], "repositories": ["web/**"]}]);
+    let robot = json!({"name": "web", "scopes": scopes});
+    let robot = api(client.post(&format!("{API}/projects/team/robots")), robot).await.json();
+    let listed = client.get(&format!("{API}/projects/team/webhooks/harbor/deliveries"));
+    let listed = listed.basic("robot+team+web", robot["secret"].as_str().unwrap()).await;
+    let listed = listed.expect(200).text();
+    assert!(listed.contains("team/web/app"), "{listed}");
+    assert!(!listed.contains("team/tools") && !listed.contains("v0"), "{listed}");
+}
+
 /// The fields are those that Argo CD, Argo CD Image Updater and Flux read.
 async fn each_format_arrives(registry: &Registry, hook: &Webhook) {
     let client = registry.client();
@@ -113,6 +141,7 @@ async fn each_format_arrives(registry: &Registry, hook: &Webhook) {
     until_received(hook, "/distribution", "/events/0/target/tag", "v0").await;
     let fields = json!({"reference": "v1", "outcome": "delivered", "response": "200 OK"});
     until_listed(registry, "projects/team/webhooks/harbor", fields).await;
+    until_listed(registry, "projects/team/webhooks/harbor", json!({"reference": "v0"})).await;
     until_listed(registry, "sinks/0", json!({"repository": "other/web/app"})).await;
 }
 
@@ -192,19 +221,10 @@ async fn story(shape: Shape, settings: Settings) {
         api(client.post(&format!("{API}/projects/team/robots")), robot).await.expect(201);
     }
     until_received(&hook, "/structured", "/data/robot", "robot+team+ending").await;
-    // The nodes of these repositories learn of the webhooks within two seconds.
-    for name in ["team/tools", "team/web/app"] {
-        let mut number = 0;
-        let has_event = async || {
-            number += 1;
-            push(&client, name, &format!("early{number}")).await;
-            let events = received(&hook, "/distribution");
-            events.iter().any(|it| it.body["events"][0]["target"]["repository"] == name)
-        };
-        wait::until("the node has the webhooks", has_event).await;
-    }
 
+    the_next_push_is_sent(&client, &hook).await;
     each_format_arrives(&registry, &hook).await;
+    deliveries_name_only_what_the_caller_can_pull(&client).await;
     a_failed_delivery_is_listed_and_retried(&registry, &hook).await;
     only_allowed_hosts_are_reached(&registry, &hook).await;
     assert_only_wanted_events(&hook);
@@ -221,6 +241,7 @@ fn assert_only_wanted_events(hook: &Webhook) {
                         && body["data"]["name"] == "team/web/app"
             }
             "harbor" | "distribution" => !body.to_string().contains("other/web/app"),
+            "next" => body["reference"] != "early",
             _ => false,
         };
         assert!(is_wanted, "{request} {body}");

@@ -21,7 +21,7 @@ use crate::{
         Authenticators, CertificateNames, InvalidSanPattern, PasswordCache, PasswordSourceChain,
         PasswordTokens,
         bearer::{self, BearerTokens, TokenRealm},
-        htpasswd::{self, HtpasswdFile},
+        htpasswd::{self, HtpasswdFile, MissingHtpasswd},
         ldap::{self, LdapUsers},
         robots::RobotLogins,
     },
@@ -41,7 +41,9 @@ pub fn check(config: &Config) -> Vec<ConfigProblem> {
         .and_then(|written| AccessPolicy::compile(written).err());
     let logins = config.http.login_ways().into_iter().flat_map(|way| match way {
         LoginWay::Ldap(settings) => ldap::check(settings),
-        LoginWay::Htpasswd(settings) => htpasswd::check(settings).into_iter().collect(),
+        LoginWay::Htpasswd(settings) => {
+            htpasswd::check(settings, MissingHtpasswd::of(&config.http)).into_iter().collect()
+        }
         LoginWay::Bearer(settings) => bearer::check(&config.http, settings),
         // `zot-config` finds their problems.
         LoginWay::ApiKey | LoginWay::OpenId(_) | LoginWay::Certificate(_) => Vec::new(),
@@ -216,7 +218,8 @@ impl PasswordSources {
                     asked.push(noted(Box::new(ldap)));
                 }
                 LoginWay::Htpasswd(settings) => {
-                    let htpasswd = HtpasswdFile::open(settings.path.clone(), RELOAD_POLL, tasks)?;
+                    let (path, missing) = (settings.path.clone(), MissingHtpasswd::of(http));
+                    let htpasswd = HtpasswdFile::open(path, missing, RELOAD_POLL, tasks)?;
                     let (roster, records) = (htpasswd.roster(), Arc::clone(accounts));
                     let users =
                         HtpasswdAccounts::start(roster, records, knows_all_users(http), tasks);

@@ -154,8 +154,14 @@ impl AuthService {
     /// They are too old, and cannot be read.
     pub async fn require_projects(&self, is_change: bool) -> Result<(), LoginRejection> {
         let projects = self.projects();
-        if !projects.is_enabled() || !is_change && projects.usable().is_ok() {
+        if !projects.is_enabled() || projects.is_fresh() {
             return Ok(());
+        }
+        if !is_change {
+            projects.catch_up().await;
+            if projects.usable().is_ok() {
+                return Ok(());
+            }
         }
         Box::pin(projects.fresh()).await.map(drop).map_err(robots::unavailable)
     }

@@ -21,10 +21,12 @@ async function reason(response) {
   return (error.detail && error.detail.reason) || error.message || `The registry responded with ${response.status}.`;
 }
 
+// Messages have names and values between backticks.
+const withCode = (text) => text.replace(/^[a-z]/gm, (letter) => letter.toUpperCase()).split("`").map((part, number) => number % 2 ? Object.assign(document.createElement("code"), { textContent: part }) : part);
+
 function showError(form, text) {
   const place = form.querySelector("[role=alert]");
-  // Errors have names and values between backticks.
-  place.replaceChildren(...text.split("`").map((part, number) => number % 2 ? Object.assign(document.createElement("code"), { textContent: part }) : part));
+  place.replaceChildren(...withCode(text));
   place.hidden = !text;
 }
 

@@ -179,16 +179,24 @@ fn name(image: &ImageView, frame: &PageFrame) -> Markup {
     }
 }
 
-/// The commands for a first push. `prefix` is the beginning of the repository's name.
-pub(crate) fn push_first(frame: &PageFrame, prefix: &str) -> Markup {
-    let image = format!("{}/{prefix}NAME:TAG", frame.address);
+/// The commands for a first push, if the reader may push to names that begin with `prefix`.
+pub(crate) fn push_first(frame: &PageFrame, prefix: Option<&str>) -> Markup {
     html! {
         div.empty {
             (crate::icon::REPOSITORY)
-            p { "There are no images yet. Push one:" }
-            pre {
-                @if frame.can_log_in { (docker_login(frame, frame.user.as_deref())) "\n" }
-                "docker tag IMAGE " (image) "\ndocker push " (image)
+            @if let Some(prefix) = prefix {
+                @let image = format!("{}/{prefix}NAME:TAG", frame.address);
+                p { "There are no images yet. Push one:" }
+                pre {
+                    @if frame.can_log_in { (docker_login(frame, frame.user.as_deref())) "\n" }
+                    "docker tag IMAGE " (image) "\ndocker push " (image)
+                }
+            } @else {
+                p {
+                    "There are no images that you can see."
+                    @if frame.user.is_none() && frame.can_log_in { " Log in to see more, or to push." }
+                    @else if frame.has_projects { " To push, you need a role such as developer in a " a href="/projects" { "project" } "." }
+                }
             }
         }
     }

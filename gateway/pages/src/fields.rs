@@ -21,7 +21,7 @@ impl<'v> FormFields<'v> {
         self.0[key].as_str().unwrap_or_default()
     }
 
-    fn strings(self, key: &str) -> Vec<&'v str> {
+    pub(crate) fn strings(self, key: &str) -> Vec<&'v str> {
         self.0[key].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
@@ -65,7 +65,11 @@ impl<'v> FormFields<'v> {
 
     /// The patterns of a project's repositories.
     pub(crate) fn repositories(self) -> Markup {
-        self.patterns("repositories", "Repositories", "Patterns below the project, such as web/**")
+        self.patterns(
+            "repositories",
+            "Repositories",
+            "Patterns without the project's name, with spaces between them, such as app web/**",
+        )
     }
 
     /// A number, of which zero means none.
@@ -74,10 +78,10 @@ impl<'v> FormFields<'v> {
         field(label, "", &html! { input name=(key) type="number" min="0" value=[count]; })
     }
 
-    /// A duration, in days.
+    /// A duration, in days with up to four decimals.
     pub(crate) fn days(self, key: &str, label: &str) -> Markup {
         let duration = zot_config::duration(self.string(key)).ok();
-        let days = duration.map(|duration| duration.as_secs_f64() / DAY_SECONDS);
+        let days = duration.map(|it| (it.as_secs_f64() / DAY_SECONDS * 1e4).round() / 1e4);
         field(
             label,
             "",
@@ -159,9 +163,21 @@ impl<'v> FormFields<'v> {
         new: &Value,
         fields: &dyn Fn(FormFields<'_>) -> Markup,
     ) -> Markup {
+        self.ordered_list(key, noun, None, new, fields)
+    }
+
+    /// The same. With `first_match`, the first entry applies whose patterns in this key match.
+    pub(crate) fn ordered_list(
+        self,
+        key: &str,
+        noun: &str,
+        first_match: Option<&str>,
+        new: &Value,
+        fields: &dyn Fn(FormFields<'_>) -> Markup,
+    ) -> Markup {
         let entry = |value: &Value| {
             html! {
-                div.rule data-item role="group" aria-label=(noun) {
+                div.rule data-item data-stored=(value.to_string()) role="group" aria-label=(noun) {
                     (fields(FormFields(value)))
                     div.buttons.edits {
                         button.link.danger type="button" data-remove { "Remove " (noun) }
@@ -171,7 +187,7 @@ impl<'v> FormFields<'v> {
             }
         };
         html! {
-            div data-list=(key) {
+            div data-list=(key) data-noun=(noun) data-first-match=[first_match] {
                 @for value in self.0[key].as_array().into_iter().flatten() { (entry(value)) }
                 template { (entry(new)) }
                 div.buttons.edits { button type="button" data-add=(key) { (icon::ADD) "Add " (noun) } }
@@ -187,7 +203,7 @@ impl<'v> FormFields<'v> {
         fields: &dyn Fn(FormFields<'_>) -> Markup,
     ) -> Markup {
         html! {
-            div.optional data-object=(key) {
+            div.optional data-object=(key) data-stored=[self.0[key].is_object().then(|| self.0[key].to_string())] {
                 (choice(label, "", &html! { input type="checkbox" checked[self.0[key].is_object()]; }))
                 div { (fields(FormFields(&self.0[key]))) }
             }
@@ -203,6 +219,16 @@ pub(crate) fn field(label: &str, hint: &str, input: &Markup) -> Markup {
 /// A checkbox or a radio button with its label beside it.
 pub(crate) fn choice(label: &str, hint: &str, input: &Markup) -> Markup {
     html! { label.choice { (input) span { (label) @if !hint.is_empty() { small { (hint) } } } } }
+}
+
+/// A switch that sends a word in place of a list, and hides the list.
+pub(crate) fn instead(word: &str, is_on: bool, label: &str, hint: &str, list: &Markup) -> Markup {
+    html! {
+        div.instead {
+            (choice(label, hint, &html! { input type="checkbox" data-instead=(word) checked[is_on]; }))
+            div { (list) }
+        }
+    }
 }
 
 fn group(label: &str, choices: &Markup) -> Markup {
@@ -221,6 +247,8 @@ pub(crate) struct ApiForm<'f> {
     pub(crate) revision: Option<u64>,
     /// The question to ask first, if any.
     pub(crate) confirm: Option<&'f str>,
+    /// Whether the page shows a retention preview, and asks before it sends the form.
+    pub(crate) previews: bool,
     /// The message after a success.
     pub(crate) done: &'f str,
     /// The page to open then, with `{name}` for the field of this name. Otherwise this page is
@@ -246,7 +274,7 @@ impl ApiForm<'_> {
         html! {
             // Without the script, `dialog` sends nothing, so that no secret gets into a URL.
             form.inline[is_inline] id=(self.id) method="dialog" data-method=(self.method) data-api={ "/zot/api/v1/" (self.path) }
-                data-revision=[self.revision] data-confirm=[self.confirm] data-done=(self.done) data-next=[self.next] { (content) }
+                data-revision=[self.revision] data-confirm=[self.confirm] data-previews[self.previews] data-done=(self.done) data-next=[self.next] { (content) }
         }
     }
 }

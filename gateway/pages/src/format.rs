@@ -115,6 +115,24 @@ pub(crate) fn kind(kind: ArtifactKind) -> Markup {
     html! { @if let Some(word) = kind.word() { " " span.badge { (word) } } }
 }
 
+/// A message of the registry, which has names and values between backticks.
+pub(crate) fn message(text: &str) -> Markup {
+    html! {
+        @for (number, part) in text.split('`').enumerate() {
+            @if number % 2 == 1 { code { (part) } } @else { (part) }
+        }
+    }
+}
+
+/// A message about something that is saved, but does not do what its author meant.
+pub(crate) fn warning(text: &str) -> Markup {
+    let mut text = text.to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    html! { div.notice.doubtful.warning { p { (message(&text)) } } }
+}
+
 /// A digest that is short enough for a table.
 pub(crate) fn short(digest: &zot_oci::Digest) -> String {
     digest.to_string().chars().take(19).collect()
@@ -131,6 +149,14 @@ mod tests {
         assert_eq!(
             [7, 1234, 1_000_000].map(number),
             ["7", "1\u{202f}234", "1\u{202f}000\u{202f}000"]
+        );
+    }
+
+    #[test]
+    fn backticks_become_code_and_the_rest_stays_text() {
+        assert_eq!(
+            message("write `<b>`, not <i>").0,
+            "write <code>&lt;b&gt;</code>, not &lt;i&gt;"
         );
     }
 

@@ -1,8 +1,10 @@
 //! The parts that all pages share, and the files that they load.
 
+use std::ops::Range;
+
 use maud::{DOCTYPE, Markup, html};
 
-use crate::{format, icon, link};
+use crate::{PAGE_ENTRIES, format, icon, link};
 
 /// The surroundings of a page.
 #[derive(Debug, Clone, Default)]
@@ -173,26 +175,36 @@ impl PageFrame {
     }
 }
 
-/// The links to the parts of a list before and after the shown one.
+/// The links to the parts of a search result before and after the shown one.
 pub(crate) fn pager(
     path: &str,
     wanted: &zot_search::BrowseQuery,
     shown: usize,
     total: usize,
+    nouns: (&str, &str),
+) -> Markup {
+    let link = |offset| link::part(path, wanted, offset);
+    pager_with(&link, wanted.offset..wanted.offset + shown, total, nouns)
+}
+
+/// The same for any list. `link` returns the address of the part that begins at an offset.
+pub(crate) fn pager_with(
+    link: &dyn Fn(usize) -> String,
+    shown: Range<usize>,
+    total: usize,
     (one, several): (&str, &str),
 ) -> Markup {
-    let end = wanted.offset + shown;
     let count = |number: usize| format::number(number as u64);
     html! {
         nav.pager aria-label="Pagination" {
-            @if wanted.offset > 0 {
-                a rel="prev" href=(link::part(path, wanted, wanted.offset.saturating_sub(wanted.limit))) { "← Previous" }
+            @if shown.start > 0 {
+                a rel="prev" href=(link(shown.start.saturating_sub(PAGE_ENTRIES))) { "← Previous" }
             }
-            @if shown > 0 {
-                span { (count(wanted.offset + 1)) "–" (count(end)) " of " (format::count(total as u64, one, several)) }
+            @if !shown.is_empty() {
+                span { (count(shown.start + 1)) "–" (count(shown.end)) " of " (format::count(total as u64, one, several)) }
             }
-            @if end < total {
-                a rel="next" href=(link::part(path, wanted, end)) { "Next →" }
+            @if shown.end < total {
+                a rel="next" href=(link(shown.end)) { "Next →" }
             }
         }
     }

@@ -1,7 +1,10 @@
 //! The tag history, with buttons that restore earlier values.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use zot_contract::PastTag;
+use zot_oci::Tag;
 
 use crate::{format, frame::PageFrame, link};
 
@@ -16,8 +19,8 @@ pub struct TagHistory {
     pub left_out: usize,
     /// Those that the user deleted a moment ago.
     pub just_deleted: Vec<PastTag>,
-    /// Whether the reader may point tags to them again.
-    pub can_restore: bool,
+    /// The tags that the reader may point to an earlier image.
+    pub restorable: BTreeSet<Tag>,
 }
 
 /// Says what was deleted a moment ago, and offers to undo that.
@@ -32,7 +35,7 @@ pub(crate) fn just_deleted(name: &str, history: &TagHistory) -> Markup {
                         code { (past.tag) }
                     }
                     @if deleted.len() == 1 { " was deleted. " } @else { " were deleted. " }
-                    @if history.can_restore { (restore(name, deleted, "Undo", true)) }
+                    @if deleted.iter().all(|past| history.restorable.contains(&past.tag)) { (restore(name, deleted, "Undo", true)) }
                 }
             }
         }
@@ -41,7 +44,7 @@ pub(crate) fn just_deleted(name: &str, history: &TagHistory) -> Markup {
 
 /// The earlier values of tags.
 pub(crate) fn earlier(frame: &PageFrame, name: &str, history: &TagHistory) -> Markup {
-    let TagHistory { deleted, replaced, left_out, can_restore, .. } = history;
+    let TagHistory { deleted, replaced, left_out, restorable, .. } = history;
     html! {
         @if !deleted.is_empty() || !replaced.is_empty() {
             h2 id="history" { "Tag history" }
@@ -58,7 +61,7 @@ pub(crate) fn earlier(frame: &PageFrame, name: &str, history: &TagHistory) -> Ma
                                     @if past.was_deleted { "deleted " } @else { "replaced " }
                                     (format::ago(past.replaced_unix_ms.cast_signed(), frame.now_unix_ms)) (by(&past.replaced_by))
                                 }
-                                td.end { @if *can_restore { (restore(name, std::slice::from_ref(past), "Restore", false)) } }
+                                td.end { @if restorable.contains(&past.tag) { (restore(name, std::slice::from_ref(past), "Restore", false)) } }
                             }
                         }
                     }

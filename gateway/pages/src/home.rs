@@ -10,15 +10,15 @@ use crate::{
     names::space,
 };
 
-/// The home page.
-pub fn home(frame: &PageFrame, view: &HomeView) -> String {
+/// The home page. `push_prefix` begins the names of repositories that the reader may create.
+pub fn home(frame: &PageFrame, view: &HomeView, push_prefix: Option<&str>) -> String {
     let names = &view.names;
     let size =
         names.largest.iter().map(|group| group.size).fold(names.others_size, u64::saturating_add);
     let content = html! {
         h1 { "Images" }
         @if names.repositories == 0 {
-            @if view.recent.is_empty() { (push_first(frame, "")) }
+            @if view.recent.is_empty() { (push_first(frame, push_prefix)) }
             (list("Repositories without tags", &view.recent, frame))
         } @else {
             p.quiet {

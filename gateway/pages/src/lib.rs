@@ -49,8 +49,9 @@ pub use self::{
     login::{LoginPage, login},
     operations::{OperationsPage, TrustedKeyView, operations},
     projects::{
-        AuditFilter, AuditView, FilePolicies, ProjectCard, ProjectList, ProjectPage, ProjectTab,
-        RobotCard, audit_log, project, project_list, retention_preview, roles,
+        AuditFilter, AuditView, MemberList, PolicyView, ProjectCard, ProjectColumn, ProjectList,
+        ProjectPage, ProjectQuery, ProjectRow, ProjectTab, RobotCard, WebhookState, audit_log,
+        project, project_list, retention_preview, roles,
     },
     repository::{RepositoryPage, repository},
     storage_overview::{StorageOverview, StorageProcess},

@@ -1,7 +1,7 @@
 //! The effect of policies on tags: pull policies, immutability and retention.
 
 use maud::{Markup, html};
-use zot_contract::{RetentionPreview, TagStatus};
+use zot_contract::{HELD_UNTIL_CONFIRMED_UNIX_MS, RetentionPreview, TagStatus};
 use zot_search::{ImageView, PullVerdict};
 
 use crate::{format, frame::PageFrame, icon, link};
@@ -71,7 +71,7 @@ pub(crate) fn blocked(image: &ImageView) -> Markup {
         @match &image.verdict {
             PullVerdict::Allowed => {}
             PullVerdict::Unknown => { " " span.badge.doubtful title="The pull policies were not evaluated in time. Open the image to see them" { "policy not checked" } }
-            PullVerdict::Blocked(reason) => { " " span.badge.critical title=(reason) { (icon::BLOCKED) "blocked" } }
+            PullVerdict::Blocked(reason) => { " " span.badge.critical title=(reason.replace('`', "")) { (icon::BLOCKED) "blocked" } }
         }
     }
 }
@@ -82,7 +82,7 @@ pub(crate) fn blocked_banner(image: &str, reasons: &[String]) -> Markup {
         @if !reasons.is_empty() {
             div.notice.removed.blocked role="status" {
                 h2 { (icon::BLOCKED) "Pulls of " (image) " are blocked" }
-                @for reason in reasons { p { "A pull policy refuses it: " (reason) "." } }
+                @for reason in reasons { p { "A pull policy refuses it: " (format::message(reason)) "." } }
             }
         }
     }
@@ -117,7 +117,7 @@ pub(crate) fn removals(frame: &PageFrame, name: &str, preview: &RetentionPreview
                                 }
                             }
                             td { (format::ago(removal.pushed_unix_ms.cast_signed(), frame.now_unix_ms)) }
-                            td.long { (removal.reason) }
+                            td.long { (format::message(&removal.reason)) }
                         }
                     }
                 }
@@ -139,7 +139,11 @@ pub(crate) fn retention(frame: &PageFrame, name: &str, preview: &RetentionPrevie
             p {
                 @if preview.is_enabled { "Retention will remove " } @else { "Retention is turned off. Otherwise it would remove " }
                 strong { (removed_counts(preview)) }
-                @if let Some(until) = preview.held_until_unix_ms { ", not before " (format::date(until.cast_signed())) }
+                @match preview.held_until_unix_ms {
+                    Some(HELD_UNTIL_CONFIRMED_UNIX_MS) => { ". Removals that a faulty rule causes are held until an administrator confirms them" }
+                    Some(until) => { ", not before " (format::date(until.cast_signed())) }
+                    None => {}
+                }
                 "."
             }
             (removals(frame, name, preview))

@@ -2,7 +2,7 @@
 
 use maud::html;
 
-use crate::{frame::PageFrame, link};
+use crate::{format, frame::PageFrame, link};
 
 /// An error page that says what is wrong, and who the user is: another one may see more.
 pub fn trouble(frame: &PageFrame, title: &str, text: &str) -> String {
@@ -10,7 +10,7 @@ pub fn trouble(frame: &PageFrame, title: &str, text: &str) -> String {
     let content = html! {
         h1 { (title) }
         p {
-            (text)
+            (format::message(text))
             @match &frame.user {
                 Some(user) => { " You are " strong { (user) } "." }
                 None if frame.can_log_in => { " You are not logged in." }

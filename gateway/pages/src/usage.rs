@@ -6,7 +6,7 @@ use zot_contract::{QuotaKind, QuotaStatus};
 use crate::format;
 
 /// The definition of the figure, which differs from the sizes in lists.
-const DEFINITION: &str =
+pub(crate) const DEFINITION: &str =
     "Each layer counts once. Deleted images count until garbage collection removes them.";
 
 /// The stored bytes, with a meter if they have a limit.
@@ -22,17 +22,25 @@ pub(crate) fn usage(quota: &QuotaStatus) -> Markup {
             p {
                 span.quiet { (title) }
                 span {
-                    @match quota.used_bytes { Some(used) => strong { (format::size(used)) }, None => "not counted yet" }
-                    @match quota.limit_bytes { Some(limit) => { " of " (format::size(limit)) }, None => ", no quota" }
+                    @match (quota.used_bytes, quota.limit_bytes) {
+                        (Some(used), Some(limit)) => { strong { (format::size(used)) } " of " (format::size(limit)) }
+                        (Some(used), None) => { strong { (format::size(used)) } ", no quota" }
+                        (None, Some(limit)) => { (format::size(limit)) }
+                        (None, None) => { "no quota" }
+                    }
                 }
             }
-            @if let Some((used, limit)) = quota.used_bytes.zip(quota.limit_bytes) {
-                @let percent = (u128::from(used) * 100 / u128::from(limit.max(1))).min(100);
-                meter min="0" max="100" low="75" high="90" optimum="0" value=(percent) aria-label=(title) { (percent) " %" }
-            }
+            @if let Some((used, limit)) = quota.used_bytes.zip(quota.limit_bytes) { (meter(used, limit, &title)) }
             @if quota.used_bytes.zip(quota.limit_bytes).is_some_and(|(used, limit)| used >= limit) {
                 p.error { "Full: delete images, or ask for a larger quota." }
-            } @else { p.quiet { "Shared layers count once." } }
+            } @else if quota.used_bytes.is_none() { p.quiet { "The usage is not counted yet." } }
+            @else { p.quiet { "Shared layers count once." } }
         }
     }
+}
+
+/// The share of a limit that is used.
+pub(crate) fn meter(used: u64, limit: u64, label: &str) -> Markup {
+    let percent = (u128::from(used) * 100 / u128::from(limit.max(1))).min(100);
+    html! { meter min="0" max="100" low="75" high="90" optimum="0" value=(percent) aria-label=(label) { (percent) " %" } }
 }

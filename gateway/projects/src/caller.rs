@@ -148,6 +148,12 @@ impl CallerRights<'_> {
         self.actions().contains(action)
     }
 
+    /// Whether the caller may pull from a repository, which is named without the project.
+    pub(crate) fn may_pull(&self, relative: &str) -> bool {
+        self.extra.contains(ProjectAction::Read)
+            || self.granted.as_ref().is_some_and(|it| it.may_in(ProjectAction::Read, relative))
+    }
+
     pub(crate) fn can_see(&self) -> bool {
         !self.extra.is_empty() || self.granted.as_ref().is_some_and(|it| it.can_see())
     }

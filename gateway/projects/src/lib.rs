@@ -12,6 +12,7 @@ pub mod api;
 mod caller;
 mod error;
 mod file_settings;
+mod invisible_characters;
 mod json_merge;
 mod plan;
 mod service;
@@ -20,7 +21,8 @@ mod views;
 pub use caller::ProjectCaller;
 pub use error::ProjectError;
 pub use file_settings::FileSettings;
-pub use service::{ContextSource, NodeAccess, ProjectService, RecordEdit};
+pub use invisible_characters::member_name_problem;
+pub use service::{ContextSource, NodeAccess, PermittedChanges, ProjectService, RecordEdit};
 pub use views::{CallerOverview, ProjectRetentionPreview, ProjectView, RobotView, SinkView};
 
 #[cfg(test)]

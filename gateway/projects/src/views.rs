@@ -1,14 +1,20 @@
 //! The results of operations, without what the caller may not see.
 
-use zot_config::{ByteSize, Secret};
+use zot_config::{
+    ByteSize, KeyPath, Secret,
+    rule_analysis::{project_faults, scope_faults},
+};
 use zot_contract::RetentionPreview;
 use zot_oci::RepositoryName;
 use zot_projects::{
     Project, ProjectAction, ProjectActions, ProjectEntry, ProjectLimits, ProjectVisibility,
-    ProjectWebhook, RecordInfo, RobotAccount, RobotEntry, UtcTime,
+    ProjectWebhook, ProjectsConfig, RecordInfo, RobotAccount, RobotEntry, UtcTime,
 };
 
-use crate::caller::{CallerRights, ProjectCaller};
+use crate::{
+    caller::{CallerRights, ProjectCaller},
+    invisible_characters::member_name_problem,
+};
 
 /// The text that stands for a stored secret.
 const MASK: &str = "******";
@@ -49,6 +55,8 @@ pub struct ProjectView {
     pub sees_settings: bool,
     /// The caller's roles.
     pub roles: Vec<String>,
+    /// The settings that do not work as they read, and after a change, its likely slips.
+    pub warnings: Vec<String>,
 }
 
 /// A robot.
@@ -64,6 +72,8 @@ pub struct RobotView {
     pub last_used: Option<UtcTime>,
     /// The secret that this operation created. No other operation can show it.
     pub secret: Option<Secret>,
+    /// The reasons why its subjects or scopes do not work as they read.
+    pub warnings: Vec<String>,
 }
 
 /// A result page of the effects of retention on a project.
@@ -121,8 +131,30 @@ impl ProjectView {
             actions: rights.actions(),
             sees_settings: rights.sees_settings(),
             roles,
+            warnings: if rights.sees_settings() {
+                project_warnings(entry, stored)
+            } else {
+                Vec::new()
+            },
         }
     }
+}
+
+/// The settings that do not work as they read, in the stored or a planned version of a project.
+/// Each text begins with the key concerned.
+pub(crate) fn project_warnings(entry: &ProjectEntry, project: &Project) -> Vec<String> {
+    let problems = project.members.iter().filter_map(member_name_problem);
+    let mut warnings: Vec<String> = problems.map(|problem| format!("members: {problem}")).collect();
+    if *project == entry.project {
+        warnings.extend(entry.faults().iter().map(ToString::to_string));
+    } else {
+        warnings.extend(project_faults(project).iter().map(ToString::to_string));
+    }
+    if entry.is_retention_suspended && !project.retention.is_empty() {
+        let suspended = "retention: the policies delete nothing, because this registry does not allow `delete` (`projects.limits.deniedActions`)";
+        warnings.push(suspended.to_owned());
+    }
+    warnings
 }
 
 /// Webhooks with masks for their secrets. The path of a URL is often a secret too, so only those
@@ -143,11 +175,21 @@ pub(crate) fn shown_webhooks(
 }
 
 impl RobotView {
-    pub(crate) fn new(entry: &RobotEntry, last_used: Option<UtcTime>) -> Self {
+    pub(crate) fn new(
+        entry: &RobotEntry,
+        last_used: Option<UtcTime>,
+        config: &ProjectsConfig,
+    ) -> Self {
         let (mut robot, now) = (entry.robot.clone(), UtcTime::now());
         robot.secrets.retain(|secret| secret.is_valid_at(now));
         robot.secrets.iter_mut().for_each(|secret| secret.hash.fill(0));
         let (login, info) = (entry.login.to_string(), entry.info.clone());
-        Self { robot, login, info, last_used, secret: None }
+        let mut warnings = robot.warnings(&config.robot_issuers);
+        for (index, scope) in robot.scopes.iter().enumerate() {
+            let path = KeyPath::of("scopes").index(index).key("repositories");
+            let faults = scope_faults(&scope.repositories, &path);
+            warnings.extend(faults.iter().map(ToString::to_string));
+        }
+        Self { robot, login, info, last_used, secret: None, warnings }
     }
 }

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `index/` | the in-memory index, with images and teams in display order |
 //! | `follow/`, `find/` | keep the index current, and query it |
+//! | `observed_registry.rs` | records this gateway's changes, for which queries wait |
 //! | `schema/` | zot's GraphQL API, with its limits in `schema/cost.rs` and `schema/budget.rs` |
 //! | `browse/` | the data of the web UI |
 //! | `files/` | diffs the files of two images |
@@ -23,6 +24,7 @@ pub mod fuzzing;
 mod image_labels;
 mod index;
 mod manifest_facts;
+mod observed_registry;
 mod scans;
 mod schema;
 mod workers;
@@ -47,6 +49,7 @@ use zot_runtime::tasks::spawn_blocking;
 use zot_trust::SignatureVerifier;
 
 use self::{
+    follow::AcknowledgedChanges,
     index::{SearchIndex, Stars},
     scans::SharedFindings,
     workers::SearchWorkers,
@@ -82,6 +85,7 @@ pub struct ImageSearch {
     /// Whether the index has no room for all images.
     is_full: AtomicBool,
     progress: watch::Sender<IndexingProgress>,
+    acknowledged: AcknowledgedChanges,
     schema: schema::Schema,
     query_memory: schema::QueryMemory,
     workers: SearchWorkers,
@@ -181,6 +185,7 @@ impl ImageSearch {
             index: RwLock::new(index),
             is_full: AtomicBool::new(false),
             progress: watch::Sender::new(IndexingProgress::Beginning),
+            acknowledged: AcknowledgedChanges::new(),
             schema: schema::schema(),
             query_memory: schema::QueryMemory::new(limits),
             workers: SearchWorkers::new(),

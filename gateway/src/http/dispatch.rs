@@ -46,7 +46,10 @@ pub(super) async fn dispatch(
             cache_control::describe(call, route, &mut response);
             Ok(response)
         }
-        Err(refusal) => {
+        Err(mut refusal) => {
+            if call.options.imitates_distribution {
+                refusal = refusal.like_distribution(route, call.method());
+            }
             let refusal = cache_control::forbid(call, route, refusal);
             Err(exposed
                 .into_iter()

@@ -48,6 +48,8 @@ pub(crate) const OCI_INDEX: HeaderValue =
     HeaderValue::from_static("application/vnd.oci.image.index.v1+json");
 /// Ranges are in bytes.
 pub(crate) const BYTES: HeaderValue = HeaderValue::from_static("bytes");
+/// No cache may store the response. Some CDNs honour only `private`.
+pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("private, no-store");
 
 const NOTHING: HeaderValue = HeaderValue::from_static("");
 

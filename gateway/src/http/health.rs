@@ -15,8 +15,9 @@ use axum::{
 };
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use zot_process::MaintenanceMode;
 
-use super::response::render::response;
+use super::{error::HttpRefusal, response::render::response};
 
 /// The stages of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +45,7 @@ pub struct Health {
     lacks: Arc<OnceLock<Lacks>>,
     /// When it was first noticed that one does not.
     unsupplied_since: Arc<Mutex<Option<Instant>>>,
+    maintenance: MaintenanceMode,
 }
 
 impl Health {
@@ -55,7 +57,23 @@ impl Health {
             doing: Arc::default(),
             lacks: Arc::default(),
             unsupplied_since: Arc::default(),
+            maintenance: MaintenanceMode::default(),
         }
+    }
+
+    /// Refuses requests while `maintenance` is on.
+    #[must_use]
+    pub fn with_maintenance(self, maintenance: MaintenanceMode) -> Self {
+        Self { maintenance, ..self }
+    }
+
+    /// Refuses a request during maintenance, unless it is a probe whose failure would restart the
+    /// process. Load balancers probe Distribution at `/`, so that is refused too.
+    pub(super) fn refuse_in_maintenance(&self, path: &str) -> Result<(), HttpRefusal> {
+        if self.maintenance.is_on() && !matches!(path, "/livez" | "/startupz") {
+            return Err(HttpRefusal::in_maintenance());
+        }
+        Ok(())
     }
 
     /// Sets the current step of the start.

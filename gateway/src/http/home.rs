@@ -1,19 +1,16 @@
 //! `GET /` of a browser: a page that says what this address is, and how to push to it.
 
 use axum::{
-    http::{HeaderValue, Method, StatusCode, header, request::Parts},
+    http::{Method, StatusCode, header, request::Parts},
     response::Response,
 };
 
 use super::{
     context::HandlerContext,
+    header::NO_STORE,
     response::html::{escaped, page},
     uri::host::address,
 };
-
-/// The page depends on the header `Accept` and on the logins, so browsers and proxies must not keep
-/// it.
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// Whether a browser asks for the page. Other clients get the same response at `/` as at any
 /// unknown path.
@@ -44,6 +41,7 @@ pub(super) fn show(call: &HandlerContext<'_>) -> Response {
          <p>Pull it:</p>\n<pre>docker pull {address}/NAME:TAG</pre>"
     );
     let mut response = page(StatusCode::OK, "Container registry", &content);
+    // The page depends on the header `Accept` and on the logins.
     response.headers_mut().insert(header::CACHE_CONTROL, NO_STORE);
     response
 }

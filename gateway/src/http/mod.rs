@@ -2,6 +2,7 @@
 
 mod access;
 mod auth;
+mod clean_path;
 mod context;
 mod disabled_changes;
 mod dispatch;
@@ -162,6 +163,7 @@ impl Gateway {
         body: RequestBody,
         report: &mut RequestLogger,
     ) -> Result<Response, HttpRefusal> {
+        self.health.refuse_in_maintenance(head.uri.path())?;
         if !self.early.is_over(&self.health) && !is_of_process(&self.route(head)) {
             self.early.wait(&self.health).await;
         }
@@ -175,6 +177,12 @@ impl Gateway {
         };
         if let Some(rate) = opened.rate.as_ref().filter(|_| !is_of_process(&route)) {
             rate.admit(connection.peer.address.ip(), &head.method).await?;
+        }
+        if matches!(route, Err(_) | Ok(Route::Page(_)))
+            && self.options.load().imitates_distribution
+            && let Some(redirect) = clean_path::redirect(&head.method, &head.uri)
+        {
+            return Ok(redirect);
         }
         let route = route.map_err(|reason| HttpRefusal::unroutable(reason, &head.method))?;
         self.serve(opened, connection, cx, (route, head, body), report).await

@@ -19,6 +19,7 @@ use zot_config::Config;
 use zot_contract::RegistryError;
 use zot_events::{BLOB_MEDIA_TYPE, DistributionEvent, GatewayNotifier, OpenSinkError};
 use zot_oci::{Digest, ManifestReference};
+use zot_process::record_reload;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_timing::now_unix_ms;
 
@@ -26,6 +27,9 @@ use super::{
     context::HandlerContext, error::HttpRefusal, header::DOCKER_CONTENT_DIGEST,
     request::described::described, route::Route,
 };
+
+/// The name of these settings in the metric of failed reloads.
+const RELOADED_PART: &str = "notifications";
 
 /// The notifier of a gateway. There is none unless a sink has Distribution's format.
 #[derive(Debug, Clone, Default)]
@@ -45,9 +49,12 @@ impl RequestNotifications {
             while let Some(Ok(())) = stop.run_until_cancelled(configurations.changed()).await {
                 let config = Arc::clone(&configurations.borrow_and_update());
                 if config.extensions.events == applied.extensions.events {
+                    record_reload(RELOADED_PART, false);
                     continue;
                 }
-                match GatewayNotifier::start(&config, &all) {
+                let started = GatewayNotifier::start(&config, &all);
+                record_reload(RELOADED_PART, started.is_err());
+                match started {
                     Ok(notifier) => {
                         current.store(notifier.map(Arc::new));
                         applied = config;

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use zot_contract::{BoxError, CallSubject, RequestId, TraceParent};
 use zot_oci::RepositoryName;
+use zot_project_service::api::is_dry_run;
 use zot_runtime::telemetry::{AccessLine, AccessLog, AuditLine, AuditLog, RequestLatency, chain};
 use zot_traces::RequestSpan;
 
@@ -60,6 +61,8 @@ pub(super) struct RequestLogger {
     /// The endpoint, if the path has one.
     endpoint: &'static str,
     repository: Option<RepositoryName>,
+    /// Whether it only asks what a change would do.
+    is_dry_run: bool,
     /// The time until the request got to the registry, if it did.
     passed: Option<Duration>,
     /// The time until the response began.
@@ -91,6 +94,7 @@ impl RequestLogger {
             body_bytes: 0,
             endpoint: "unknown",
             repository: None,
+            is_dry_run: false,
             passed: None,
             answered: Duration::ZERO,
             waited: BodyWaitTime::default(),
@@ -103,6 +107,10 @@ impl RequestLogger {
     pub(super) fn is_about(&mut self, route: &Route) {
         self.endpoint = route.name();
         self.repository = route.repository().cloned();
+        if let Route::Api(api) = route {
+            let query = self.head.uri.query().unwrap_or_default();
+            self.is_dry_run = is_dry_run(self.head.method.as_str(), api, query);
+        }
     }
 
     pub(super) fn passed(&mut self) {
@@ -228,6 +236,7 @@ impl Drop for RequestLogger {
             self.write_access(&self.request.to_string());
         }
         let method = audited_method(self.endpoint, &self.head.method);
+        let method = if self.is_dry_run { &Method::GET } else { method };
         if logs.audit.is_some() && is_audited(method, self.status, self.denied) {
             self.write_audit(&self.request.to_string());
         }

@@ -10,7 +10,7 @@ use axum::{
     extract::Request,
     http::{
         HeaderMap, HeaderValue, Method, StatusCode,
-        header::{CONNECTION, CONTENT_LENGTH},
+        header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH},
         request::Parts,
     },
     response::Response,
@@ -99,6 +99,10 @@ impl Gateway {
         response.headers_mut().insert(header::REQUEST_ID, header::value(request.to_string()));
         protect(response.headers_mut(), &head, &peer);
         options.headers.apply(response.headers_mut(), &head);
+        if matches!(head.method, Method::GET | Method::HEAD) {
+            // CDNs give a response without this header a default lifetime.
+            response.headers_mut().entry(CACHE_CONTROL).or_insert(header::NO_STORE);
+        }
         report.record_response(response.status());
         response.map(|body| LoggedBody::new(body, report))
     }

@@ -1,6 +1,7 @@
 //! `zot retention`: retention decisions on request.
 
 use serde::{Deserialize, Serialize};
+use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 use zot_oci::RepositoryName;
 use zot_runtime::telemetry::AUDITED;
 use zot_storage::{RetentionHold, TagDecision};
@@ -34,7 +35,7 @@ pub struct DecidedTag {
     /// of them.
     pub bytes: u64,
     /// The time until which it stays all the same, in milliseconds since the Unix epoch, because
-    /// the rules may have a mistake.
+    /// the rules may have a mistake. [`HELD_UNTIL_CONFIRMED_UNIX_MS`] if they have a known fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_until_unix_ms: Option<u64>,
 }
@@ -143,7 +144,9 @@ fn decided(decision: TagDecision, bytes: u64, held_until_unix_ms: Option<u64>) -
         pushed_unix_ms,
         pulled_unix_ms,
         is_attached: _,
+        needs_confirmation,
     } = decision;
+    let unconfirmed = needs_confirmation.then_some(HELD_UNTIL_CONFIRMED_UNIX_MS);
     DecidedTag {
         repository: repository.to_string(),
         tag: tag.map(|tag| tag.to_string()),
@@ -153,6 +156,6 @@ fn decided(decision: TagDecision, bytes: u64, held_until_unix_ms: Option<u64>) -
         pushed_unix_ms,
         pulled_unix_ms,
         bytes,
-        held_until_unix_ms: held_until_unix_ms.filter(|_| !keeps),
+        held_until_unix_ms: unconfirmed.or(held_until_unix_ms).filter(|_| !keeps),
     }
 }

@@ -45,7 +45,11 @@ impl EventRouter for FilteringRouter {
             }
         }
         let Some(projects) = &self.projects else { return Ok(queues) };
-        let snapshot = projects.fresh().await?;
+        // Another process may just have acknowledged a webhook, even with its project, and an event
+        // that is not queued now is lost. A registry that allows no webhooks saves this read.
+        let allows_webhooks = !projects.current().config().limits.webhook_hosts.is_empty();
+        let snapshot =
+            if allows_webhooks { projects.refresh().await? } else { projects.fresh().await? };
         let Some((project, relative)) = snapshot.project_of(name) else { return Ok(queues) };
         for entry in project.webhooks() {
             let matches = entry.repositories.matches(relative);

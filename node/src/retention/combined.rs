@@ -6,6 +6,7 @@
 //! | both | a tag goes if either removes it | the file's policy decides |
 //!
 //! A project's policy removes no image that is younger than `projects.limits.minRetention`.
+//! Nothing is removed from the repositories of a project that was lost with the metadata.
 
 use std::{
     collections::HashMap,
@@ -14,7 +15,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zot_config::{projects::compile_tag_regexes, storage::RetentionPolicyConfig};
+use zot_config::{
+    KeyPath,
+    projects::compile_tag_regexes,
+    rule_analysis::{RuleFault, retention_faults},
+    rule_sentences::retention_clauses,
+    storage::{RetentionPolicyConfig, RuleOrigin},
+};
 use zot_oci::RepositoryName;
 use zot_projects::{ProjectSnapshot, RelativePatterns};
 use zot_storage::{
@@ -23,7 +30,9 @@ use zot_storage::{
 };
 use zot_timing::unix_ms;
 
-use super::{RetentionPolicies, RetentionPolicyRules, description::described};
+use super::{MissedPolicies, PolicyFaults, RetentionPolicies, RetentionPolicyRules};
+
+const LOST: &str = "its project was lost";
 
 /// The policies of a store and of all projects, for one run or one plan.
 #[derive(Debug)]
@@ -40,12 +49,16 @@ pub(crate) struct CombinedRetention {
 #[derive(Debug)]
 struct ProjectPolicy {
     repositories: RelativePatterns,
-    rules: RetentionPolicyRules,
+    rules: Arc<RetentionPolicyRules>,
     words: Vec<String>,
 }
 
 impl ProjectPolicy {
-    fn compile(project: &str, policies: &[RetentionPolicyConfig]) -> Vec<Arc<Self>> {
+    fn compile(
+        project: &str,
+        policies: &[RetentionPolicyConfig],
+        faults: &[RuleFault],
+    ) -> Vec<Arc<Self>> {
         let compile = |(index, policy): (usize, &RetentionPolicyConfig)| {
             let place = format!("retention[{index}] of project {project}");
             let rules = RetentionPolicyRules::of(policy, place.clone(), compile_tag_regexes);
@@ -55,10 +68,11 @@ impl ProjectPolicy {
             });
             // A hold of one project's rules says nothing about the same rules of another.
             let id = rules_id(&format!("project {project}\n{}", rules.id));
+            let faults = PolicyFaults::of(policy, index, faults);
             Arc::new(Self {
                 repositories: RelativePatterns::new(&policy.repositories),
-                rules: RetentionPolicyRules { id, ..rules },
-                words: described(policy).rules,
+                rules: Arc::new(RetentionPolicyRules { id, faults, ..rules }),
+                words: retention_clauses(policy),
             })
         };
         policies.iter().enumerate().map(compile).collect()
@@ -74,7 +88,13 @@ impl CombinedRetention {
     /// Uses `policies` instead of those of a repository's project.
     pub(super) fn propose(&self, repository: &RepositoryName, policies: &[RetentionPolicyConfig]) {
         if let Some((project, _)) = self.projects.project_of(repository.as_str()) {
-            let policies = ProjectPolicy::compile(project.name(), policies);
+            // The gateway has refused new faults, so only stored ones can be among the policies.
+            let faults = if project.faults().iter().any(|fault| fault.retention.is_some()) {
+                retention_faults(policies, RuleOrigin::Project, &KeyPath::root())
+            } else {
+                Vec::new()
+            };
+            let policies = ProjectPolicy::compile(project.name(), policies, &faults);
             self.compiled.lock().insert(project.name().to_owned(), policies);
         }
     }
@@ -84,13 +104,46 @@ impl CombinedRetention {
         self.project_policy(repository).map(|policy| policy.words.clone()).unwrap_or_default()
     }
 
-    fn project_policy(&self, repository: &RepositoryName) -> Option<Arc<ProjectPolicy>> {
-        let (project, relative) = self.projects.project_of(repository.as_str())?;
+    /// Calls `select` with the policies of a repository's project, the part of its name below the
+    /// project, and the place of the policy that applies.
+    fn with_project_policies<T>(
+        &self,
+        repository: &RepositoryName,
+        select: impl FnOnce(&[Arc<ProjectPolicy>], &str, Option<usize>) -> T,
+    ) -> Option<T> {
+        let found = self.projects.project_of(repository.as_str());
+        let (project, relative) = found.filter(|(project, _)| !project.is_retention_suspended)?;
         let mut compiled = self.compiled.lock();
-        let policies = compiled
-            .entry(project.name().to_owned())
-            .or_insert_with(|| ProjectPolicy::compile(project.name(), &project.project.retention));
-        policies.iter().find(|policy| policy.repositories.matches(relative)).cloned()
+        let policies = compiled.entry(project.name().to_owned()).or_insert_with(|| {
+            ProjectPolicy::compile(project.name(), &project.project.retention, project.faults())
+        });
+        let applied = policies.iter().position(|policy| policy.repositories.matches(relative));
+        Some(select(policies, relative, applied))
+    }
+
+    fn project_policy(&self, repository: &RepositoryName) -> Option<Arc<ProjectPolicy>> {
+        self.with_project_policies(repository, |all, _, applied| all.get(applied?).cloned())?
+    }
+
+    fn missed_in_project(&self, repository: &RepositoryName) -> MissedPolicies {
+        let missed = self.with_project_policies(repository, |all, relative, applied| {
+            MissedPolicies::among(all.iter().map(|policy| &policy.rules), relative, applied)
+        });
+        missed.unwrap_or_default()
+    }
+
+    /// The policies that would decide about the untagged images of a repository, but for a fault.
+    fn missed_for_untagged(&self, repository: &RepositoryName) -> MissedPolicies {
+        let mut missed = self.file.missed(repository);
+        if self.file.place_for(repository).is_none() {
+            missed.0.extend(self.missed_in_project(repository).0);
+        }
+        missed
+    }
+
+    /// Whether the project of a repository was lost, and with it the rules that may keep its images.
+    fn is_closed(&self, repository: &RepositoryName) -> bool {
+        self.projects.project_of(repository.as_str()).is_some_and(|(it, _)| it.info.is_placeholder)
     }
 
     /// The project's policy, if it decides about the untagged images of a repository.
@@ -118,6 +171,10 @@ impl CombinedRetention {
 
 impl RetentionRules for CombinedRetention {
     fn untagged(&self, repository: &RepositoryName) -> UntaggedRules {
+        if self.is_closed(repository) {
+            let kept_for = self.file.delay;
+            return UntaggedRules { are_removed: false, removes_referrers: false, kept_for };
+        }
         match self.sole_policy(repository) {
             Some(policy) => policy.rules.untagged_rules(self.file.delay),
             None => self.file.untagged(repository),
@@ -129,25 +186,36 @@ impl RetentionRules for CombinedRetention {
     }
 
     fn in_force(&self, repository: &RepositoryName) -> Option<RulesInForce> {
-        let file = self.file.in_force(repository)?;
+        let file = self.file.in_force(repository).filter(|_| !self.is_closed(repository))?;
         let Some(policy) = self.project_policy(repository) else { return Some(file) };
         Some(RulesInForce {
             id: rules_id(&format!("{} {}", file.id, policy.rules.id)),
             since_unix_ms: self.since_unix_ms,
+            held_for: self.file.held_for,
             place: policy.rules.place.clone(),
-            ..file
         })
     }
 
+    fn faults_id(&self, repository: &RepositoryName) -> u64 {
+        let of_project = self.project_policy(repository).map_or(0, |policy| policy.rules.id);
+        let of_project = self.missed_in_project(repository).id_with(of_project);
+        rules_id(&format!("{} {of_project}", self.file.faults_id(repository)))
+    }
+
+    fn doubts_untagged(&self, repository: &RepositoryName) -> bool {
+        self.missed_for_untagged(repository).keep_untagged()
+    }
+
     fn limits_tags(&self, repository: &RepositoryName) -> bool {
-        self.file.limits_tags(repository)
-            || self.project_policy(repository).is_some_and(|policy| !policy.rules.tags.is_empty())
+        let in_project =
+            || self.project_policy(repository).is_some_and(|policy| !policy.rules.tags.is_empty());
+        !self.is_closed(repository) && (self.file.limits_tags(repository) || in_project())
     }
 
     fn limits_untagged(&self, repository: &RepositoryName) -> bool {
         match self.sole_policy(repository) {
             Some(policy) => policy.rules.limits_untagged(),
-            None => self.file.limits_untagged(repository),
+            None => !self.is_closed(repository) && self.file.limits_untagged(repository),
         }
     }
 
@@ -157,12 +225,19 @@ impl RetentionRules for CombinedRetention {
         tags: &[ImageTimes],
         known: &KnownTimes,
     ) -> Vec<RetentionDecision> {
+        if self.is_closed(repository) {
+            return vec![RetentionDecision::kept(LOST); tags.len()];
+        }
         let of_file = self.file.judge_tags(repository, tags, known);
         let policy = self.project_policy(repository).filter(|policy| !policy.rules.tags.is_empty());
         let Some(policy) = policy else { return of_file };
-        let of_project = self.spare_young(tags, known, policy.rules.judge_tags(tags, known));
-        let both = of_file.into_iter().zip(of_project);
-        both.map(|(file, project)| if file.keeps { project } else { file }).collect()
+        let judge = |policy: &RetentionPolicyRules| policy.judge_tags(tags, known);
+        let of_project = self.missed_in_project(repository).doubt(judge(&policy.rules), judge);
+        let both = of_file.into_iter().zip(self.spare_young(tags, known, of_project));
+        both.map(|(file, project)| {
+            if file.keeps || file.needs_confirmation && !project.keeps { project } else { file }
+        })
+        .collect()
     }
 
     fn judge_untagged(
@@ -171,13 +246,18 @@ impl RetentionRules for CombinedRetention {
         manifests: &[ImageTimes],
         known: &KnownTimes,
     ) -> Vec<RetentionDecision> {
-        match self.sole_policy(repository) {
+        if self.is_closed(repository) {
+            return vec![RetentionDecision::kept(LOST); manifests.len()];
+        }
+        let judge = |policy: &RetentionPolicyRules| policy.judge_untagged(manifests, known);
+        let verdicts = match self.sole_policy(repository) {
             Some(policy) if policy.rules.limits_untagged() => {
-                self.spare_young(manifests, known, policy.rules.judge_untagged(manifests, known))
+                self.spare_young(manifests, known, judge(&policy.rules))
             }
             // Without any policy, garbage collection would remove them too.
-            Some(policy) => policy.rules.judge_untagged(manifests, known),
-            None => self.file.judge_untagged(repository, manifests, known),
-        }
+            Some(policy) => judge(&policy.rules),
+            None => judge(self.file.find(repository)),
+        };
+        self.missed_for_untagged(repository).doubt(verdicts, judge)
     }
 }

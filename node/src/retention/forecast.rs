@@ -21,7 +21,7 @@ use zot_runtime::{
 use zot_storage::{GarbageCollectionPlan, RetentionRules};
 use zot_timing::unix_ms;
 
-use super::next_run;
+use super::{held_until, next_run};
 use crate::StorageNode;
 
 /// How long a forecast is good.
@@ -187,7 +187,7 @@ impl ForecastInProgress<'_> {
             let hold = store.collector.retention_hold(rules, &name, &decisions).await?;
             let removals = self.removals.entry(name).or_default();
             removals.named = gone_tags().take(NAMED_TAGS).map(ToString::to_string).collect();
-            removals.held_until_unix_ms = hold.map(|hold| hold.until_unix_ms).unwrap_or_default();
+            removals.held_until_unix_ms = held_until(hold, &decisions).unwrap_or_default();
             removals.tags += tags;
             removals.content += going().count() as u64 - tags;
             removals.bytes += freed.into_iter().sum::<u64>();

@@ -71,7 +71,7 @@ impl GarbageSettings {
         &self,
         projects: &ProjectDirectory,
     ) -> zot_contract::Result<CombinedRetention> {
-        Ok(CombinedRetention::new(self.policies(), projects.refresh().await?))
+        Ok(CombinedRetention::new(self.policies(), projects.refresh_with_placeholders().await?))
     }
 
     /// When the next run begins, in milliseconds since the Unix epoch, if that is known.

@@ -3,11 +3,14 @@
 //! The first policy that matches a repository decides. In it, the first entry of `keepTags` that
 //! matches a tag decides, and one of its rules is enough to keep the tag. [`rules`] has these.
 //! `zot_storage` gathers the facts and removes. [`garbage`] says when, and [`forecast`] what is
-//! next. [`combined`] adds the policies of projects.
+//! next. [`combined`] adds the policies of projects, and [`faults`] marks what faulty ones remove.
 
 mod clock;
 mod combined;
-mod description;
+mod fault_log;
+#[cfg(test)]
+mod fault_tests;
+mod faults;
 mod forecast;
 mod garbage;
 mod preview;
@@ -17,25 +20,30 @@ mod tests;
 
 use std::{
     error::Error,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use regex::bytes::RegexSet;
 use zot_cluster::AppliedPolicy;
 use zot_config::{
-    RepositoryPatternList,
-    storage::{KeepTags, RetentionPolicyConfig, StoreConfig},
+    KeyPath, RepositoryPatternList,
+    rule_analysis::{RetentionRisk, retention_faults},
+    rule_sentences::retention_clauses,
+    storage::{KeepTags, RetentionPolicyConfig, RuleOrigin, StoreConfig},
 };
+use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 use zot_oci::RepositoryName;
 use zot_storage::{
-    ImageTimes, KnownTimes, RetentionDecision, RetentionRules, RulesInForce, UntaggedRules,
-    rules_id,
+    ImageTimes, KnownTimes, RetentionDecision, RetentionHold, RetentionRules, RulesInForce,
+    TagDecision, UntaggedRules, rules_id,
 };
 use zot_timing::unix_ms;
 
 use clock::ClockWatch;
 pub(crate) use combined::CombinedRetention;
-use description::described;
+pub(crate) use fault_log::log_faults;
+use faults::{PolicyFaults, doubt, doubt_unless_agreed};
 pub(crate) use forecast::ForecastCache;
 pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start, start_upgrading};
 pub(crate) use preview::{CollectingStore, RetentionPreviews};
@@ -44,7 +52,7 @@ use rules::KeepRules;
 /// The policies of a store. The first one that matches a repository decides.
 #[derive(Debug)]
 pub(crate) struct RetentionPolicies {
-    policies: Vec<(RepositoryPatternList, RetentionPolicyRules)>,
+    policies: Vec<(RepositoryPatternList, Arc<RetentionPolicyRules>)>,
     /// The same policies in words.
     descriptions: Vec<AppliedPolicy>,
     /// The policy of repositories that no other one matches. It keeps all tags.
@@ -69,7 +77,14 @@ struct RetentionPolicyRules {
     deletes_untagged: bool,
     tags: Vec<TagRules>,
     untagged: KeepRules,
+    /// Replaces the store's time of a hold.
+    held_for: Option<Duration>,
+    faults: PolicyFaults,
 }
+
+/// The policies that were meant for a repository, but do not apply because of a fault.
+#[derive(Debug, Default)]
+struct MissedPolicies(Vec<Arc<RetentionPolicyRules>>);
 
 /// Compiles the patterns of a `keepTags` entry. Those of projects have tighter limits.
 type RegexCompiler = fn(&[String]) -> Result<RegexSet, regex::Error>;
@@ -86,12 +101,15 @@ impl RetentionPolicies {
     /// The policies of a store.
     pub(crate) fn of(store: &StoreConfig) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let mut policies = Vec::with_capacity(store.retention.policies.len());
+        let faults =
+            retention_faults(&store.retention.policies, RuleOrigin::File, &KeyPath::root());
         for (index, policy) in store.retention.policies.iter().enumerate() {
             let place = format!("policies[{index}] for {}", policy.repositories.join(", "));
-            policies.push((
-                RepositoryPatternList::new(&policy.repositories)?,
-                RetentionPolicyRules::of(policy, place, |regexes| RegexSet::new(regexes))?,
-            ));
+            let rules = RetentionPolicyRules {
+                faults: PolicyFaults::of(policy, index, &faults),
+                ..RetentionPolicyRules::of(policy, place, |regexes| RegexSet::new(regexes))?
+            };
+            policies.push((RepositoryPatternList::new(&policy.repositories)?, Arc::new(rules)));
         }
         Ok(Self {
             policies,
@@ -115,7 +133,12 @@ impl RetentionPolicies {
 
     fn find(&self, repository: &RepositoryName) -> &RetentionPolicyRules {
         let matching = self.place_for(repository).and_then(|place| self.policies.get(place));
-        matching.map_or(&self.others, |(_, policy)| policy)
+        matching.map_or(&self.others, |(_, policy)| &**policy)
+    }
+
+    fn missed(&self, repository: &RepositoryName) -> MissedPolicies {
+        let policies = self.policies.iter().map(|(_, policy)| policy);
+        MissedPolicies::among(policies, repository.as_str(), self.place_for(repository))
     }
 
     /// The policies in words.
@@ -126,6 +149,56 @@ impl RetentionPolicies {
     /// The policy for a repository in words, if one matches.
     fn description_for(&self, repository: &RepositoryName) -> Option<&AppliedPolicy> {
         self.descriptions.get(self.place_for(repository)?)
+    }
+}
+
+/// When all `decisions` take effect, if some are held: at the end of a `hold`, or on a confirmation.
+fn held_until(hold: Option<RetentionHold>, decisions: &[TagDecision]) -> Option<u64> {
+    let has_faults = decisions.iter().any(|decision| decision.needs_confirmation);
+    has_faults.then_some(HELD_UNTIL_CONFIRMED_UNIX_MS).or(hold.map(|hold| hold.until_unix_ms))
+}
+
+/// Describes a policy. The numbers are those of no repository yet.
+fn described(policy: &RetentionPolicyConfig) -> AppliedPolicy {
+    AppliedPolicy {
+        repositories: policy.repositories.join(", "),
+        rules: retention_clauses(policy),
+        ..AppliedPolicy::default()
+    }
+}
+
+impl MissedPolicies {
+    /// Those of a list, in which the one at `applied` applies to the repository `name`.
+    fn among<'p>(
+        policies: impl Iterator<Item = &'p Arc<RetentionPolicyRules>>,
+        name: &str,
+        applied: Option<usize>,
+    ) -> Self {
+        let missed = policies.enumerate().filter(|(at, it)| it.faults.misses(name, *at, applied));
+        Self(missed.map(|(_, policy)| Arc::clone(policy)).collect())
+    }
+
+    /// Identifies them together with the rules that apply.
+    fn id_with(&self, applied: u64) -> u64 {
+        self.0.iter().fold(applied, |id, policy| rules_id(&format!("{id} {}", policy.id)))
+    }
+
+    fn keep_untagged(&self) -> bool {
+        self.0.iter().any(|policy| !policy.deletes_untagged || policy.limits_untagged())
+    }
+
+    /// Marks the removals that one of them would not make.
+    fn doubt(
+        &self,
+        mut verdicts: Vec<RetentionDecision>,
+        judge: impl Fn(&RetentionPolicyRules) -> Vec<RetentionDecision>,
+    ) -> Vec<RetentionDecision> {
+        for policy in &self.0 {
+            for (verdict, meant) in verdicts.iter_mut().zip(judge(policy)) {
+                doubt_unless_agreed(verdict, &meant);
+            }
+        }
+        verdicts
     }
 }
 
@@ -141,6 +214,7 @@ impl RetentionPolicyRules {
             delete_untagged,
             keep_tags,
             keep_untagged,
+            hold_for,
         } = policy;
         Ok(Self {
             id: rules_id(&text_of(policy)),
@@ -152,6 +226,8 @@ impl RetentionPolicyRules {
                 .map(|entry| TagRules::of(entry, compile))
                 .collect::<Result<_, _>>()?,
             untagged: keep_untagged.as_ref().map(KeepRules::from).unwrap_or_default(),
+            held_for: *hold_for,
+            faults: PolicyFaults::default(),
         })
     }
 }
@@ -165,12 +241,13 @@ fn text_of(policy: &RetentionPolicyConfig) -> String {
         delete_untagged,
         keep_tags,
         keep_untagged,
+        hold_for: _,
     } = policy;
     let mut text = format!("referrers {delete_referrers}\nuntagged {delete_untagged}");
     if let Some(untagged) = keep_untagged {
         text += &format!(" {}", KeepRules::from(untagged).text());
     }
-    for entry in keep_tags {
+    for entry in keep_tags.iter() {
         text += &format!("\ntags {}", KeepRules::from(entry).text());
         entry.patterns.iter().for_each(|pattern| text += &format!("\n {pattern}"));
     }
@@ -199,13 +276,21 @@ impl RetentionRules for RetentionPolicies {
     }
 
     fn in_force(&self, repository: &RepositoryName) -> Option<RulesInForce> {
-        let RetentionPolicyRules { id, place, .. } = self.find(repository);
+        let RetentionPolicyRules { id, place, held_for, .. } = self.find(repository);
         Some(RulesInForce {
             id: *id,
             since_unix_ms: self.since_unix_ms,
-            held_for: self.held_for,
+            held_for: held_for.unwrap_or(self.held_for),
             place: place.clone(),
         })
+    }
+
+    fn faults_id(&self, repository: &RepositoryName) -> u64 {
+        self.missed(repository).id_with(self.find(repository).id)
+    }
+
+    fn doubts_untagged(&self, repository: &RepositoryName) -> bool {
+        self.missed(repository).keep_untagged()
     }
 
     fn limits_tags(&self, repository: &RepositoryName) -> bool {
@@ -222,7 +307,8 @@ impl RetentionRules for RetentionPolicies {
         tags: &[ImageTimes],
         known: &KnownTimes,
     ) -> Vec<RetentionDecision> {
-        self.find(repository).judge_tags(tags, known)
+        let judge = |policy: &RetentionPolicyRules| policy.judge_tags(tags, known);
+        self.missed(repository).doubt(judge(self.find(repository)), judge)
     }
 
     fn judge_untagged(
@@ -231,15 +317,24 @@ impl RetentionRules for RetentionPolicies {
         manifests: &[ImageTimes],
         known: &KnownTimes,
     ) -> Vec<RetentionDecision> {
-        self.find(repository).judge_untagged(manifests, known)
+        let judge = |policy: &RetentionPolicyRules| policy.judge_untagged(manifests, known);
+        self.missed(repository).doubt(judge(self.find(repository)), judge)
     }
 }
 
 impl RetentionPolicyRules {
     /// The rules of a policy that removes nothing.
     fn keeping_all(place: String) -> Self {
-        let (tags, untagged) = (Vec::new(), KeepRules::default());
-        Self { id: 0, place, deletes_referrers: false, deletes_untagged: false, tags, untagged }
+        Self {
+            id: 0,
+            place,
+            deletes_referrers: false,
+            deletes_untagged: false,
+            tags: Vec::new(),
+            untagged: KeepRules::default(),
+            held_for: None,
+            faults: PolicyFaults::default(),
+        }
     }
 
     fn untagged_rules(&self, kept_for: Duration) -> UntaggedRules {
@@ -275,7 +370,38 @@ impl RetentionPolicyRules {
             (place, RetentionDecision::removed("didn't meet any tag 'patterns' rules"))
         }));
         judged.sort_unstable_by_key(|(place, _)| *place);
-        judged.into_iter().map(|(_, verdict)| verdict).collect()
+        let mut verdicts: Vec<_> = judged.into_iter().map(|(_, verdict)| verdict).collect();
+        self.doubt_tags(tags, known, &mut verdicts);
+        verdicts
+    }
+
+    /// Marks the removals of tags that a faulty entry of `keepTags` may have been meant to keep.
+    fn doubt_tags(
+        &self,
+        tags: &[ImageTimes],
+        known: &KnownTimes,
+        verdicts: &mut [RetentionDecision],
+    ) {
+        if self.faults.has(&RetentionRisk::MissedTags) {
+            return verdicts.iter_mut().for_each(doubt);
+        }
+        for (index, entry) in self.tags.iter().enumerate() {
+            let is_short = self.faults.has(&RetentionRisk::ShortPeriod(index));
+            let is_shadowed = self.faults.has(&RetentionRisk::ShadowedKeepRule(index));
+            if !is_short && !is_shadowed {
+                continue;
+            }
+            let is_taken = |tag: &ImageTimes| self.tags[..index].iter().any(|it| it.matches(tag));
+            let (images, verdicts): (Vec<_>, Vec<_>) = (tags.iter().zip(verdicts.iter_mut()))
+                .filter(|(tag, _)| entry.matches(tag) && (is_shadowed || !is_taken(tag)))
+                .unzip();
+            for (verdict, meant) in verdicts.into_iter().zip(entry.rules.judge(&images, known, ""))
+            {
+                if is_short || meant.keeps {
+                    doubt(verdict);
+                }
+            }
+        }
     }
 
     fn judge_untagged(
@@ -289,10 +415,14 @@ impl RetentionPolicyRules {
         if self.untagged.is_empty() {
             return vec![RetentionDecision::removed("deleteUntagged"); manifests.len()];
         }
-        self.untagged.judge(
+        let mut verdicts = self.untagged.judge(
             &manifests.iter().collect::<Vec<_>>(),
             known,
             "didn't meet any untagged retention rule",
-        )
+        );
+        if self.faults.has(&RetentionRisk::ShortUntaggedPeriod) {
+            verdicts.iter_mut().for_each(doubt);
+        }
+        verdicts
     }
 }

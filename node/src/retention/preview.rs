@@ -14,11 +14,14 @@ use zot_projects::ProjectDirectory;
 use zot_runtime::schedule::JobJournal;
 use zot_storage::{GarbageCollector, RetentionRules as _};
 
-use super::GarbageSettings;
+use super::{GarbageSettings, held_until};
 use crate::routed_registry::route_of;
 
 /// The most previews that run at a time. Each reads a whole repository.
 const PREVIEWS_AT_A_TIME: usize = 4;
+
+/// Follows the reason of a removal that waits for a confirmation.
+const HELD_NOTE: &str = " (held until confirmed, because a rule is faulty)";
 
 /// The collector and the settings of a store; nothing if it collects no garbage.
 pub(crate) type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
@@ -82,7 +85,7 @@ impl RetentionPreviews {
         let decisions = collector.plan_retention(&rules, name).await?;
         let freed = collector.freed_by(&rules, name, &decisions).await?;
         let hold = collector.retention_hold(&rules, name, &decisions).await?;
-        preview.held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
+        preview.held_until_unix_ms = held_until(hold, &decisions);
         for (decision, bytes) in decisions.into_iter().zip(freed) {
             let is_tag = decision.tag.is_some();
             if decision.keeps {
@@ -92,10 +95,11 @@ impl RetentionPreviews {
             preview.removed_tags += u64::from(is_tag);
             preview.removed_untagged += u64::from(!is_tag);
             preview.bytes += bytes;
+            let note = if decision.needs_confirmation { HELD_NOTE } else { "" };
             preview.removals.push(RetentionRemoval {
                 tag: decision.tag,
                 digest: decision.digest,
-                reason: decision.reason,
+                reason: decision.reason + note,
                 pushed_unix_ms: decision.pushed_unix_ms,
                 bytes,
             });

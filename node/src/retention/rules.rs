@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use zot_config::storage::{KeepTags, KeepUntagged};
+use zot_config::storage::{KeepPeriod, KeepTags, KeepUntagged};
 use zot_storage::{ImageTimes, KnownTimes, RetentionDecision};
 
 /// Rules for images. One is enough to keep an image.
@@ -27,8 +27,8 @@ impl From<&KeepTags> for KeepRules {
         Self {
             pulled_count: entry.most_recently_pulled_count as usize,
             pushed_count: entry.most_recently_pushed_count as usize,
-            pulled_within: entry.pulled_within,
-            pushed_within: entry.pushed_within,
+            pulled_within: entry.pulled_within.map(KeepPeriod::duration),
+            pushed_within: entry.pushed_within.map(KeepPeriod::duration),
         }
     }
 }
@@ -38,8 +38,8 @@ impl From<&KeepUntagged> for KeepRules {
         Self {
             pulled_count: section.most_recently_pulled_count as usize,
             pushed_count: section.most_recently_pushed_count as usize,
-            pulled_within: section.pulled_within,
-            pushed_within: section.pushed_within,
+            pulled_within: section.pulled_within.map(KeepPeriod::duration),
+            pushed_within: section.pushed_within.map(KeepPeriod::duration),
         }
     }
 }

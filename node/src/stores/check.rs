@@ -19,8 +19,8 @@ use super::{
     distribution::check_distribution_root,
     drivers::{database_driver, open_bucket},
     identity::{StoreIdentityRecords, WrongStore, expect_lost},
+    marker_store::MarkerStore,
     private_marks::check_private_marks,
-    project_marker::ProjectMarker,
 };
 use crate::unenforced_projects::UnenforcedProjects;
 
@@ -65,7 +65,7 @@ pub async fn check_stores(config: &Config, answering: &ReachableServices) -> Con
         let stored =
             (!LocalEngine::has_metadata(&default.root_directory)).then_some(StoredProjects::Never);
         // Other checks report a directory that cannot be read.
-        let checked = check_projects(config, &ProjectMarker::on_disk(default), stored).await;
+        let checked = check_projects(config, &MarkerStore::on_disk(default), stored).await;
         findings = findings.and(checked.unwrap_or_default());
     }
     let section = KeyPath::of("cluster.redis");
@@ -141,7 +141,7 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
             }
             None => (!records.has_rows).then_some(StoredProjects::Never),
         };
-        Ok(findings.and(check_projects(config, &ProjectMarker::Object(bucket), stored).await?))
+        Ok(findings.and(check_projects(config, &MarkerStore::Bucket(bucket), stored).await?))
     };
     let late = |_| {
         Err(format!(
@@ -170,18 +170,18 @@ async fn check_bucket(config: &Config, section: &KeyPath, store: &StoreConfig) -
 /// file that only the registry opens, and the marker does not say whether any is left.
 async fn check_projects(
     config: &Config,
-    marker: &ProjectMarker,
+    markers: &MarkerStore,
     stored: Option<StoredProjects>,
 ) -> Result<ConfigFindings, BoxError> {
     let path = KeyPath::of("projects");
     let Some(stored) = stored else {
-        if config.projects.expects_none() && marker.exists().await? {
+        if config.projects.expects_none() && markers.has_had_projects().await? {
             let message = format!("unless all were deleted, {}", UnenforcedProjects::Off);
             return Ok(ConfigWarning { path, message }.into());
         }
         return Ok(ConfigFindings::default());
     };
-    let unenforced = marker.unenforced(&config.projects, stored).await?;
+    let unenforced = markers.unenforced(&config.projects, stored).await?;
     Ok(Vec::from_iter(unenforced.map(|why| ConfigProblem { path, message: why.to_string() }))
         .into())
 }

@@ -7,8 +7,8 @@ use zot_storage::{LocalEngine, LocalOptions, Progress, RebuildResult};
 use super::{
     configured,
     distribution::open_adoption,
+    marker_store::MarkerStore,
     opened::{OpenedStore, adopted},
-    project_marker::ProjectMarker,
 };
 use crate::retention::GarbageSettings;
 
@@ -28,11 +28,12 @@ pub(super) async fn open(
         collector,
         place,
         identity: None,
+        identity_object: None,
         holder: None,
         writer_guard: None,
         garbage: GarbageSettings::of(store)?,
         orphans: None,
-        project_marker: ProjectMarker::on_disk(store),
+        markers: MarkerStore::on_disk(store),
         guard: Some(Box::new(local)),
     })
 }

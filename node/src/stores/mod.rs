@@ -7,16 +7,17 @@ mod distribution;
 mod drivers;
 mod handover;
 mod identity;
+mod identity_object;
 mod leases;
 mod local;
 mod locked_directory;
+mod marker_store;
 mod metadata;
 mod opened;
 mod orphaned_bytes;
 mod others;
 mod peers;
 pub(crate) mod private_marks;
-mod project_marker;
 mod rebuild_step;
 mod remote;
 mod services;
@@ -42,6 +43,7 @@ pub(crate) use drivers::bucket_driver;
 use handover::StoreHandover;
 pub(crate) use identity::used;
 pub(crate) use locked_directory::{metadata_file, own_directory};
+pub(crate) use marker_store::MarkerStore;
 pub(crate) use opened::OpenedStore;
 pub use rebuild_step::{RebuildProgress, RebuildStep};
 pub(crate) use services::{SharedStoreServices, too_large};
@@ -122,6 +124,7 @@ fn configured(
         .with_quotas(quotas(store)?)
         .with_size_of_copies(size_of_copies(config, store)?)
         .with_site(site.transpose()?)
+        .with_distribution_deletions(config.http.imitates_distribution())
         .with_mandatory_annotations(
             lint.map(|lint| lint.mandatory_annotations.clone()).unwrap_or_default(),
         );

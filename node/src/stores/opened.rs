@@ -9,7 +9,8 @@ use zot_storage::{
 };
 
 use super::{
-    bucket_lease::BucketLease, orphaned_bytes::OrphanedBytes, project_marker::ProjectMarker,
+    bucket_lease::BucketLease, identity_object::IdentityObject, marker_store::MarkerStore,
+    orphaned_bytes::OrphanedBytes,
 };
 use crate::retention::{CollectingStore, GarbageSettings};
 
@@ -22,6 +23,8 @@ pub(crate) struct OpenedStore {
     pub(super) place: String,
     /// The record that its bucket and its metadata have; `None` for a store on the local disk.
     pub(super) identity: Option<StoreIdentity>,
+    /// Keeps that record in the bucket.
+    pub(crate) identity_object: Option<IdentityObject>,
     /// The lease on a bucket whose metadata is on the disk of this process.
     pub(crate) holder: Option<Arc<BucketLease>>,
     /// Knows whether another registry uses the bucket or the database; `None` without a database.
@@ -34,8 +37,8 @@ pub(crate) struct OpenedStore {
     pub(crate) adoption: Option<DistributionAdoption>,
     /// Whether new content of that storage is adopted.
     pub(crate) adopts: bool,
-    /// Says whether the metadata has had projects.
-    pub(crate) project_marker: ProjectMarker,
+    /// Says which projects the metadata has had.
+    pub(crate) markers: MarkerStore,
     /// Kept until the store is closed.
     #[expect(dead_code, reason = "held, not used")]
     pub(super) guard: Option<Box<dyn Any + Send + Sync>>,

@@ -25,12 +25,13 @@ use super::{
     distribution::open_adoption,
     drivers::{database_driver, open_bucket},
     identity::{self, BucketMetadata},
+    identity_object::IdentityObject,
     leases,
     locked_directory::{LockedDirectory, needs_disk},
+    marker_store::MarkerStore,
     metadata,
     opened::{OpenedStore, adopted},
     orphaned_bytes::OrphanedBytes,
-    project_marker::ProjectMarker,
     rebuild_step::{RebuildProgress, RebuildStep},
     services::SharedStoreServices,
     writers::{self, StoreUser},
@@ -62,6 +63,13 @@ pub(super) async fn open(
         readers.map(|members| Arc::new(move |format| members.check_format(format)) as FormatCheck);
     let BucketMetadata { metadata, identity, holder, writer_guard } =
         identity::open(config, store, disk.as_ref(), &bucket, user).boxed().await?;
+    let identity_object = IdentityObject {
+        identity: identity.clone(),
+        bucket: bucket.clone(),
+        metadata: Arc::clone(&metadata),
+        holder: holder.clone(),
+        writer_guard: writer_guard.clone(),
+    };
     let layouts = writer_guard.iter().fold(bucket.image_layouts(), |all, it| it.guard_layouts(all));
     let cache = store
         .database()
@@ -99,11 +107,12 @@ pub(super) async fn open(
         collector,
         place,
         identity,
+        identity_object: Some(identity_object),
         holder,
         writer_guard,
         garbage,
         orphans,
-        project_marker: ProjectMarker::Object(bucket),
+        markers: MarkerStore::Bucket(bucket),
         guard: Some(Box::new(disk)),
     })
 }

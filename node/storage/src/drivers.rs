@@ -77,10 +77,22 @@ pub trait ImageBucket: BlobStore + HeartbeatBucket {
     /// Replaces a note.
     async fn set_note(&self, note: BucketNote, content: Bytes) -> Result<()>;
 
+    /// Lists the names of the objects below [`PROJECT_MARKERS`].
+    async fn list_project_markers(&self) -> Result<Vec<String>>;
+
+    /// Writes an object below [`PROJECT_MARKERS`].
+    async fn put_project_marker(&self, name: &str, content: Bytes) -> Result<()>;
+
+    /// Deletes an object below [`PROJECT_MARKERS`], if it exists.
+    async fn delete_project_marker(&self, name: &str) -> Result<()>;
+
     /// Returns the time by the clock of the service, in milliseconds since the Unix epoch, as far
     /// as it is known. Processes on several hosts compare their notes by it.
     fn unix_ms(&self) -> u64;
 }
+
+/// The directory with one marker for each project, below the prefix or the root of a store.
+pub const PROJECT_MARKERS: &str = "_zot/projects/";
 
 /// A note that a process leaves in a bucket for others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

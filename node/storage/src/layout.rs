@@ -7,6 +7,7 @@
 //! <root>/_zot/metadata.redb.journal         changes since the metadata store was last saved
 //! <root>/_zot/token.key                     seals the tokens that docker gets for passwords
 //! <root>/_zot/has-projects                  says that the metadata has had projects
+//! <root>/_zot/projects/<marker>             says that a project exists
 //! <root>/_zot/distribution/                 notes on what was adopted of Distribution's storage
 //! <root>/_uploads/<id>                      bytes of an upload in progress
 //! <root>/_uploads/<id>.session              progress of an upload

@@ -277,6 +277,39 @@ impl OutOfReach {
     }
 }
 
+/// An upstream refuses anonymous access, and its token service may not get the credentials. The text
+/// is for the client: it names the service, and the setting that trusts it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct UntrustedTokenService(pub String);
+
+impl UntrustedTokenService {
+    /// How long to wait before a retry, which only succeeds after a change of the configuration.
+    pub const RETRY_AFTER: Duration = Duration::from_secs(60);
+    /// Identifies the error in other processes, which get its source only as text.
+    const WHAT: &str = "the login at the upstream registry";
+
+    /// Returns the cause of `error`, if it is this one.
+    pub fn behind(error: &RegistryError) -> Option<Self> {
+        match error {
+            RegistryError::Unavailable { what: Self::WHAT, source, .. } => {
+                Some(Self(source.to_string()))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<UntrustedTokenService> for RegistryError {
+    fn from(untrusted: UntrustedTokenService) -> Self {
+        Self::Unavailable {
+            what: UntrustedTokenService::WHAT,
+            retry_after: UntrustedTokenService::RETRY_AFTER,
+            source: untrusted.into(),
+        }
+    }
+}
+
 impl RegistryError {
     /// Returns whether a node could not reach the metadata database.
     pub fn is_database_outage(&self) -> bool {

@@ -67,7 +67,9 @@ pub use context::{
     CallContext, CallRouting, CallSubject, ClientRequest, InvalidTraceParent, LastUploadWrite,
     OperationAttempt, OperationId, RequestId, SealedClaim, TraceParent,
 };
-pub use error::{BoxError, OutOfReach, RegistryError, Result, USER_RECORD_BYTES_MAX};
+pub use error::{
+    BoxError, OutOfReach, RegistryError, Result, USER_RECORD_BYTES_MAX, UntrustedTokenService,
+};
 pub use images::{
     DESCRIBED_BYTES_MAX, DESCRIBED_INDEXES_MAX, DESCRIBED_MAX, DESCRIBED_REFERRERS_MAX,
     DESCRIPTIONS_BYTES_MAX, DescribedImage, PAST_TAGS_MAX, PastTag, TaggedImage,
@@ -88,8 +90,8 @@ pub use piece::{
     KernelBytes, PipePart, PipePool, in_memory,
 };
 pub use policies::{
-    DESCRIBED_TAGS_MAX, PREVIEWED_REMOVALS_MAX, QuotaKind, QuotaStatus, RetentionPreview,
-    RetentionRemoval, TagConflict, TagProtection, TagStatus,
+    DESCRIBED_TAGS_MAX, HELD_UNTIL_CONFIRMED_UNIX_MS, PREVIEWED_REMOVALS_MAX, QuotaKind,
+    QuotaStatus, RetentionPreview, RetentionRemoval, TagConflict, TagProtection, TagStatus,
 };
 pub use projects::{
     PROJECT_READS_MAX, PROJECT_RESPONSE_BYTES, PROJECT_ROW_BYTES_MAX, PROJECT_WRITES_MAX,

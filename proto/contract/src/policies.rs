@@ -46,6 +46,10 @@ pub struct TagConflict {
     pub since_unix_ms: u64,
 }
 
+/// The end of a retention hold that only a confirmation ends. It is the last second of the year 9999,
+/// which a process of an earlier release can show as a date.
+pub const HELD_UNTIL_CONFIRMED_UNIX_MS: u64 = 253_402_300_799_000;
+
 /// The result that a run of retention would have in one repository. If no policy matches the
 /// repository and none is proposed, the repository is not read, and all numbers are zero.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -61,6 +65,7 @@ pub struct RetentionPreview {
     /// The bytes that become free.
     pub bytes: u64,
     /// The time until which the removals wait, because they affect most of the repository.
+    /// [`HELD_UNTIL_CONFIRMED_UNIX_MS`] if a faulty rule causes some of them.
     pub held_until_unix_ms: Option<u64>,
     /// When the next run begins, if that is known.
     pub next_run_unix_ms: Option<u64>,

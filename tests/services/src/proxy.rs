@@ -28,6 +28,8 @@ pub enum Fault {
     Hang,
     /// Requests arrive, but each connection ends before its next answer.
     LoseAnswers,
+    /// Each connection ends after so many bytes in one direction.
+    EndsAfterBytes(usize),
     /// All connections are reset, including new ones.
     Reset,
     /// All connections are closed, and new ones are refused.
@@ -213,15 +215,19 @@ async fn pump(
     mut faults: watch::Receiver<Fault>,
     direction: ProxyDirection,
 ) -> io::Result<()> {
-    let mut piece = vec![0; PIECE_BYTES];
+    let (mut piece, mut carried) = (vec![0; PIECE_BYTES], 0);
     loop {
         let length = from.read(&mut piece).await?;
+        carried += length;
         let fault =
             *faults.wait_for(|fault| *fault != Fault::Hang).await.map_err(io::Error::other)?;
         if let Fault::Latency(latency) = fault {
             tokio::time::sleep(latency).await;
         }
         if fault == Fault::LoseAnswers && direction == ProxyDirection::Answers {
+            return to.shutdown().await;
+        }
+        if matches!(fault, Fault::EndsAfterBytes(limit) if carried > limit) {
             return to.shutdown().await;
         }
         if length == 0 {

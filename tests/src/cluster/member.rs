@@ -21,6 +21,8 @@ pub struct Member {
     binary: &'static str,
     directory: PathBuf,
     config: Value,
+    /// Writes the configuration file, if it is not JSON.
+    yaml: Option<fn(&Value) -> String>,
     environment: Vec<(String, String)>,
     port: u16,
     trust: Option<Trust>,
@@ -45,6 +47,7 @@ impl Member {
             binary,
             directory,
             config,
+            yaml: None,
             environment,
             port,
             trust: None,
@@ -81,9 +84,14 @@ impl Member {
         format!("{}://{}", if self.trust.is_some() { "https" } else { "http" }, self.address())
     }
 
+    /// Makes its configuration file a YAML file, whose text `render` writes from its settings.
+    pub fn use_yaml(&mut self, render: fn(&Value) -> String) {
+        self.yaml = Some(render);
+    }
+
     /// Returns its configuration file.
     pub fn config_file(&self) -> PathBuf {
-        self.directory.join("config.json")
+        self.directory.join(if self.yaml.is_some() { "config.yaml" } else { "config.json" })
     }
 
     /// Returns its directory. Its storage is in `root` there.
@@ -128,7 +136,8 @@ impl Member {
 
     /// Starts its process without waiting.
     pub fn spawn(&mut self) {
-        fs::write(self.config_file(), self.config.to_string()).expect("the configuration file");
+        let text = self.yaml.unwrap_or(Value::to_string)(&self.config);
+        fs::write(self.config_file(), text).expect("the configuration file");
         let mut command = match self.other_release.take() {
             Some(programs) => program_of(&programs.join("zot"), self.binary),
             None => program(self.binary),

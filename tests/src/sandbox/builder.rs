@@ -142,6 +142,7 @@ impl Builder {
             directory: self.directory,
             root,
             config: self.config,
+            yaml: None,
             environment: self.environment,
             trust: self.trust,
             descriptors_max: self.descriptors_max,

@@ -40,6 +40,8 @@ pub struct Sandbox {
     directory: TempDir,
     root: PathBuf,
     config: Value,
+    /// Writes the configuration file, if it is not JSON.
+    yaml: Option<fn(&Value) -> String>,
     environment: Vec<(String, String)>,
     trust: Option<Trust>,
     descriptors_max: Option<u32>,
@@ -91,9 +93,14 @@ impl Sandbox {
         self.directory.path()
     }
 
+    /// Makes its configuration file a YAML file, whose text `render` writes from its settings.
+    pub fn use_yaml(&mut self, render: fn(&Value) -> String) {
+        self.yaml = Some(render);
+    }
+
     /// Returns its configuration file.
     pub fn config_file(&self) -> PathBuf {
-        self.directory.path().join("config.json")
+        self.directory.path().join(if self.yaml.is_some() { "config.yaml" } else { "config.json" })
     }
 
     /// Returns its process id.
@@ -176,7 +183,8 @@ impl Sandbox {
 
     fn arrange(&self, command: &mut Command, subcommand: &str) {
         // A running registry watches the file, and would find it empty during the write.
-        let (file, config) = (self.config_file(), self.config.to_string());
+        let (file, config) =
+            (self.config_file(), self.yaml.unwrap_or(Value::to_string)(&self.config));
         if !fs::read_to_string(&file).is_ok_and(|text| text == config) {
             fs::write(file, config).expect("the configuration file");
         }

@@ -20,6 +20,7 @@ mod reload;
 mod removed_users;
 mod secrets;
 mod strangers;
+mod truncated_config;
 mod ways;
 mod web_ui;
 mod workloads;

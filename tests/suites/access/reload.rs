@@ -44,7 +44,7 @@ async fn who_may_do_what_changes_with_the_file() {
 
 #[tokio::test]
 async fn a_file_that_comes_after_the_configuration_that_names_it_is_taken_up() {
-    let mut sandbox = Sandbox::start().await;
+    let mut sandbox = Sandbox::builder().set("/extensions/metrics/enable", true).start().await;
     sandbox.tolerate_errors("could not apply the new authentication");
     let client = sandbox.client();
     let users = sandbox.config_file().with_file_name("users");
@@ -53,6 +53,11 @@ async fn a_file_that_comes_after_the_configuration_that_names_it_is_taken_up() {
     });
     wait::until("the rules were refused", async || {
         sandbox.logs().text().contains("could not apply the new authentication")
+    })
+    .await;
+    let failed = r#"zot_config_reload_failed{part="access control"} 1"#;
+    wait::until("the metrics show it", async || {
+        client.get("/metrics").await.expect(200).text().contains(failed)
     })
     .await;
     client.get("/v2/").await.expect(200);

@@ -25,6 +25,7 @@ mod ollama;
 mod oras;
 mod pages;
 mod passwords;
+mod policy_forms;
 mod program;
 mod project_pages;
 mod redirect;

@@ -124,7 +124,7 @@ impl Team<'_> {
 
     async fn add_colleague(&self) {
         self.log_in("alice").await;
-        self.browser.click(&format!(".tiles [href$='/{}']", self.project)).await;
+        self.browser.click(&format!(".projects [href$='/{}']", self.project)).await;
         self.browser.shows("h1", &self.project).await;
         self.tab("members").await;
         self.browser.click(".adding > summary").await;
@@ -206,12 +206,13 @@ impl Team<'_> {
         browser.click("[data-add=retention]").await;
         browser.write("#retention [name=patterns]", "(").await;
         browser.click("[data-preview]").await;
-        browser.shows("#retention [role=alert]", "patterns").await;
+        let place = "Retention policy 1, keep rule 1, “Keep tags that match”";
+        browser.shows("#retention [role=alert]", place).await;
         browser.replace("#retention [name=patterns]", "^nightly$").await;
-        browser.click("[data-preview]").await;
+        browser.click("#retention .save").await;
         browser.shows(".preview td.name", "build-1").await;
         browser.shows(".preview strong", "1 tag").await;
-        self.submit("retention", "Saved").await;
+        self.submit("question", "Saved").await;
         self.submit("general", "Saved").await;
         browser.shows(".heading", "payments of the web shop").await;
         let path = format!("/zot/api/v1/projects/{}", self.project);

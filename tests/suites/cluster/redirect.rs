@@ -37,7 +37,7 @@ async fn redirects(client: &Client, repository: &str) {
 
         let path = format!("/v2/{repository}/blobs/{digest}");
         let sent = client.get(&path).header("range", "bytes=1-3").await.expect(307);
-        assert_eq!(sent.header("cache-control"), "no-store");
+        assert_eq!(sent.header("cache-control"), "private, no-store");
         let part = client.get(&sent.location()).header("range", "bytes=1-3").await.expect(206);
         assert!(part.body == bytes[1..=3]);
         let suffix = client.get(&path).header("range", "bytes=-3").await.expect(206);

@@ -30,6 +30,8 @@ async fn neither_an_old_cron_job_nor_garbage_collection_removes_untagged_images(
             run(registry.command(&[]).arg("garbage-collect").args(flags).arg(&config));
         assert!(succeeded && said.contains("Nothing was removed"), "{flags:?}: {said}");
     }
+    let (succeeded, said) = run(registry.command(&[]).args(["garbage-collect", "-qm", &config]));
+    assert!(succeeded && said.starts_with("warning: --delete-untagged has no effect"), "{said}");
     // A request for the manifest would keep it.
     let layer = digest_of(&image.layers[0]);
     let is_collected = async || client.get_blob("ci", &layer).await.status == 404;
@@ -53,6 +55,19 @@ fn settings_that_cannot_be_honoured_stop_the_start_by_name() {
     let (succeeded, said) = run(registry.command(&[]).arg("sreve"));
     assert!(!succeeded && said.contains("`sreve` is neither `serve`"), "{said}");
     assert_eq!(run(registry.command(&[]).args(["echo", "-n", "a b"])), (true, "a b".to_owned()));
+}
+
+#[test]
+fn the_version_is_plain_text_and_the_entry_point_keeps_variables_with_hyphens() {
+    let registry = Deployment::new(Product::Ours);
+    let (succeeded, said) = run(registry.command(&[]).arg("--version"));
+    assert!(succeeded && said.starts_with("registry zot "), "{said}");
+    // The kernel passes the argument of the first line, the script, and the script's arguments.
+    let script = include_str!("../../../deploy/distribution/entrypoint.sh");
+    let flag = script.lines().next().unwrap().strip_prefix("#!/bin/registry ").unwrap();
+    let mut command = registry.command(&[("HTTP_HEADERS_X-Name", "[a]")]);
+    let (succeeded, said) = run(command.args([flag, "/entrypoint.sh", "env"]));
+    assert!(succeeded && said.contains("REGISTRY_HTTP_HEADERS_X-Name=[a]"));
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ mod changes;
 mod command;
 mod logins;
 mod notifications;
+mod protections;
 mod rolling_update;
 
 use std::{fs, os::unix::process::CommandExt as _, process::Command};

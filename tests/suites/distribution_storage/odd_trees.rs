@@ -162,6 +162,37 @@ async fn metadata_that_is_lost_before_the_layouts_are_written_loses_no_image() {
 }
 
 #[tokio::test]
+async fn foreign_files_and_removed_directories_cost_no_image() {
+    let mut zot = Sandbox::builder().prepare();
+    let (root, tree) = (zot.root().to_owned(), TreeBuilder::new(zot.root()));
+    let names = ["app", "backup/db", "registry"];
+    names.iter().for_each(|name| tree.image(name, "v1", &large(1)));
+    fs::write(root.join("registry"), "foreign").unwrap();
+    symlink("absent", root.join("backup")).unwrap();
+    zot.restart().await;
+    for name in names {
+        assert_image(&zot.client(), name, "v1", &large(1)).await;
+        zot.client().push_image(name, "v2", &large(2)).await;
+    }
+    wait::until_logged("a file takes the place of an image layout", || zot.logs()).await;
+    assert!(zot.terminate().await.success());
+    let refused = zot.run("rebuild");
+    assert!(refused.code == Some(1) && refused.stderr.contains("move it away"), "{refused:?}");
+    assert_eq!(fs::read(root.join("registry")).unwrap(), b"foreign");
+
+    for file in ["registry", "backup"] {
+        fs::remove_file(root.join(file)).unwrap();
+    }
+    fs::remove_dir_all(tree.path("app")).unwrap();
+    assert_eq!(zot.run("rebuild").code, Some(0));
+    zot.restart().await;
+    wait::until_logged("is gone from Distribution's storage", || zot.logs()).await;
+    for name in names {
+        assert_eq!(zot.client().tags(name).await, ["v1", "v2"], "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_root_directory_inside_the_tree_causes_a_warning() {
     let mut zot = Sandbox::builder().prepare();
     TreeBuilder::new(zot.root()).image("app", "v1", &Image::small(1));

@@ -100,7 +100,9 @@ async fn recent_content_is_served(client: &Client, server: &mut Postgres, has_st
 
     server.kill();
     let replies = pull(client, "app", &pulled.digest(), &pulled).await;
-    assert!(replies.iter().all(|it| is_stale(it) && it.header("cache-control") == "no-store"));
+    assert!(
+        replies.iter().all(|it| is_stale(it) && it.header("cache-control") == "private, no-store")
+    );
     let mut refused = vec![unpulled.digest(), deleted.digest(), "deleted".into(), "unknown".into()];
     if has_stale_tags {
         assert!(pull(client, "app", "pulled", &pulled).await.iter().all(is_stale));

@@ -1,11 +1,11 @@
 //! A team manages itself with `zot apply` and the other commands, without a restart or an edit of
 //! the configuration file.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zot_services::{Webhook, port};
+use zot_services::{Webhook, needs, port};
 use zot_tests::{Registry, in_each_shape, sandbox::command, shapes::Shape, wait};
 
 use super::{ALICE, BOB, Login, ROOT, example, pull, push, settings};
@@ -32,6 +32,18 @@ impl Terminal {
         let output = output.unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    /// Runs `zot` as `root` on a pseudoterminal, and types `reply`. Returns all that it shows.
+    fn answer(&self, line: &str, reply: &str) -> String {
+        self.write("typed", reply);
+        let typed = fs::File::open(self.directory.path().join("typed")).unwrap();
+        let line = format!("'{}' {line}", command().get_program().display());
+        let mut script = Command::new(needs::program("script"));
+        script.args(["-qec", &line, "/dev/null"]).stdin(typed).current_dir(self.directory.path());
+        script.envs([("ZOT_REGISTRY", &*self.url), ("ZOT_USER", ROOT.0), ("ZOT_PASSWORD", ROOT.1)]);
+        let output = tokio::task::block_in_place(|| script.output()).unwrap();
+        format!("{}{}", String::from_utf8(output.stdout).unwrap(), output.status)
     }
 
     fn run(&self, login: Login<'_>, line: &str) -> String {
@@ -158,6 +170,7 @@ async fn every_command_works(terminal: &Terminal, registry: &Registry, hook: &We
     for (login, line, expected) in [
         (ROOT, "apply example.yaml", "+ member group:contractors: publisher in web/**"),
         (ROOT, "apply example.yaml --prune settings,robots", "No changes."),
+        (BOB, "apply team.yaml", &format!("failed: Registry: {}\n", terminal.url)),
         (ROOT, "project create web --owner alice --quota 1GB", "Created project web."),
         (ALICE, "project set web --visibility internal --from retention.yaml", "Saved"),
         (ALICE, "project set web --description late --revision 1", "failed: somebody else"),
@@ -204,4 +217,65 @@ async fn every_command_works(terminal: &Terminal, registry: &Registry, hook: &We
     let logins = json!({"auths": {(registry.address().to_string()): {"auth": "YWxpY2U6c2VjcmV0"}}});
     terminal.write("config.json", &logins.to_string());
     assert_eq!(terminal.json(("", ""), "project show team")["roles"], json!(["owner"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs script"]
+async fn apply_asks_a_terminal_before_it_exposes_or_removes_something() {
+    let issuers = json!([{"issuer": "https://ci.example", "audiences": ["registry"]}]);
+    let registry = Shape::AllInOne.start(settings(json!({"robotIssuers": issuers}))).await;
+    let terminal = Terminal { url: registry.url(), directory: tempfile::tempdir().unwrap() };
+    let subject = json!({"issuer": "https://ci.example", "subject": "team:a:*"});
+    let before = json!({"projects": [
+        {
+            "name": "team",
+            "members": [{"user": "alice", "role": "owner"}, {"group": "ops", "role": "owner"}],
+            "immutableTags": [{"tags": ["v*"]}],
+            "robots": [{"name": "ci", "scopes": [{"actions": ["read"]}], "subjects": [subject]}],
+        },
+        {"name": "guests", "members": [{"user": "bob", "role": "guest"}]},
+        {"name": "old", "visibility": "public"},
+    ]});
+    terminal.write("before.json", &before.to_string());
+    let seen = terminal.answer("apply before.json", "");
+    assert!(seen.contains("Made ") && seen.contains("warning: "), "{seen}");
+    push(&registry.client(), ALICE, "team/app:nightly", 1).await.expect(201);
+
+    let harmless =
+        "{name: team, members: [{user: alice, role: owner}]}, {name: old, visibility: internal}";
+    terminal.write("harmless.yaml", &format!("projects: [{harmless}]"));
+    let seen = terminal.answer("apply harmless.yaml", "");
+    assert!(seen.contains("Made 2 changes."), "{seen}");
+
+    let team = "- name: team\n  visibility: public\n  members:\n  immutableTags:";
+    let risky = format!("projects:\n{team}\n  {RETENTION}\n- name: guests\n  members:\n---\n");
+    terminal.write("risky.yaml", &risky);
+    let (apply, stored) =
+        ("apply risky.yaml --prune robots,projects", terminal.run(ROOT, "project export"));
+    for reply in ["n\n", "\n"] {
+        let seen = terminal.answer(apply, reply);
+        for expected in [
+            "team: widens the visibility from private to public",
+            "team: removes an immutable tag rule (tags: v*)",
+            "team: removes the last owner (alice)",
+            "team: deletes the robot ci",
+            "team: changes retention, which then removes images (tags: at least 1,",
+            "guests: removes all members",
+            "old: deletes the project",
+            &format!("Apply the file to {}? [y/N]", terminal.url),
+            "exit status: 1",
+        ] {
+            assert!(seen.contains(expected), "{expected}: {seen}");
+        }
+    }
+    assert!(terminal.answer(&format!("{apply} --dry-run"), "").contains("Dry run: "));
+    assert_eq!(terminal.run(ROOT, "project export"), stored);
+
+    terminal.write("stored.yaml", &stored);
+    for (line, reply) in [(apply, "y\n"), (&format!("{apply} --yes"), "")] {
+        let seen = terminal.answer(line, reply);
+        assert!(seen.contains("- robot ci") && seen.ends_with("exit status: 0"), "{seen}");
+        terminal.run(ROOT, "apply stored.yaml --prune settings");
+    }
+    assert_eq!(terminal.json(ROOT, apply)["dryRun"], false, "a script is not asked");
 }

@@ -118,7 +118,7 @@ impl DescribedApi {
         for name in described["headers"].as_object().into_iter().flat_map(|it| it.keys()) {
             assert!(reply.headers.contains_key(name), "{request}: no {name}");
         }
-        assert_eq!(reply.header("cache-control"), "no-store", "{request}");
+        assert_eq!(reply.header("cache-control"), "private, no-store", "{request}");
         if described["content"].is_null() {
             assert!(reply.body.is_empty(), "{request}: {}", reply.text());
         } else {

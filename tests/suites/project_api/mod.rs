@@ -3,6 +3,7 @@
 mod commands;
 mod described;
 mod matrix;
+mod pages;
 mod requests;
 
 use std::fs;

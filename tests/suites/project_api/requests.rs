@@ -1,7 +1,9 @@
 //! Malformed, stale and forged requests, and the operations that depend on a project's images.
 
+use std::{fs, path::Path};
+
 use serde_json::{Value, json};
-use zot_tests::{Client, Image, Reply, Sandbox, shapes::Shape};
+use zot_tests::{Client, Image, Reply, Sandbox, shapes::Shape, wait};
 
 use super::{
     ALICE, BOB, ROOT,
@@ -19,7 +21,10 @@ fn assert_says(reply: Reply, status: u16, reason: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mistakes_are_refused_with_their_reason() {
     let projects = json!({"creators": {"everyone": true}, "personal": {"enable": true}});
-    let registry = Shape::AllInOne.start(settings(projects)).await;
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("audit.log");
+    let settings = settings(projects).set("/log/audit", log.to_str().unwrap());
+    let registry = Shape::AllInOne.start(settings).await;
     let (client, api) = (registry.client(), DescribedApi::of(registry.client()).await);
     let created = api.send(ALICE, "POST /projects", &json!({"name": "org/team"})).await.expect(201);
     assert_eq!(created.header("location"), format!("{PREFIX}/projects/org%2Fteam"));
@@ -48,8 +53,23 @@ async fn mistakes_are_refused_with_their_reason() {
         assert_says(api.send(ALICE, request, &body).await, 400, reason);
     }
     assert_says(api.send(ALICE, patch, &described(&"x".repeat(257 << 10))).await, 413, "262144");
+    dry_runs_are_no_changes(&api, &log).await;
     pages_of_other_origins_change_nothing(&client, &api).await;
     projects_neither_capture_nor_delete_images(&client, &api).await;
+}
+
+async fn dry_runs_are_no_changes(api: &DescribedApi, log: &Path) {
+    for request in [
+        "POST /apply?dryRun=true",
+        "POST /projects/org%2Fteam/retention/preview",
+        "POST /apply?dryRun=false",
+    ] {
+        api.send(ALICE, request, &json!({})).await.expect(200);
+    }
+    let read = || fs::read_to_string(log).unwrap();
+    wait::until("the change is logged", async || read().contains("dryRun=false")).await;
+    let lines = read();
+    assert!(!lines.contains("dryRun=true") && !lines.contains("preview"), "{lines}");
 }
 
 async fn pages_of_other_origins_change_nothing(client: &Client, api: &DescribedApi) {

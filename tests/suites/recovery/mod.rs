@@ -4,6 +4,7 @@
 mod backups;
 mod layouts;
 mod origins;
+mod projects;
 
 use std::{fs, path::PathBuf, process::Command};
 

@@ -100,6 +100,21 @@ async fn a_target_that_deletes_nothing_keeps_its_tag_and_the_log_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Distribution"]
+async fn a_layer_arrives_although_every_connection_breaks_before_its_end() {
+    let target = DockerRegistry::start().await;
+    let mut url = target.url();
+    let link = Proxy::before(&mut url).await;
+    link.set(Fault::EndsAfterBytes(2 << 20));
+    let registry = Shape::AllInOne.start(settings(json!({"name": "far", "url": url}))).await;
+    let (there, image) =
+        (Client::new(&target.url()), Image::with_layers(1, vec![bytes(1, 3 << 20)]));
+    registry.client().push_image("app", "v1", &image).await;
+    has(&there, "app", &["v1"]).await;
+    pull(&there, "app", "v1", &image).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn selected_tags_are_pushed_by_schedule_with_tokens() {
     let tokens = TokenService::start();
     let target = Sandbox::builder().set("/http/auth/bearer", tokens.section()).start().await;

@@ -6,6 +6,7 @@
 //! | file | has |
 //! |---|---|
 //! | `rules.rs` | validation across sections |
+//! | `rule_analysis/` | finds the rules that cannot mean what they say, also for the API |
 //! | `repository_pattern/` | translates the repository patterns of all sections to `globset` |
 //! | `without_effect.rs` | the keys that are accepted and ignored |
 //! | `distribution/` | translates Distribution's `config.yml` and variables into these keys |
@@ -32,6 +33,8 @@ pub mod log;
 pub mod postgresql;
 pub mod projects;
 pub mod redis;
+pub mod rule_analysis;
+pub mod rule_sentences;
 pub mod scheduler;
 pub mod storage;
 pub mod text;
@@ -47,6 +50,7 @@ pub use environment::docker::docker_logins;
 pub use environment::scanners::for_scanners;
 pub use external_service::ExternalService;
 pub use key_path::KeyPath;
+pub use nearest::nearest;
 pub use report::{ConfigProblem, ConfigWarning};
 pub use repository_pattern::{
     InvalidRepositoryPattern, PatternUse, Placeholder, RepositoryPattern, RepositoryPatternList,
@@ -56,7 +60,9 @@ pub use setting::json_form::{JsonForm, join_problems};
 pub use setting::restriction::RestrictingSetting;
 pub use setting::secret::Secret;
 pub use setting::size::{ByteSize, SpaceShare};
-pub use source::{CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json, read_document};
+pub use source::{
+    CONFIG_BYTES_MAX, ConfigError, ConfigFormat, plain_json, read as read_text, read_document,
+};
 
 use cluster::ClusterConfig;
 use distribution::DistributionVariables;
@@ -177,8 +183,8 @@ impl Config {
         text: &str,
         variables: &DistributionVariables,
     ) -> Result<LoadedConfig, ConfigError> {
-        let mut tree = source::parse(path, text)?;
-        if let Some(translated) = distribution::translate(path, &tree, variables)? {
+        let (mut tree, duplicates) = distribution::parse(path, text)?;
+        if let Some(translated) = distribution::translate(path, &tree, &duplicates, variables)? {
             return Ok(translated.loaded);
         }
         source::config_dir::expand(&mut tree, path)
@@ -277,6 +283,7 @@ impl Config {
             cluster.check(&KeyPath::of("cluster"), report);
         }
         rules::check(self, report);
+        rule_analysis::warn(self, report);
     }
 }
 

@@ -1,7 +1,8 @@
-//! Suggests a known key for a misspelt one.
+//! Suggests a known key or name for a misspelt one.
 
 /// The candidate closest to `word`, if it is close enough to be a likely misspelling.
-pub(crate) fn nearest<'a>(word: &str, candidates: &[&'a str]) -> Option<&'a str> {
+#[must_use]
+pub fn nearest<'a>(word: &str, candidates: &[&'a str]) -> Option<&'a str> {
     let folded = word.to_lowercase();
     let (distance, candidate) = candidates
         .iter()

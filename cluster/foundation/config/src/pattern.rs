@@ -7,15 +7,28 @@ use crate::report::ConfigReport;
 use crate::repository_pattern::{PatternUse, RepositoryPattern};
 
 /// Reports a pattern of repository names with a syntax error.
+fn check_syntax(pattern: &str, pattern_use: PatternUse, path: &KeyPath, report: &ConfigReport) {
+    if let Err(error) = RepositoryPattern::new(pattern, pattern_use) {
+        report.problem(path, format!("syntax error in pattern {pattern:?}: {error}"));
+    }
+}
+
+/// Reports the syntax errors in the patterns of a rule. `rule_analysis` finds its other faults.
+pub(crate) fn check_rule(patterns: &[String], path: &KeyPath, report: &ConfigReport) {
+    for (index, pattern) in patterns.iter().enumerate() {
+        check_syntax(pattern, PatternUse::List, &path.index(index), report);
+    }
+}
+
+/// Reports a syntax error in a pattern, and warns of characters that match nothing in a list.
 pub(crate) fn check_repositories(
     pattern: &str,
     pattern_use: PatternUse,
     path: &KeyPath,
     report: &ConfigReport,
 ) {
-    if let Err(error) = RepositoryPattern::new(pattern, pattern_use) {
-        report.problem(path, format!("syntax error in pattern {pattern:?}: {error}"));
-    } else if pattern_use == PatternUse::List && pattern.contains(char::is_uppercase) {
+    check_syntax(pattern, pattern_use, path, report);
+    if pattern_use == PatternUse::List && pattern.contains(char::is_uppercase) {
         let message = format!(
             "{pattern:?} has upper-case letters, which match nothing: repository names are lower case"
         );
@@ -28,7 +41,7 @@ pub(crate) fn check_repositories(
     }
 }
 
-/// Reports every pattern of a list that has a syntax error.
+/// Checks every pattern of a list.
 pub(crate) fn check_list(patterns: &[String], path: &KeyPath, report: &ConfigReport) {
     for (index, pattern) in patterns.iter().enumerate() {
         check_repositories(pattern, PatternUse::List, &path.index(index), report);

@@ -39,9 +39,8 @@ const STRUCTURED_TYPE: &str = "application/cloudevents+json";
 /// The header with the HMAC of the body, as Flux's `generic-hmac` receiver expects it.
 const SIGNATURE: &str = "x-signature";
 
-/// The statuses that refuse the event itself.
-const REFUSALS: [StatusCode; 4] = [
-    StatusCode::BAD_REQUEST,
+/// The statuses besides 400 that refuse the event itself.
+const REFUSALS: [StatusCode; 3] = [
     StatusCode::PAYLOAD_TOO_LARGE,
     StatusCode::UNSUPPORTED_MEDIA_TYPE,
     StatusCode::UNPROCESSABLE_ENTITY,
@@ -179,6 +178,11 @@ impl CloudEventSink for HttpSink {
         match status {
             status if status.is_success() => Ok(status.to_string()),
             StatusCode::GONE => Err(SendError::Gone(reason)),
+            // A retry would hold up the later events of the repository: Argo CD Image Updater also
+            // responds so to every manifest without a tag.
+            StatusCode::BAD_REQUEST => Err(SendError::Refused(format!(
+                "{reason}; if every event gets this, check the secret"
+            ))),
             status if REFUSALS.contains(&status) => Err(SendError::Refused(reason)),
             status if status.is_redirection() => Err(SendError::failed(PublicFailure(format!(
                 "{reason}; redirects are not followed, use the final URL"

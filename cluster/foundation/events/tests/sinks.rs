@@ -179,7 +179,7 @@ async fn the_status_says_whether_to_send_again() {
             .unwrap();
     for (status, said) in [
         (204, ""),
-        (400, "refused: "),
+        (400, "refused: it responded with 400 Bad Request; if every event gets this, check"),
         (413, "refused: "),
         (401, "failed: "),
         (302, "failed: "),

@@ -5,12 +5,15 @@
 mod claim_keys;
 pub mod escape;
 mod log_disks;
+mod maintenance;
 mod metrics;
 pub mod open_access;
 pub mod output;
 mod ready;
 mod reference;
 mod reload;
+mod reload_guard;
+mod reload_metrics;
 mod reopen;
 mod serve;
 mod services;
@@ -22,8 +25,10 @@ mod traces;
 mod verify;
 
 pub use claim_keys::claim_keys;
+pub use maintenance::MaintenanceMode;
 pub use ready::ready;
 pub use reference::ReferenceCommand;
+pub use reload_metrics::record_reload;
 pub use serve::{ServerProcess, serve};
 pub use services::ReachableServices;
 pub use shutdown_steps::{ShutdownDeadline, ShutdownStep};

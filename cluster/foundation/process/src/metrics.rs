@@ -24,6 +24,8 @@ use zot_runtime::{
     version::{self, VERSION},
 };
 
+use crate::maintenance::MaintenanceMode;
+
 /// The maximum number of connections. Each server of Prometheus has one.
 const CONNECTIONS_MAX: usize = 32;
 
@@ -43,15 +45,24 @@ static INFO: Gauges<4> = Gauges::new(
     ["binaryType", "version", "commit", "goVersion"],
 );
 
+/// What the port serves.
+struct MetricsPort {
+    /// The path of the metrics, if they are enabled.
+    path: Option<String>,
+    maintenance: MaintenanceMode,
+}
+
 /// Serves the metrics among `tasks`, if the configuration has a port for them.
 pub(crate) async fn serve(
     part: ServerProgram,
     config: &Config,
+    maintenance: &MaintenanceMode,
     tasks: &BackgroundTasks,
 ) -> anyhow::Result<()> {
-    let Some(metrics) = config.extensions.metrics.as_ref().filter(|metrics| metrics.enable) else {
-        return Ok(());
-    };
+    // Probes use Distribution's debug port, which is open without metrics too.
+    let metrics = config.extensions.metrics.as_ref();
+    let metrics = metrics.filter(|metrics| metrics.enable || config.http.imitates_distribution());
+    let Some(metrics) = metrics else { return Ok(()) };
     INFO.set([part.name(), VERSION, version::commit(), "none"], 1.0);
     let Some(address) = &metrics.prometheus.listen else {
         if part == ServerProgram::Node {
@@ -64,23 +75,26 @@ pub(crate) async fn serve(
     let listener = bind(address).await.and_then(|socket| socket.listen(BACKLOG));
     let listener = listener
         .with_context(|| format!("listen on {address} (`extensions.metrics.prometheus.listen`)"))?;
-    let path: Arc<str> = metrics.prometheus.path.as_str().into();
-    tracing::info!("serving metrics at http://{}{path}", listener.local_addr()?);
+    let path = metrics.enable.then(|| metrics.prometheus.path.clone());
+    if let Some(path) = &path {
+        tracing::info!("serving metrics at http://{}{path}", listener.local_addr()?);
+    }
+    let port = Arc::new(MetricsPort { path, maintenance: maintenance.clone() });
     let stop = tasks.stop();
     tasks.spawn("serve-metrics", async move {
-        stop.run_until_cancelled(accept(listener, path)).await;
+        stop.run_until_cancelled(accept(listener, port)).await;
     });
     Ok(())
 }
 
-async fn accept(listener: TcpListener, path: Arc<str>) {
+async fn accept(listener: TcpListener, port: Arc<MetricsPort>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(place) = Arc::clone(&places).acquire_owned().await {
         match listener.accept().await {
             Ok((connection, _)) => {
-                let path = Arc::clone(&path);
+                let port = Arc::clone(&port);
                 spawn(async move {
-                    serve_scrapes(connection, &path).await;
+                    serve_scrapes(connection, &port).await;
                     drop(place);
                 });
             }
@@ -93,9 +107,9 @@ async fn accept(listener: TcpListener, path: Arc<str>) {
 }
 
 /// Serves the requests of a connection.
-async fn serve_scrapes(connection: TcpStream, path: &str) {
+async fn serve_scrapes(connection: TcpStream, port: &MetricsPort) {
     let service =
-        service_fn(async |request: Request<_>| Ok::<_, Infallible>(respond(&request, path)));
+        service_fn(async |request: Request<_>| Ok::<_, Infallible>(respond(&request, port)));
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(REQUEST_WITHIN);
     if let Err(error) = builder.serve_connection(TokioIo::new(connection), service).await {
@@ -103,12 +117,17 @@ async fn serve_scrapes(connection: TcpStream, path: &str) {
     }
 }
 
-fn respond<B>(request: &Request<B>, path: &str) -> Response<Full<Bytes>> {
-    let is_health = path != DEBUG_HEALTH && request.uri().path() == DEBUG_HEALTH;
+fn respond<B>(request: &Request<B>, port: &MetricsPort) -> Response<Full<Bytes>> {
+    let is_metrics = port.path.as_deref() == Some(request.uri().path());
+    let is_health = !is_metrics && request.uri().path() == DEBUG_HEALTH;
     let (status, text) = match request.method() {
+        &Method::GET | &Method::HEAD if is_health && port.maintenance.is_on() => {
+            (StatusCode::SERVICE_UNAVAILABLE, r#"{"maintenance":"file exists"}"#.to_owned())
+        }
         &Method::GET | &Method::HEAD if is_health => (StatusCode::OK, "{}".to_owned()),
-        _ if request.uri().path() != path => {
-            (StatusCode::NOT_FOUND, format!("the metrics are at {path}\n"))
+        _ if !is_metrics => {
+            let hint = port.path.as_ref().map(|path| format!("the metrics are at {path}\n"));
+            (StatusCode::NOT_FOUND, hint.unwrap_or_default())
         }
         &Method::GET | &Method::HEAD => (StatusCode::OK, zot_metrics::text()),
         _ => (StatusCode::METHOD_NOT_ALLOWED, String::new()),

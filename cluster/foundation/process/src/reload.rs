@@ -9,10 +9,11 @@ use std::{
 
 use tokio::sync::{Notify, watch};
 use zot_config::{
-    Config, ConfigError, LoadedConfig,
+    Config, LoadedConfig,
     extensions::{ExtensionsConfig, SyncConfig},
     http::HttpConfig,
     log::LogConfig,
+    read_text,
     storage::{StorageConfig, StoreConfig},
 };
 use zot_runtime::{
@@ -21,16 +22,20 @@ use zot_runtime::{
     telemetry::{self, LogHandle},
 };
 
-use crate::{open_access, output};
+use crate::{open_access, output, reload_guard::ReloadGuard, reload_metrics::record_reload};
 
 /// The pause between two checks of the file. Polling also notices when the file or a link to it is
 /// replaced.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The part in the metrics that fails if nothing of a file applies.
+const WHOLE_FILE: &str = "file";
+
 /// Watches a configuration file, and publishes every new version.
 pub(crate) struct ConfigWatcher {
     path: PathBuf,
     current: watch::Sender<Arc<Config>>,
+    guard: ReloadGuard,
     /// The state in which the file was last read, with or without success.
     tried: FileSetFingerprint,
     /// The temporary directory of the process, for configurations without a local directory.
@@ -46,9 +51,13 @@ impl ConfigWatcher {
         temporary: Option<&Path>,
     ) -> Self {
         let current = watch::Sender::new(Arc::new(config.clone()));
+        // A pipe can be read only once.
+        let text = path.is_file().then(|| read_text(path).ok()).flatten().unwrap_or_default();
+        record_reload(WHOLE_FILE, false);
         Self {
             path: path.to_owned(),
             current,
+            guard: ReloadGuard::new(path, text),
             tried: read,
             temporary: temporary.map(Path::to_owned),
         }
@@ -93,20 +102,26 @@ impl ConfigWatcher {
 
     async fn reload(&mut self) {
         self.tried = Self::state_of(&self.path);
-        let path = self.path.clone();
-        match spawn_blocking(move || Config::load(&path)).await {
-            Ok(loaded) => self.take(loaded),
-            Err(error) => tracing::error!(%error, "could not reload the configuration"),
+        let (mut guard, path) = (self.guard.clone(), self.path.clone());
+        let in_use = self.current.borrow().clone();
+        let loading = spawn_blocking(move || (load(&path, &mut guard, &in_use), guard));
+        let loaded = match loading.await {
+            Ok((loaded, guard)) => {
+                self.guard = guard;
+                loaded
+            }
+            Err(error) => {
+                tracing::error!(%error, "could not reload the configuration");
+                None
+            }
+        };
+        record_reload(WHOLE_FILE, loaded.is_none());
+        if let Some(loaded) = loaded {
+            self.take(loaded);
         }
     }
 
-    fn take(&self, loaded: Result<LoadedConfig, ConfigError>) {
-        let LoadedConfig { config: mut new, warnings } = match loaded {
-            Ok(loaded) => loaded,
-            Err(error) => {
-                return tracing::error!(error = %telemetry::chain(&error), "failed to reload config, retry writing it; the old one stays in use");
-            }
-        };
+    fn take(&self, LoadedConfig { config: mut new, warnings }: LoadedConfig) {
         output::warn(&warnings);
         if let Some(directory) = &self.temporary {
             new.storage.keep_locally_in(directory);
@@ -124,6 +139,22 @@ impl ConfigWatcher {
         tracing::info!(params = %serde_json::to_string(&config).unwrap_or_default(), "loaded new configuration settings");
         self.current.send_replace(Arc::new(config));
     }
+}
+
+/// Reads the file. If nothing of it may apply, logs why and returns `None`.
+fn load(path: &Path, guard: &mut ReloadGuard, in_use: &Config) -> Option<LoadedConfig> {
+    let (loaded, text) = match read_text(path).and_then(|text| Ok((guard.parse(&text)?, text))) {
+        Ok(read) => read,
+        Err(error) => {
+            tracing::error!(error = %telemetry::chain(&error), "failed to reload config, retry writing it; the old one stays in use");
+            return None;
+        }
+    };
+    if let Err(refusal) = guard.admit(in_use, &text, &loaded.config) {
+        tracing::warn!(file = %path.display(), "refused to reload the configuration, the old one stays in use: {refusal}");
+        return None;
+    }
+    Some(loaded)
 }
 
 /// The old configuration with the new settings that need no restart.

@@ -28,11 +28,13 @@ use zot_runtime::{
 };
 
 use crate::{
-    claim_keys, log_disks, metrics, open_access, output, plane_tls_files,
+    claim_keys, log_disks,
+    maintenance::MaintenanceMode,
+    metrics, open_access, output, plane_tls_files,
     reload::ConfigWatcher,
     reopen,
     shutdown_steps::{ShutdownDeadline, ShutdownStep},
-    temporary::provide_temporary_directory,
+    temporary,
     traces::TraceExporter,
 };
 
@@ -50,6 +52,8 @@ pub struct ServerProcess {
     pub audit: Option<AuditLog>,
     /// The background tasks.
     pub tasks: BackgroundTasks,
+    /// Whether a maintenance file has taken the process out of service.
+    pub maintenance: MaintenanceMode,
     /// The limit on open files and connections, if there is one.
     pub descriptors_max: Option<u64>,
     /// The time limit of the shutdown.
@@ -74,13 +78,13 @@ pub fn serve(
     telemetry::log_panics();
     let mut failure = "could not serve";
     let served = runtime().and_then(|runtime| {
-        let temporary = provide_temporary_directory(&mut loaded.config)?;
+        let temporary = temporary::provide_for_server(&mut loaded.config)?;
         let reload =
             ConfigWatcher::new(path, &loaded.config, read, temporary.as_ref().map(TempDir::path));
         let (mut left, mut traces) = (Duration::ZERO, None);
         let served = runtime.block_on(async {
             let process = ServerProcess::start(loaded, reload, logs.handle())?;
-            metrics::serve(part, &process.config, &process.tasks).await?;
+            metrics::serve(part, &process.config, &process.maintenance, &process.tasks).await?;
             log_disks::measure(&process.config, &process.tasks);
             traces = TraceExporter::start(part, &process.config);
             let served = run(&process).await;
@@ -140,11 +144,13 @@ impl ServerProcess {
         let claim_keys =
             config.cluster.as_ref().map(|cluster| claim_keys::follow(cluster, &tasks)).transpose();
         let claim_keys = claim_keys.context("read cluster.claimKeyFile")?;
+        let maintenance = MaintenanceMode::watch(&config.http.maintenance_files, &tasks);
         Ok(Self {
             config,
             logs,
             audit,
             tasks,
+            maintenance,
             descriptors_max,
             ending,
             signals,

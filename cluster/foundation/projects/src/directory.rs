@@ -13,7 +13,7 @@ use std::{
 use arc_swap::ArcSwap;
 use tokio::{
     sync::{Mutex, MutexGuard, watch},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use zot_config::projects::ProjectsConfig;
 use zot_contract::{CallContext, ProjectStorage, RegistryError, Result};
@@ -22,7 +22,9 @@ use zot_macros::boxed;
 use crate::{
     layout::JournalPosition,
     load::{load, update},
+    markers::ProjectMarker,
     metrics,
+    pauses::PauseDetector,
     rows::{ProjectCallContext, StoredRows, unavailable},
     snapshot::ProjectSnapshot,
     uses::PendingUses,
@@ -33,6 +35,10 @@ const FRESH_FOR: Duration = Duration::from_secs(2);
 
 /// The longest time for one refresh, which may read all records.
 const REFRESHED_WITHIN: Duration = Duration::from_secs(60);
+
+/// How long after a pause of the process reads wait for a refresh, and the time between attempts.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often one refresh follows a head that moves while it reads.
 const PASSES_MAX: usize = 3;
@@ -56,6 +62,8 @@ struct DirectoryState {
     refresher: Mutex<RefreshState>,
     writer: Mutex<()>,
     uses: PendingUses,
+    pauses: PauseDetector,
+    unconfirmed: ArcSwap<Vec<ProjectMarker>>,
 }
 
 #[derive(Default)]
@@ -105,6 +113,8 @@ impl ProjectDirectory {
             refresher: Mutex::default(),
             writer: Mutex::default(),
             uses: PendingUses::default(),
+            pauses: PauseDetector::default(),
+            unconfirmed: ArcSwap::default(),
         }))
     }
 
@@ -149,15 +159,32 @@ impl ProjectDirectory {
         }
     }
 
+    /// Whether the snapshot was current within the last two seconds.
+    pub fn is_fresh(&self) -> bool {
+        self.age().is_some_and(|age| age < FRESH_FOR)
+    }
+
+    /// Waits for a refresh if this process has just resumed from a pause. `projects.staleFor` is for
+    /// a process that cannot read the rows, and this one has not tried.
+    #[boxed]
+    pub async fn catch_up(&self) {
+        let deadline = self.0.pauses.resumed().map(|resumed| resumed + CAUGHT_UP_WITHIN);
+        let Some(deadline) = deadline.filter(|deadline| Instant::now() < *deadline) else { return };
+        let refreshed = async {
+            // A call that began before the pause may fail because of it.
+            while self.fresh().await.is_err() {
+                sleep(CATCH_UP_PAUSE).await;
+            }
+        };
+        timeout_at(deadline, refreshed).await.ok();
+    }
+
     /// The snapshot for decisions about changes: it was current within the last two seconds.
     ///
     /// # Errors
     /// It is older, and cannot be refreshed.
     pub async fn fresh(&self) -> Result<Arc<ProjectSnapshot>> {
-        match self.age() {
-            Some(age) if age < FRESH_FOR => Ok(self.current()),
-            _ => self.refresh().await,
-        }
+        if self.is_fresh() { Ok(self.current()) } else { self.refresh().await }
     }
 
     /// Reads the changes. The result has every transaction that was committed before the call.
@@ -203,6 +230,21 @@ impl ProjectDirectory {
     /// Applies a changed `projects` section with the next refresh. `enable` has no effect.
     pub fn reconfigure(&self, config: &ProjectsConfig) {
         self.0.config.store(Arc::new(ProjectsConfig { enable: true, ..config.clone() }));
+    }
+
+    /// The markers in this node's stores whose projects may be missing from a snapshot, here or in a
+    /// gateway. Their repositories must be neither served nor cleaned up.
+    pub fn unconfirmed(&self) -> impl Deref<Target = Arc<Vec<ProjectMarker>>> {
+        self.0.unconfirmed.load()
+    }
+
+    /// Replaces the [unconfirmed](Self::unconfirmed) markers.
+    pub fn set_unconfirmed(&self, markers: Vec<ProjectMarker>) {
+        self.0.unconfirmed.store(Arc::new(markers));
+    }
+
+    pub(crate) fn pauses(&self) -> &PauseDetector {
+        &self.0.pauses
     }
 
     pub(crate) fn rows(&self) -> Result<&StoredRows> {

@@ -3,7 +3,7 @@
 //! With thousands of entries, each pointer that a decision follows misses the CPU's cache. So the
 //! names and short lists that every pull reads are stored inline.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::{Arc, OnceLock, atomic::AtomicU64};
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -11,7 +11,10 @@ use smol_str::SmolStr;
 use zot_config::{
     ByteSize,
     http::pull_rules::PullRules,
-    projects::{Project, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig},
+    projects::{
+        Project, ProjectAction, ProjectRole, ProjectVisibility, ProjectWebhook, ProjectsConfig,
+    },
+    rule_analysis::{RuleFault, project_faults},
 };
 
 use crate::{
@@ -53,6 +56,12 @@ pub struct RecordInfo {
     pub created_by: String,
     /// The time of its last change.
     pub updated_at: UtcTime,
+    /// A revision after the deletion that a restore has undone, if there was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_revision: Option<u64>,
+    /// Whether it only keeps the repositories of a project closed that was lost with the metadata.
+    #[serde(rename = "placeholder", skip_serializing_if = "std::ops::Not::not")]
+    pub is_placeholder: bool,
 }
 
 /// A project in a snapshot. It stays the same `Arc` until it or the file changes.
@@ -66,6 +75,8 @@ pub struct ProjectEntry {
     pub visibility: ProjectVisibility,
     /// Its own quota, or the default one.
     pub quota: Option<ByteSize>,
+    /// Whether its retention policies delete nothing, because the file denies `delete`.
+    pub is_retention_suspended: bool,
     /// Its immutable tag rules, for the part of a name below the project.
     pub immutable_tags: ImmutableTagMatcher,
     name: SmolStr,
@@ -73,6 +84,7 @@ pub struct ProjectEntry {
     pull_policies: Vec<(RelativePatterns, Arc<PullRules>)>,
     /// The patterns of each of `project.webhooks`.
     webhook_patterns: Vec<RelativePatterns>,
+    faults: OnceLock<Vec<RuleFault>>,
 }
 
 /// A webhook of a project in a snapshot.
@@ -133,17 +145,23 @@ fn allowed(actions: ProjectActions, config: &ProjectsConfig) -> ProjectActions {
     actions.without(ProjectActions::of(&config.limits.denied_actions))
 }
 
+/// The quota of a project that has none of its own.
+pub(crate) fn default_quota(project: &Project, config: &ProjectsConfig) -> Option<ByteSize> {
+    config.personal.quota.filter(|_| project.personal_of.is_some()).or(config.default_quota)
+}
+
 impl ProjectEntry {
     pub(crate) fn new(project: Project, info: RecordInfo, config: &ProjectsConfig) -> Self {
         let visibility = match info.source {
             RecordSource::Api => project.visibility.min(config.limits.max_visibility),
             RecordSource::BuiltIn | RecordSource::File => project.visibility,
         };
-        let personal = config.personal.quota.filter(|_| project.personal_of.is_some());
+        let denies_delete = config.limits.denied_actions.contains(&ProjectAction::Delete);
         let policies = project.pull_policies.iter();
         Self {
             visibility,
-            quota: project.quota.or(personal).or(config.default_quota),
+            quota: project.quota.or(default_quota(&project, config)),
+            is_retention_suspended: denies_delete && info.source == RecordSource::Api,
             immutable_tags: ImmutableTagMatcher::new(&project.immutable_tags),
             name: SmolStr::new(&project.name),
             members: MemberIndex::new(&project.members),
@@ -157,9 +175,15 @@ impl ProjectEntry {
                 .iter()
                 .map(|webhook| RelativePatterns::new(&webhook.repositories))
                 .collect(),
+            faults: OnceLock::new(),
             project,
             info,
         }
+    }
+
+    /// The rules that cannot mean what they say. They are analysed once for each revision.
+    pub fn faults(&self) -> &[RuleFault] {
+        self.faults.get_or_init(|| project_faults(&self.project))
     }
 
     /// The webhooks, also the disabled ones.

@@ -31,7 +31,8 @@ impl ProjectDirectory {
     #[boxed]
     pub async fn follow(self, configurations: watch::Receiver<Arc<Config>>) {
         if self.follows() {
-            tokio::join!(self.keep_refreshing(configurations), self.keep_saving_uses());
+            let refreshing = self.keep_refreshing(configurations);
+            tokio::join!(refreshing, self.keep_saving_uses(), self.pauses().watch());
         }
     }
 

@@ -175,6 +175,12 @@ pub(crate) fn use_prefix(project: &str) -> String {
     format!("use/{project}+")
 }
 
+/// The key of the quota that a project had when it was deleted. It is neither a record nor in the
+/// journal, so a release that does not know it never reads it.
+pub(crate) fn kept_quota_key(project: &str) -> String {
+    format!("quota/{project}")
+}
+
 pub(crate) fn encode(value: &impl Serialize) -> Result<Bytes> {
     serde_json::to_vec(value).map(Bytes::from).map_err(RegistryError::internal)
 }

@@ -14,15 +14,21 @@ mod entry;
 mod error;
 mod follow;
 mod immutable_tags;
+mod kept_quotas;
 mod layout;
 mod load;
+mod marker_comparison;
+mod markers;
 mod members;
 mod metrics;
 mod name_map;
 mod patterns;
+mod pauses;
+mod placeholder;
 mod plan;
 mod restore;
 mod robot;
+mod robot_subject;
 mod rows;
 mod snapshot;
 mod stored;
@@ -42,13 +48,18 @@ pub use entry::{
 };
 pub use error::ProjectWriteError;
 pub use immutable_tags::ImmutableTagMatcher;
+pub use kept_quotas::kept_quotas;
+pub use marker_comparison::MarkerComparison;
+pub use markers::ProjectMarker;
 pub use patterns::RelativePatterns;
+pub use placeholder::placeholder_advice;
 pub use plan::TRANSACTION_RECORDS_MAX;
 pub use restore::{RestoredProjects, restore_projects};
 pub use robot::{
     ROBOT_ENTRIES_MAX, ROBOT_PREFIX, ROBOT_SECRETS_MAX, RobotAccount, RobotScope, RobotSecret,
-    RobotSubject, robot_login, split_robot_login,
+    robot_login, split_robot_login,
 };
+pub use robot_subject::{RobotSubject, is_public_issuer};
 pub use rows::ProjectCallContext;
 pub use snapshot::ProjectSnapshot;
 pub use stored::{StoredProjects, WITHOUT_PROJECTS, stored_projects, wait_for_projects};

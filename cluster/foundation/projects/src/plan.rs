@@ -10,6 +10,7 @@ use crate::{
     change::{ChangeAuthor, ProjectChange, ProjectTransaction},
     entry::{RecordInfo, RecordSource},
     error::ProjectWriteError,
+    kept_quotas::keep_quota,
     layout::{JournalPosition, JournalRow, RecordKey, RecordRow, encode, journal_key},
     load::JOURNAL_ROWS,
     rows::move_head,
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// The most records that one transaction changes. With the rows of the audit log, they fit into a
-/// transaction of DynamoDB.
+/// transaction of DynamoDB. A deleted project counts twice, because its quota stays in a row.
 pub const TRANSACTION_RECORDS_MAX: usize = 40;
 
 /// The most bytes of all rows of one transaction.
@@ -50,7 +51,9 @@ pub(crate) fn plan(
     };
     let mut records = BTreeMap::new();
     for change in changes {
-        let before = next.info_before(&change).unwrap_or(&created).clone();
+        // A project that replaces a placeholder is a new one.
+        let before = next.info_before(&change).filter(|info| !info.is_placeholder);
+        let before = before.unwrap_or(&created).clone();
         check_alone(&change, &before)?;
         let info = RecordInfo { revision: position.revision, updated_at: now, ..before };
         next.apply(change.clone(), info.clone());
@@ -63,6 +66,9 @@ pub(crate) fn plan(
     for (key, (change, info)) in records {
         check_references(&change, base, &next)?;
         keys.push(key.row());
+        if let ProjectChange::DeleteProject(name) = &change {
+            writes.push(keep_quota(base, name)?);
+        }
         writes.push(record_write(key, &change, info)?);
     }
     let journal = JournalRow { id: position.id.clone(), parent: base.position().id.clone(), keys };
@@ -174,6 +180,11 @@ fn check_references(
         }
         ProjectChange::PutRobot { project, .. } if next.project(project).is_none() => {
             invalid(change, &format!("is of the unknown project `{}`", project.escape_debug()))
+        }
+        ProjectChange::PutRobot { project, .. }
+            if next.project(project).is_some_and(|entry| entry.info.is_placeholder) =>
+        {
+            invalid(change, &format!("is of the lost project `{project}`: create that again first"))
         }
         ProjectChange::PutRobot { .. }
         | ProjectChange::PutRole(_)

@@ -2,7 +2,7 @@
 //!
 //! Like the restore of images, it adds what is missing and changes nothing else. It undoes no
 //! revocation: a project that exists keeps its members and robots, and the robots of one that was
-//! deleted come back disabled.
+//! deleted come back disabled. The placeholder of a lost project counts as missing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -95,12 +95,12 @@ pub async fn restore_projects(
         let is_behind = head.revision < revision;
         let comparison = RecordComparison::read(&rows, &records, repositories, is_behind).await?;
         restored.replaced = comparison.replaced();
-        let missing = comparison.missing(&rows).await?;
+        let missing = comparison.missing(&rows, head.revision).await?;
         if is_dry_run {
             restored.entries = missing.into_iter().map(|(_, entry)| entry).collect();
             return Ok(restored);
         }
-        if is_behind {
+        if comparison.is_behind {
             add_absent(&rows, &others).await?;
         }
         if add_records(&rows, &mut head, revision, &missing, &mut restored).await? {
@@ -116,7 +116,8 @@ struct RecordComparison<'a> {
     /// The registry's records for the keys of the backup, and for the projects of its robots.
     stored: BackedUpRecords,
     repositories: Option<&'a [String]>,
-    /// Whether the registry's revision is lower than the backup's, as in a new database.
+    /// Whether the registry's revision is lower than the backup's, as in a new database, or it has
+    /// lost a project of the backup.
     is_behind: bool,
 }
 
@@ -125,7 +126,7 @@ impl<'a> RecordComparison<'a> {
         rows: &StoredRows,
         backup: &'a BackedUpRecords,
         repositories: Option<&'a [String]>,
-        is_behind: bool,
+        mut is_behind: bool,
     ) -> Result<Self> {
         let mut keys: BTreeSet<RecordKey> = backup.keys().cloned().collect();
         keys.extend(backup.keys().map(owner));
@@ -133,8 +134,14 @@ impl<'a> RecordComparison<'a> {
         let values = rows.get_many(&names).await?;
         let mut stored = BackedUpRecords::new();
         for (key, value) in keys.into_iter().zip(values) {
-            if let Some(value) = value {
-                let record = decode(&key.row(), &value)?;
+            let Some(value) = value else { continue };
+            let record: RecordRow = decode(&key.row(), &value)?;
+            let is_original = |it: &RecordRow| {
+                !it.info.is_placeholder && it.info.created_at == record.info.created_at
+            };
+            if record.info.is_placeholder && backup.get(&key).is_some_and(is_original) {
+                is_behind = true;
+            } else {
                 stored.insert(key, record);
             }
         }
@@ -174,27 +181,39 @@ impl<'a> RecordComparison<'a> {
         is_wanted && !self.stored.contains_key(key) && !self.stored.contains_key(&owner)
     }
 
-    /// The rows to write, each with its audit entry.
-    async fn missing(&self, rows: &StoredRows) -> Result<Vec<(ProjectRow, AuditEntry)>> {
+    /// The rows to write after the registry's `revision`, each with its audit entry.
+    async fn missing(
+        &self,
+        rows: &StoredRows,
+        revision: u64,
+    ) -> Result<Vec<(ProjectRow, AuditEntry)>> {
         let (mut missing, mut deleted) = (Vec::new(), BTreeMap::<&str, bool>::new());
         for (key, record) in self.backup {
             if !self.is_missing(key) {
                 continue;
             }
             let mut record = record.clone();
+            let mut is_revoked = false;
+            if let RecordKey::Project(project) | RecordKey::Robot(project, _) = key {
+                is_revoked = match deleted.get(project.as_str()) {
+                    Some(known) => *known,
+                    None => was_deleted(rows, project, self.is_behind).await?,
+                };
+                deleted.insert(project, is_revoked);
+            }
             let entry = match key {
                 RecordKey::Role(name) => AuditEntry::new("", "role.restore", name, ""),
                 RecordKey::Project(name) => {
+                    if is_revoked {
+                        // Otherwise the deletion would count for its new marker.
+                        record.info.restored_revision = Some(revision + 1);
+                    }
                     let detail = self.remove_lost_robots(&mut record);
                     AuditEntry::new(name, "project.restore", name, detail)
                 }
                 RecordKey::Robot(project, name) => {
-                    if !deleted.contains_key(project.as_str()) {
-                        let was_deleted = was_deleted(rows, project, self.is_behind).await?;
-                        deleted.insert(project, was_deleted);
-                    }
                     let mut detail = "";
-                    if deleted.get(project.as_str()) == Some(&true) {
+                    if is_revoked {
                         record.spec["disabled"] = Value::Bool(true);
                         detail = "disabled, because deleting its project revoked it";
                     }

@@ -1,17 +1,18 @@
 //! Robot accounts.
 
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use zot_config::{
     ConfigProblem, KeyPath,
+    http::auth::BearerOidc,
     projects::{
         DESCRIPTION_BYTES_MAX, ProjectAction, SHORT_NAME_BYTES_MAX, bytes_added_by_braces,
         is_short_name, pattern_problems,
     },
 };
 
-use crate::time::UtcTime;
+use crate::{robot_subject::RobotSubject, time::UtcTime};
 
 /// The beginning of every robot's login name. Shells do not expand it.
 pub const ROBOT_PREFIX: &str = "robot+";
@@ -59,18 +60,6 @@ pub struct RobotScope {
     pub repositories: Vec<String>,
 }
 
-/// The identity tokens of one workload.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub struct RobotSubject {
-    /// The claim `iss`. Only issuers that the file names are accepted.
-    pub issuer: String,
-    /// The claim `sub`.
-    pub subject: String,
-    /// Further claims that a token must have.
-    pub claims: BTreeMap<String, String>,
-}
-
 /// The stored form of a robot's secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -113,7 +102,12 @@ impl RobotAccount {
         !self.disabled && self.expires_at.is_none_or(|end| now < end)
     }
 
-    /// The reasons why the robot cannot be saved, whatever the registry's limits are.
+    /// The reasons why some of its subjects do not log in, or may admit strangers.
+    pub fn warnings(&self, issuers: &[BearerOidc]) -> Vec<String> {
+        self.subjects.iter().filter_map(|subject| subject.warning(issuers)).collect()
+    }
+
+    /// The reasons why the robot cannot be saved, whatever the registry's limits and issuers are.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let mut problems = Vec::new();
         let mut require = |holds: bool, path: KeyPath, message: String| {
@@ -156,16 +150,6 @@ impl RobotAccount {
                 !subject.issuer.is_empty() && !subject.subject.is_empty(),
                 KeyPath::of("subjects").index(index),
                 "needs an `issuer` and a `subject`".to_owned(),
-            );
-            // Everybody can get tokens from GitHub and GitLab, whose subjects begin with a kind.
-            let fixed = subject.subject.split_once('*').map(|(fixed, _)| fixed);
-            let names_owner = |fixed: &str| {
-                fixed.split_once(':').is_some_and(|(_, rest)| rest.contains(['/', ':']))
-            };
-            require(
-                fixed.is_none_or(names_owner) || subject.claims.values().any(|it| !it.contains('*')),
-                KeyPath::of("subjects").index(index).key("subject"),
-                "would match the tokens of other organisations: name yours before the `*`, as in `repo:acme/*`, or add `claims` with an exact value".to_owned(),
             );
         }
         let mut patterns = self.scopes.iter().flat_map(|scope| &scope.repositories);

@@ -67,7 +67,7 @@ impl<'a> ProjectRights<'a> {
     }
 
     /// Whether the client has an action on a repository, which is named without the project.
-    pub(super) fn may_in(&self, action: ProjectAction, relative: &str) -> bool {
+    pub fn may_in(&self, action: ProjectAction, relative: &str) -> bool {
         action == ProjectAction::Read && self.is_visible()
             || self.granted(&|patterns| patterns.matches(relative)).contains(action)
     }

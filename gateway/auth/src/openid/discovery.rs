@@ -45,5 +45,7 @@ pub(super) fn provider_keys(
     egress: Egress,
 ) -> ProviderKeys<Metadata> {
     let issuer = issuer.as_str().to_owned();
-    ProviderKeys::new(ProviderAddress { issuer, discovery_url, any_issuer: false, egress }, AGES)
+    let address =
+        ProviderAddress { issuer, discovery_url, any_issuer: false, token_file: None, egress };
+    ProviderKeys::new(address, AGES)
 }

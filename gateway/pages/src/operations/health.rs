@@ -24,15 +24,15 @@ pub(super) fn problems(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
         problems.push(html! {
             strong { (run.name) } " is failing"
             @if run.failing_since_unix_ms > 0 { ", first failed " (format::ago(run.failing_since_unix_ms.cast_signed(), now_unix_ms)) }
-            @if !run.result.is_empty() && run.result != "failed" { ": " (run.result) }
+            @if !run.result.is_empty() && run.result != "failed" { ": " (format::message(&run.result)) }
         });
     }
     for upstream in overview.upstreams().iter().filter(|upstream| upstream.failed > 0) {
-        problems.push(html! { (format::count(upstream.failed, "sync", "syncs")) " from " strong { (upstream.name) } " failed: " (upstream.failure) });
+        problems.push(html! { (format::count(upstream.failed, "sync", "syncs")) " from " strong { (upstream.name) } " failed: " (format::message(&upstream.failure)) });
     }
     for site in overview.replication().iter().filter(|site| !site.failure.is_empty()) {
         problems.push(
-            html! { "Replication with " strong { (site.name) } " is failing: " (site.failure) },
+            html! { "Replication with " strong { (site.name) } " is failing: " (format::message(&site.failure)) },
         );
     }
     for (member, space) in overview.spaces().iter().filter(|(_, space)| percent(space) >= FULL) {

@@ -81,7 +81,7 @@ fn jobs(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
                                     }
                                 }
                                 td { @if run.next_unix_ms > 0 && !run.is_running { span.narrow-only { "next run " } (time_left(run.next_unix_ms, now_unix_ms)) } }
-                                td.long class=[run.has_failed.then_some("error")] { @if run.has_failed && run.result != "failed" { "failed: " } (run.result) }
+                                td.long class=[run.has_failed.then_some("error")] { @if run.has_failed && run.result != "failed" { "failed: " } (format::message(&run.result)) }
                             }
                         }
                     }

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use zot_cluster::{AppliedPolicy, RemovalForecast, RepositoryRemovals, UpstreamActivity};
+use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 
 use super::time_left;
 use crate::{format, link};
@@ -60,7 +61,9 @@ fn largest(forecast: &RemovalForecast, now_unix_ms: i64) -> Markup {
                             td { @if removals.content > 0 { (format::number(removals.content)) span.narrow-only { " manifests and layers" } } }
                             td { (format::size(removals.bytes)) }
                             td {
-                                @if removals.held_until_unix_ms > 0 {
+                                @if removals.held_until_unix_ms == HELD_UNTIL_CONFIRMED_UNIX_MS {
+                                    span title="A rule has a fault. Correct it, or confirm it with: zot retention confirm" { "held until confirmed" }
+                                } @else if removals.held_until_unix_ms > 0 {
                                     span title="The policy may be wrong. Confirm it with: zot retention confirm" { "held, removed " (time_left(removals.held_until_unix_ms, now_unix_ms)) }
                                 } @else if forecast.is_dry_run { "never" } @else { "next run" }
                             }

@@ -85,7 +85,7 @@ pub(super) fn entries(frame: &PageFrame, project: Option<&str>, view: &AuditView
             button { "Apply" }
         }
         @match &view.found {
-            Err(reason) => p.error role="alert" { (reason) },
+            Err(reason) => p.error role="alert" { (format::message(reason)) },
             Ok(found) => {
                 @if !found.entries.is_empty() { (table(frame, found, project.is_none())) }
                 @else { div.empty { (icon::AUDIT) p { "No entries match" @if found.next.is_some() { " among the recent ones" } "." } } }

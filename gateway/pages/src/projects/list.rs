@@ -3,24 +3,25 @@
 use maud::{Markup, html};
 use serde_json::json;
 use zot_projects::ProjectLimits;
-use zot_search::{BrowseQuery, PagedList};
+use zot_search::PagedList;
 
-use super::{ProjectCard, badges, visibility_field};
+use super::{
+    table::{ProjectColumn, ProjectQuery, ProjectRow, table},
+    visibility_field,
+};
 use crate::{
     fields::{ApiForm, FormFields, adding, choice, field},
-    format,
-    frame::{PageFrame, pager},
-    icon, link,
+    frame::{PageFrame, pager_with},
+    icon,
 };
 
 /// The projects that the reader can see.
 #[derive(Debug)]
 pub struct ProjectList {
     /// The search among them.
-    pub wanted: BrowseQuery,
-    /// The results, each with the number of repositories that the reader can see, if
-    /// that is known.
-    pub found: PagedList<(ProjectCard, Option<usize>)>,
+    pub wanted: ProjectQuery,
+    /// The results.
+    pub found: PagedList<ProjectRow>,
     /// Whether the reader may create a project.
     pub may_create: bool,
     /// Whether the reader may make administrative changes.
@@ -44,24 +45,19 @@ pub fn project_list(frame: &PageFrame, list: &ProjectList) -> String {
             div.empty { (icon::PROJECT) p { "There are no projects that you can see." @if !list.may_create { " Ask an owner to add you to one." } } }
         } @else {
             form.filters action="/projects" {
-                label { "Filter " input type="search" name="search" value=(wanted.text) placeholder="name or description"; }
-                button { "Apply" }
-            }
-            @if found.total == 0 { p { "No projects match." } }
-            ul.cards.tiles {
-                @for (card, repositories) in &found.entries {
-                    li {
-                        a.name href=(link::project(&card.project.name)) { (card.project.name) } (badges(card))
-                        @if !card.project.description.is_empty() { p { (card.project.description) } }
-                        p.quiet {
-                            @match repositories { Some(count) => (format::count(*count as u64, "repository", "repositories")), None => "repositories not counted yet" }
-                            @if card.sees_settings { " · " (format::count(card.project.members.len() as u64, "member", "members")) }
-                            @if !card.roles.is_empty() { " · your role: " (card.roles.join(", ")) }
-                        }
+                label { "Filter " input type="search" name="search" value=(wanted.text) placeholder="name, description or owner"; }
+                // A narrow window does not show the table's head.
+                label.narrow-only {
+                    "Sort by "
+                    select name="sort" {
+                        @for column in ProjectColumn::ALL { option value=(column.as_str()) selected[column == wanted.column] { (column.label()) } }
                     }
                 }
+                label.narrow-only { input type="checkbox" name="reverse" checked[wanted.is_reversed]; " Reverse" }
+                button { "Apply" }
             }
-            (pager("/projects", wanted, found.entries.len(), found.total, ("project", "projects")))
+            @if found.entries.is_empty() { p { "No projects match." } } @else { (table(wanted, &found.entries)) }
+            (pager_with(&|offset| wanted.link(offset), wanted.offset..wanted.offset + found.entries.len(), found.total, ("project", "projects")))
         }
     };
     frame.page("Projects", &content)
@@ -89,7 +85,7 @@ fn new_project(list: &ProjectList) -> Markup {
                 (fields.text("quota", "Quota", "Such as 50GB; the default if empty"))
             }
         }
-        (visibility_field(fields, &list.limits))
+        (visibility_field(fields, &list.limits, true))
         @if list.may_administer {
             (choice("Adopt existing repositories", "If some have this name, the project's members and policies apply to them", &html! { input type="checkbox" data-query="adopt"; }))
         }

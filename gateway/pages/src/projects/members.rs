@@ -10,18 +10,36 @@ use crate::{
     icon, link,
 };
 
-pub(super) fn tab(page: &ProjectPage, roles: &[ProjectRole]) -> Markup {
+/// The roles that members can have, and the changes that the reader's own permissions cover.
+#[derive(Debug)]
+pub struct MemberList {
+    /// All roles.
+    pub roles: Vec<ProjectRole>,
+    /// The roles that the reader may grant.
+    pub grantable: Vec<String>,
+    /// The members that the reader may remove, each with the roles that it may get instead.
+    pub changeable: Vec<(ProjectMember, Vec<String>)>,
+}
+
+pub(super) fn tab(page: &ProjectPage, list: &MemberList) -> Markup {
+    let MemberList { roles, grantable, changeable } = list;
     let members = &page.card.project.members;
     let path = page.may_change(ProjectAction::ManageMembers).then(|| page.api() + "/members");
     html! {
-        @if let Some(path) = &path { (adding("Add member", &new_member(path, roles))) }
+        @if let Some(path) = &path { @if !grantable.is_empty() { (adding("Add member", &new_member(path, grantable))) } }
+        (page.warnings("members"))
         @if members.is_empty() {
             div.empty { (icon::GROUP) p { "This project has no members. Only administrators manage it." } }
         } @else {
             div.wide {
                 table.stack.members {
                     thead { tr { th { "Member" } th { "Applies to" } th { "Role" } } }
-                    tbody { @for (number, member) in members.iter().enumerate() { (row(number, member, path.as_deref(), roles)) } }
+                    tbody {
+                        @for (number, member) in members.iter().enumerate() {
+                            @let roles = changeable.iter().find(|(it, _)| it == member).map(|(_, roles)| roles.as_slice());
+                            (row(number, member, path.as_deref().zip(roles), &page.faults("members", number)))
+                        }
+                    }
                 }
             }
         }
@@ -34,11 +52,11 @@ pub(super) fn tab(page: &ProjectPage, roles: &[ProjectRole]) -> Markup {
     }
 }
 
-fn new_member(path: &str, roles: &[ProjectRole]) -> Markup {
-    let defaults = json!({ "role": "developer" });
+fn new_member(path: &str, roles: &[String]) -> Markup {
+    let defaults = json!({ "role": roles.iter().find(|role| *role == "developer") });
     let fields = FormFields(&defaults);
     let names: Vec<(&str, &str)> =
-        roles.iter().map(|role| (role.name.as_str(), role.name.as_str())).collect();
+        roles.iter().map(|role| (role.as_str(), role.as_str())).collect();
     let content = html! {
         div.fields {
             (field("Kind", "", &html! { select data-renames { option value="user" { "User" } option value="group" { "Group" } } }))
@@ -51,18 +69,24 @@ fn new_member(path: &str, roles: &[ProjectRole]) -> Markup {
         .with(&content, &html! { button.main { "Add" } })
 }
 
-/// A member. With the `path` of the members in the API, the reader can change it.
-fn row(number: usize, member: &ProjectMember, path: Option<&str>, roles: &[ProjectRole]) -> Markup {
+/// A member. If the reader may change it, `change` has the members' path in the API, and the roles
+/// to choose from.
+fn row(
+    number: usize,
+    member: &ProjectMember,
+    change: Option<(&str, &[String])>,
+    faults: &Markup,
+) -> Markup {
     let (kind, icon) =
         if member.group.is_some() { ("group", icon::GROUP) } else { ("user", icon::USER) };
     let name = member.group.as_deref().or(member.user.as_deref()).unwrap_or_default();
-    let controls = |path: &str| {
+    let controls = |path: &str, roles: &[String]| {
         let role = html! {
             input type="hidden" name=(kind) value=(name);
-            input type="hidden" name="repositories" data-type="words" value=(member.repositories.join(" "));
+            input type="hidden" name="repositories" data-type="json" value=(json!(member.repositories).to_string());
             select name="role" aria-label={ "Role of " (name) } {
-                @for role in roles { option selected[role.name == member.role] { (role.name) } }
-                @if roles.iter().all(|role| role.name != member.role) { option selected { (member.role) } }
+                @for role in roles { option selected[*role == member.role] { (role) } }
+                @if !roles.contains(&member.role) { option selected { (member.role) } }
             }
             button.main.when-changed { "Save" }
         };
@@ -86,8 +110,8 @@ fn row(number: usize, member: &ProjectMember, path: Option<&str>, roles: &[Proje
     html! {
         tr {
             td.name { (icon) strong { (name) } @if member.group.is_some() { " " span.badge { "group" } } }
-            td.long { (patterns(&member.repositories)) }
-            @match path { Some(path) => td.controls { (controls(path)) }, None => td { (member.role) } }
+            td.long { (patterns(&member.repositories)) (faults) }
+            @match change { Some((path, roles)) => td.controls { (controls(path, roles)) }, None => td { (member.role) } }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Projects: their list, the tabs of one, roles, and the audit log.
 
 mod audit;
+mod fault_words;
 mod list;
 mod members;
 mod policies;
@@ -8,27 +9,34 @@ mod pull_policies;
 mod retention;
 mod robots;
 mod roles;
+mod table;
 mod webhooks;
 
 use maud::{Markup, html};
-use zot_contract::{QuotaStatus, WebhookDelivery};
+use zot_config::{KeyPath, rule_analysis::RuleFault};
+use zot_contract::QuotaStatus;
 use zot_projects::{
-    Project, ProjectAction, ProjectActions, ProjectLimits, ProjectRole, ProjectVisibility,
-    RecordInfo, RecordSource,
+    Project, ProjectAction, ProjectActions, ProjectLimits, ProjectVisibility, RecordInfo,
+    RecordSource,
 };
 use zot_search::{BrowseQuery, PagedList, RepositoryView};
 
+use self::fault_words::in_form_words;
 pub use self::{
     audit::{AuditFilter, AuditView, audit_log},
     list::{ProjectList, project_list},
-    policies::FilePolicies,
+    members::MemberList,
+    policies::PolicyView,
     retention::retention_preview,
     robots::RobotCard,
     roles::roles,
+    table::{ProjectColumn, ProjectQuery, ProjectRow},
+    webhooks::WebhookState,
 };
 use crate::{
     explore::{push_first, rows},
-    fields::{ApiForm, FieldChoice, FormFields, read_only},
+    fields::{ApiForm, FieldChoice, FormFields},
+    format,
     frame::{PageFrame, pager},
     icon, link,
     usage::usage,
@@ -49,21 +57,30 @@ pub struct ProjectCard {
     pub sees_settings: bool,
     /// The reader's roles.
     pub roles: Vec<String>,
+    /// The settings that do not work as they read. Each text begins with a key and a colon.
+    pub warnings: Vec<String>,
 }
 
 /// The content of a project's tab.
 #[derive(Debug)]
 pub enum ProjectTab {
-    /// The search among its repositories, and the results.
-    Repositories(BrowseQuery, PagedList<RepositoryView>),
-    /// The members, who can have these roles.
-    Members(Vec<ProjectRole>),
+    /// Its repositories.
+    Repositories {
+        /// The search among them.
+        wanted: BrowseQuery,
+        /// The results.
+        found: PagedList<RepositoryView>,
+        /// Whether the reader may push new ones.
+        may_push: bool,
+    },
+    /// The members.
+    Members(MemberList),
     /// The robots, and the issuers whose identity tokens they may use.
     Robots(Vec<RobotCard>, Vec<String>),
-    /// The policies, with those of the configuration file.
-    Policies(FilePolicies),
-    /// The recent deliveries of each webhook; nothing for one whose deliveries are unknown.
-    Webhooks(Vec<Option<Vec<WebhookDelivery>>>),
+    /// The policies.
+    Policies(PolicyView),
+    /// The state of each webhook.
+    Webhooks(Vec<WebhookState>),
     /// The audit log.
     Audit(AuditView),
 }
@@ -79,6 +96,10 @@ pub struct ProjectPage {
     pub limits: ProjectLimits,
     /// Whether the reader may make administrative changes.
     pub may_administer: bool,
+    /// The actions that the reader may grant, at least on some repositories.
+    pub grantable: ProjectActions,
+    /// Its stored rules that cannot mean what they say.
+    pub faults: Vec<RuleFault>,
     /// The tab.
     pub tab: ProjectTab,
 }
@@ -91,23 +112,36 @@ impl ProjectPage {
 
     /// Whether the reader may change the settings that an action covers.
     fn may_change(&self, action: ProjectAction) -> bool {
-        self.card.info.source == RecordSource::Api && self.card.actions.contains(action)
+        let info = &self.card.info;
+        info.source == RecordSource::Api
+            && !info.is_placeholder
+            && self.card.actions.contains(action)
     }
 
-    /// The form for some keys of the project, or only its fields if the reader may not change them.
-    fn settings_form(
-        &self,
-        id: &str,
-        action: ProjectAction,
-        fields: &Markup,
-        buttons: &Markup,
-    ) -> Markup {
-        if !self.may_change(action) {
-            return read_only(fields);
-        }
-        let (path, revision) = (&self.api(), Some(self.card.info.revision));
+    /// Whether the reader may delete the project. That also works for one that is lost.
+    fn may_delete(&self) -> bool {
+        self.card.info.source == RecordSource::Api
+            && self.card.actions.contains(ProjectAction::ManageProject)
+    }
+
+    /// A form for some keys of the project.
+    fn settings_form<'f>(&self, id: &'f str, path: &'f str) -> ApiForm<'f> {
+        let revision = Some(self.card.info.revision);
         ApiForm { id, method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
-            .with(fields, &html! { (buttons) button.save { "Save" } })
+    }
+
+    /// The warnings about a key of the project.
+    fn warnings(&self, key: &str) -> Markup {
+        let texts = self.card.warnings.iter();
+        let texts = texts.filter_map(|text| text.strip_prefix(key)?.strip_prefix(": "));
+        html! { @for text in texts { (format::warning(text)) } }
+    }
+
+    /// The faults of an entry in one of the project's lists, with their corrections.
+    fn faults(&self, key: &str, index: usize) -> Markup {
+        let entry = KeyPath::of(key).index(index);
+        let faults = self.faults.iter().filter(|fault| fault.path.is_within(&entry));
+        html! { @for fault in faults { (format::warning(&in_form_words(fault.path.as_str(), &fault.message))) } }
     }
 }
 
@@ -115,15 +149,15 @@ impl ProjectPage {
 pub fn project(frame: &PageFrame, page: &ProjectPage) -> String {
     let ProjectCard { project, info, actions, sees_settings, .. } = &page.card;
     let (shown, tab) = match &page.tab {
-        ProjectTab::Repositories(wanted, found) => {
-            ("", repositories(frame, &project.name, wanted, found))
+        ProjectTab::Repositories { wanted, found, may_push } => {
+            ("", repositories(frame, &project.name, wanted, found, *may_push))
         }
-        ProjectTab::Members(roles) => ("/members", members::tab(page, roles)),
+        ProjectTab::Members(list) => ("/members", members::tab(page, list)),
         ProjectTab::Robots(robots, issuers) => {
             ("/robots", robots::tab(frame, page, robots, issuers))
         }
-        ProjectTab::Policies(file) => ("/policies", policies::tab(page, file)),
-        ProjectTab::Webhooks(deliveries) => ("/webhooks", webhooks::tab(frame, page, deliveries)),
+        ProjectTab::Policies(view) => ("/policies", policies::tab(page, view)),
+        ProjectTab::Webhooks(states) => ("/webhooks", webhooks::tab(frame, page, states)),
         ProjectTab::Audit(view) => ("/audit", audit::entries(frame, Some(&project.name), view)),
     };
     let tabs = [
@@ -161,10 +195,11 @@ fn repositories(
     name: &str,
     wanted: &BrowseQuery,
     found: &PagedList<RepositoryView>,
+    may_push: bool,
 ) -> Markup {
-    let path = link::project(name);
+    let (path, prefix) = (link::project(name), format!("{name}/"));
     html! {
-        @if found.total == 0 && wanted.text.is_empty() { (push_first(frame, &format!("{name}/"))) }
+        @if found.total == 0 && wanted.text.is_empty() { (push_first(frame, may_push.then_some(prefix.as_str()))) }
         @else {
             form.filters action=(path) {
                 label { "Filter " input type="search" name="search" value=(wanted.text) placeholder="name or description"; }
@@ -186,19 +221,24 @@ fn badges(card: &ProjectCard) -> Markup {
     html! {
         " " span.badge.doubtful[card.visibility == ProjectVisibility::Public] { (icon) (card.visibility.as_str()) }
         @if card.project.personal_of.is_some() { " " span.badge { "personal" } }
+        @if card.info.is_placeholder { " " span.badge.removed { "lost" } }
         @if card.info.source == RecordSource::File { " " span.badge { "from the configuration file" } }
     }
 }
 
-/// The field for the visibility, with the values up to the file's limit, and the present one.
-fn visibility_field(fields: FormFields<'_>, limits: &ProjectLimits) -> Markup {
+/// The field for the visibility, with the present value, and those up to the file's limit that the
+/// reader may choose.
+fn visibility_field(fields: FormFields<'_>, limits: &ProjectLimits, may_widen: bool) -> Markup {
     let all = [
         (ProjectVisibility::Private, "Private", "Only members and robots pull"),
         (ProjectVisibility::Internal, "Internal", "Everyone who logs in pulls"),
         (ProjectVisibility::Public, "Public", "Anyone pulls, without a login"),
     ];
+    let mut values = all.iter().map(|(value, ..)| *value);
+    let present = values.find(|value| fields.0["visibility"] == value.as_str());
     let allowed = all.into_iter().filter(|(value, ..)| {
-        *value <= limits.max_visibility || fields.0["visibility"] == value.as_str()
+        Some(*value) == present
+            || *value <= limits.max_visibility && (may_widen || Some(*value) < present)
     });
     let choices: Vec<FieldChoice<'_>> =
         allowed.map(|(value, text, hint)| (value.as_str(), text, hint)).collect();
@@ -219,7 +259,11 @@ fn action_fields(
     let admitted = ProjectAction::ALL.into_iter().filter(|action| admits(*action));
     let choices: Vec<FieldChoice<'_>> =
         admitted.map(|action| (action.as_str(), action_label(action), "")).collect();
-    fields.set("actions", label, &choices)
+    if choices.is_empty() {
+        html! {}
+    } else {
+        fields.set("actions", label, &choices)
+    }
 }
 
 fn action_label(action: ProjectAction) -> &'static str {

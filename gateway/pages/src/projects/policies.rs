@@ -2,8 +2,13 @@
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use zot_config::JsonForm as _;
-use zot_projects::ProjectAction;
+use zot_config::{
+    JsonForm as _,
+    rule_sentences::{
+        RuleOrigin, immutable_tags_sentence, pull_policy_sentence, retention_sentence,
+    },
+};
+use zot_projects::{Project, ProjectAction};
 
 use super::{ProjectPage, pull_policies, retention, visibility_field};
 use crate::{
@@ -11,15 +16,16 @@ use crate::{
     icon, link,
 };
 
-/// The policies in the configuration file that can apply to a project, in the file's syntax.
-#[derive(Debug, Clone, Default)]
-pub struct FilePolicies {
-    /// The retention policies.
-    pub retention: Vec<Value>,
-    /// The rules for immutable tags.
-    pub immutable_tags: Vec<Value>,
-    /// The pull policies, each with its pattern in `repositories`.
-    pub pull_policies: Vec<Value>,
+/// What the tab of policies shows beside the project's own.
+#[derive(Debug)]
+pub struct PolicyView {
+    /// The policies in the configuration file that can apply to the project. Their patterns are for
+    /// whole names.
+    pub file: Project,
+    /// Whether the reader may let others than members pull.
+    pub may_widen_visibility: bool,
+    /// Whether the reader may let retention delete.
+    pub may_save_retention: bool,
 }
 
 /// One kind of policy.
@@ -27,94 +33,155 @@ struct PolicyList<'p> {
     /// The list's key in a project.
     key: &'p str,
     noun: &'p str,
-    action: ProjectAction,
+    /// The key of the patterns, if the first policy that matches applies.
+    first_match: Option<&'p str>,
     /// The values of a new entry.
     new: Value,
     fields: &'p dyn Fn(FormFields<'_>) -> Markup,
-    of_file: &'p [Value],
+    sentences: fn(&Project, RuleOrigin) -> Vec<String>,
 }
 
 impl PolicyList<'_> {
-    fn form(&self, page: &ProjectPage, project: FormFields<'_>, buttons: &Markup) -> Markup {
-        let own = project.list(self.key, self.noun, &self.new, self.fields);
-        let is_empty = project.0[self.key].as_array().is_none_or(Vec::is_empty);
+    /// The saved policies as sentences, each with its faults.
+    fn saved(&self, page: &ProjectPage, file: &Project) -> Markup {
+        let own = (self.sentences)(&page.card.project, RuleOrigin::Project);
+        let of_file = (self.sentences)(file, RuleOrigin::File);
         html! {
-            @if !self.of_file.is_empty() {
-                details.more {
-                    summary { (self.of_file.len()) " more in the configuration file (read-only)" }
-                    @for policy in self.of_file { div.rule { (read_only(&(self.fields)(FormFields(policy)))) } }
+            (page.warnings(self.key))
+            @if own.is_empty() { p { "The project has no " (self.noun) " of its own." } }
+            @else {
+                ol.saved id={ "saved-" (self.key) } {
+                    @for (index, sentence) in own.iter().enumerate() { li { (sentence) (page.faults(self.key, index)) } }
                 }
             }
-            @if is_empty && !page.may_change(self.action) { p { "The project has no " (self.noun) " of its own." } }
-            (page.settings_form(self.key, self.action, &own, buttons))
+            @if !of_file.is_empty() {
+                details.more {
+                    summary { (of_file.len()) " more in the configuration file (read-only)" }
+                    ul.saved { @for sentence in &of_file { li { (sentence) } } }
+                }
+            }
+        }
+    }
+
+    fn fields(&self, project: FormFields<'_>) -> Markup {
+        project.ordered_list(self.key, self.noun, self.first_match, &self.new, self.fields)
+    }
+
+    /// The saved policies, and their form for a reader who has an action.
+    fn editable(
+        &self,
+        page: &ProjectPage,
+        file: &Project,
+        action: ProjectAction,
+        project: FormFields<'_>,
+    ) -> Markup {
+        html! {
+            (self.saved(page, file))
+            @if page.may_change(action) { (page.settings_form(self.key, &page.api()).with(&self.fields(project), &save())) }
         }
     }
 }
 
-pub(super) fn tab(page: &ProjectPage, file: &FilePolicies) -> Markup {
+fn save() -> Markup {
+    html! { button.save { "Save" } }
+}
+
+pub(super) fn tab(page: &ProjectPage, view: &PolicyView) -> Markup {
     let values = page.card.project.to_json();
     let project = FormFields(&values);
-    let retention = PolicyList {
-        key: "retention",
-        noun: "retention policy",
-        action: ProjectAction::ManageRetention,
-        new: json!({ "repositories": ["**"], "deleteUntagged": true, "keepTags": [{ "mostRecentlyPushedCount": 10 }] }),
-        fields: &retention::policy_fields,
-        of_file: &file.retention,
-    };
     let immutable = PolicyList {
         key: "immutableTags",
         noun: "rule",
-        action: ProjectAction::ManageImmutableTags,
+        first_match: None,
         new: json!({ "preventMove": true, "preventDelete": true }),
         fields: &immutable_fields,
-        of_file: &file.immutable_tags,
+        sentences: |project, _| {
+            project.immutable_tags.iter().map(immutable_tags_sentence).collect()
+        },
     };
     let pulls = PolicyList {
         key: "pullPolicies",
         noun: "pull policy",
-        action: ProjectAction::ManagePullPolicies,
+        first_match: Some("repositories"),
         new: json!({}),
         fields: &pull_policies::policy_fields,
-        of_file: &file.pull_policies,
+        sentences: |project, _| project.pull_policies.iter().map(pull_policy_sentence).collect(),
     };
-    let preview = link::project(&page.card.project.name) + "/retention";
-    let min_days = page.limits.min_retention.as_secs().div_ceil(86_400);
     html! {
-        section.panel { h2 { (icon::PROJECT) "General" } (general(page, project)) }
-        section.panel {
-            h2 { (icon::CLOCK) "Retention" }
-            p.quiet {
-                "A policy lists the tags to keep, and deletes the others. The first policy that matches a repository applies. Immutable tags stay."
-                @if min_days > 0 { " The configuration file protects images for " (min_days) " days." }
-            }
-            (retention.form(page, project, &html! { button type="button" data-preview=(preview) { "Preview" } }))
-            @if !page.may_change(retention.action) { div.buttons { button type="button" data-preview=(preview) { "Preview" } } }
-            div id="preview" aria-live="polite" {}
-        }
+        section.panel { h2 { (icon::PROJECT) "General" } (general(page, view, project)) }
+        section.panel { h2 { (icon::CLOCK) "Retention" } (retention_part(page, view, project)) }
         section.panel {
             h2 { (icon::LOCK) "Immutable tags" }
             p.quiet { "These rules hold against everyone, administrators too. Pushing the same image again succeeds." }
-            (immutable.form(page, project, &html! {}))
+            (immutable.editable(page, &view.file, ProjectAction::ManageImmutableTags, project))
         }
         section.panel {
             h2 { (icon::SHIELD) "Pull policies" }
             p.quiet { "The first policy that matches a repository applies, in addition to those of the configuration file." }
-            (pulls.form(page, project, &html! {}))
+            (pulls.editable(page, &view.file, ProjectAction::ManagePullPolicies, project))
         }
-        @if page.may_change(ProjectAction::ManageProject) { (deletion(page)) }
+        @if page.may_delete() { (deletion(page)) }
     }
 }
 
-fn general(page: &ProjectPage, project: FormFields<'_>) -> Markup {
+fn general(page: &ProjectPage, view: &PolicyView, project: FormFields<'_>) -> Markup {
     let fields = html! {
         div.fields {
             (project.text("description", "Description", ""))
             @if page.may_administer { (project.text("quota", "Quota", "Such as 50GB; the default if empty. Only administrators set it")) }
         }
-        (visibility_field(project, &page.limits))
+        (visibility_field(project, &page.limits, view.may_widen_visibility))
     };
-    page.settings_form("general", ProjectAction::ManageProject, &fields, &html! {})
+    if !page.may_change(ProjectAction::ManageProject) {
+        return read_only(&fields);
+    }
+    page.settings_form("general", &page.api()).with(&fields, &save())
+}
+
+fn retention_part(page: &ProjectPage, view: &PolicyView, project: FormFields<'_>) -> Markup {
+    let list = PolicyList {
+        key: "retention",
+        noun: "retention policy",
+        first_match: Some("repositories"),
+        new: json!({ "deleteUntagged": true, "keepTags": [{ "mostRecentlyPushedCount": 10 }] }),
+        fields: &retention::policy_fields,
+        sentences: |project, origin| {
+            project.retention.iter().map(|policy| retention_sentence(policy, origin)).collect()
+        },
+    };
+    let (path, may_manage) = (page.api(), page.may_change(ProjectAction::ManageRetention));
+    let form = page.settings_form(list.key, &path);
+    let min_days = page.limits.min_retention.as_secs().div_ceil(86_400);
+    let preview = html! {
+        @if page.card.actions.contains(ProjectAction::Read) { button type="button" data-preview { "Preview" } }
+    };
+    let removal = html! {
+        input type="hidden" name=(list.key) data-type="json" value="[]";
+        button.danger { "Remove all policies" }
+    };
+    html! {
+        p.quiet {
+            "A policy lists the tags to keep, and deletes the others. The first policy that matches a repository applies. Immutable tags stay."
+            @if min_days > 0 { " The configuration file protects images for " (min_days) " days." }
+        }
+        (list.saved(page, &view.file))
+        @if may_manage && view.may_save_retention {
+            (ApiForm { previews: true, ..form }.with(&list.fields(project), &html! { (preview) (save()) }))
+            div.notice id="question" tabindex="-1" role="group" aria-label="Confirmation" hidden {
+                p { strong { "Save these policies?" } " Check below what they would remove. They also apply to future images." }
+                div.buttons { button.main form=(list.key) { "Save policies" } button type="button" data-cancel { "Cancel" } }
+            }
+        } @else {
+            @if may_manage { p.quiet { "Saving a policy needs the permission to delete images, which you do not have here." } }
+            div.buttons {
+                (preview)
+                @if may_manage && !page.card.project.retention.is_empty() {
+                    (ApiForm { confirm: Some("Remove all retention policies of the project?"), ..form }.inline(&removal))
+                }
+            }
+        }
+        div id="preview" aria-live="polite" data-from={ (link::project(&page.card.project.name)) "/retention" } {}
+    }
 }
 
 fn immutable_fields(rule: FormFields<'_>) -> Markup {
@@ -136,24 +203,28 @@ fn deletion(page: &ProjectPage) -> Markup {
         "Delete the project {}, with its members, robots and policies?",
         page.card.project.name
     );
-    let keep = choice(
-        "Delete it although it has images",
-        "They stay in the registry, and only the configuration file decides who can use them",
-        &html! { input type="checkbox" data-query="keepImages"; },
-    );
+    let keep = html! {
+        @if page.may_administer {
+            (choice(
+                "Delete it although it has images",
+                "They stay in the registry, and only the configuration file decides who can use them",
+                &html! { input type="checkbox" data-query="keepImages"; },
+            ))
+        }
+    };
     let form = ApiForm {
         id: "delete-project",
         method: "DELETE",
         path: &page.api(),
         revision: Some(page.card.info.revision),
         confirm: Some(&question),
-        done: "",
         next: Some("/projects"),
+        ..ApiForm::default()
     };
     html! {
         section.panel {
             h2 { "Delete the project" }
-            p.quiet { "This removes its members, robots and policies. It never deletes images." }
+            p.quiet { "This removes its members, robots and policies. It never deletes images" @if !page.may_administer { ", so delete those first" } "." }
             (form.with(&keep, &html! { button.danger { "Delete project" } }))
         }
     }
@@ -161,8 +232,6 @@ fn deletion(page: &ProjectPage) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use zot_projects::Project;
-
     use super::*;
 
     /// The keys of a schema at any depth, without their older names.

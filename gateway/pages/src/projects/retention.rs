@@ -1,12 +1,13 @@
 //! The fields of a retention policy, and the preview of its removals.
 
 use maud::{Markup, html};
-use serde_json::json;
+use serde_json::{Value, json};
+use zot_config::{JsonForm as _, storage::RetentionPolicyConfig};
 use zot_contract::RetentionPreview;
 use zot_oci::RepositoryName;
 
 use crate::{
-    fields::FormFields,
+    fields::{FormFields, instead},
     format,
     frame::PageFrame,
     tag_policies::{removals, removed_counts},
@@ -20,10 +21,16 @@ pub(super) fn policy_fields(policy: FormFields<'_>) -> Markup {
             p.caption { "A tag stays if it meets one of these. Without any, all matching tags stay." }
         }
     };
-    html! {
-        div.fields { (policy.exceptions("repositories", "Repositories", "Patterns without the project's name; ** for all")) }
-        (policy.list("keepTags", "keep rule", &json!({}), &keep))
+    let keeps_none =
+        RetentionPolicyConfig::from_json(policy.0).is_ok_and(|it| it.keep_tags.keep_none());
+    let rules = if keeps_none { FormFields(&Value::Null) } else { policy };
+    let keep_rules = html! {
+        (rules.ordered_list("keepTags", "keep rule", Some("patterns"), &json!({}), &keep))
         p.caption { "Tags that match no rule are deleted. Without any rule, all tags stay." }
+    };
+    html! {
+        div.fields { (policy.repositories()) }
+        (instead("none", keeps_none, "Keep no tag", "Deletes all tags that are not immutable", &keep_rules))
         div.choices {
             (policy.flag("deleteUntagged", "Delete untagged images", ""))
             (policy.flag("deleteReferrers", "Delete orphaned signatures and SBOMs", ""))
@@ -73,7 +80,7 @@ pub fn retention_preview(
                     (removals(frame, name.as_str(), preview))
                 }
             }
-            @if let Some(next) = next { p { "The project has more repositories. " button type="button" data-preview-after=(next) { "Preview the next ones" } } }
+            @if let Some(next) = next { p { "The project has more repositories. " button type="button" data-preview=(next) { "Preview the next ones" } } }
         }
     };
     part.into_string()

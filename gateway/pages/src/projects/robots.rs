@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use serde_json::json;
+use serde_json::{Value, json};
 use zot_projects::{ProjectAction, RobotAccount, UtcTime};
 
 use super::{ProjectPage, action_badges, action_fields, patterns};
@@ -32,6 +32,12 @@ pub struct RobotCard {
     pub revision: u64,
     /// Its last login, if there was one.
     pub last_used: Option<UtcTime>,
+    /// The reasons why its subjects do not log in, or may admit strangers.
+    pub warnings: Vec<String>,
+    /// Whether the reader's own permissions cover disabling and deleting it.
+    pub is_revocable: bool,
+    /// Whether they cover editing it, enabling it, and a new secret.
+    pub is_editable: bool,
 }
 
 pub(super) fn tab(
@@ -54,7 +60,8 @@ pub(super) fn tab(
         @for card in robots {
             section.panel id={ "robot-" (card.robot.name) } {
                 (summary(frame, card, now))
-                @if may_manage { (changes(page, card, issuers, now)) }
+                @if may_manage && card.is_revocable { (changes(page, card, issuers, now)) }
+                @if may_manage && !card.is_editable { p.caption { "This robot has permissions that you do not have, so you cannot edit it or rotate its secret." } }
             }
         }
     }
@@ -76,7 +83,8 @@ fn secret(frame: &PageFrame) -> Markup {
 
 fn new_robot(page: &ProjectPage, issuers: &[String], now: UtcTime) -> Markup {
     let lifetime = page.limits.max_robot_lifetime.map_or(LIFETIME, |longest| longest.min(LIFETIME));
-    let defaults = json!({ "expiresAt": now.after(lifetime).to_string(), "scopes": [{ "actions": ["read"] }] });
+    let defaults =
+        json!({ "expiresAt": now.after(lifetime).to_string(), "scopes": [new_scope(page)] });
     let path = &(page.api() + "/robots");
     ApiForm { id: "new-robot", method: "POST", path, done: "Robot created", ..ApiForm::default() }
         .with(
@@ -85,16 +93,25 @@ fn new_robot(page: &ProjectPage, issuers: &[String], now: UtcTime) -> Markup {
         )
 }
 
+fn new_scope(page: &ProjectPage) -> Value {
+    let may_pull = page.grantable.contains(ProjectAction::Read);
+    json!({ "actions": if may_pull { json!(["read"]) } else { json!([]) } })
+}
+
 fn robot_fields(page: &ProjectPage, fields: FormFields<'_>, issuers: &[String]) -> Markup {
     let expiry = match page.limits.max_robot_lifetime {
         Some(longest) => format!("At most {} days from now", longest.as_secs() / 86_400),
         None => "Never if empty".to_owned(),
     };
     let scope = |scope: FormFields<'_>| {
+        // An action that the scope has stays in view, so that it can be taken away.
+        let is_offered = |action: ProjectAction| {
+            page.grantable.contains(action) || scope.strings("actions").contains(&action.as_str())
+        };
         html! {
-            (action_fields(scope, "Permissions", &ProjectAction::is_on_repository))
+            (action_fields(scope, "Permissions", &|action| action.is_on_repository() && is_offered(action)))
             div.fields { (scope.repositories()) }
-            details.more { summary { "Management permissions" } (action_fields(scope, "In the whole project", &|action| !action.is_on_repository())) }
+            details.more { summary { "Management permissions" } (action_fields(scope, "In the whole project", &|action| !action.is_on_repository() && is_offered(action))) }
         }
     };
     let names: Vec<(&str, &str)> =
@@ -103,7 +120,7 @@ fn robot_fields(page: &ProjectPage, fields: FormFields<'_>, issuers: &[String]) 
         html! {
             div.fields {
                 (subject.select("issuer", "Issuer", &names))
-                (subject.required("subject", "Subject", "The token's claim sub"))
+                (subject.required("subject", "Subject", "The token's claim sub. At GitHub, such as repo:acme/app:* or, with IDs, repo:acme@123/app@456:*"))
                 (subject.pairs("claims", "Further claims", "One name=value a line"))
             }
         }
@@ -114,7 +131,7 @@ fn robot_fields(page: &ProjectPage, fields: FormFields<'_>, issuers: &[String]) 
             (fields.text("description", "Description", ""))
             (fields.date("expiresAt", "Expires", &expiry))
         }
-        (fields.list("scopes", "scope", &json!({ "actions": ["read"] }), &scope))
+        (fields.list("scopes", "scope", &new_scope(page), &scope))
         @if !issuers.is_empty() {
             h3 { "Identity tokens" }
             p.quiet { "A job in GitHub Actions, GitLab or Kubernetes can log in with its OIDC token. The robot then gets no secret." }
@@ -141,8 +158,14 @@ fn summary(frame: &PageFrame, card: &RobotCard, now: UtcTime) -> Markup {
             div { dt { "Last used" } dd { @match card.last_used { Some(time) => (ago(time)), None => "never" } } }
             div { dt { "Expires" } dd { @match robot.expires_at { Some(end) => (format::date(format::utc_ms(end))), None => "never" } } }
             @if let Some(secret) = robot.secrets.last() { div { dt { "Secret created" } dd { (ago(secret.created_at)) } } }
-            @for subject in &robot.subjects { div { dt { "Identity token of " (subject.issuer) } dd { code { (subject.subject) } } } }
+            @for subject in &robot.subjects {
+                div {
+                    dt { "Identity token of " (subject.issuer) }
+                    dd { code { (subject.subject) } @for (name, value) in &subject.claims { ", " code { (name) "=" (value) } } }
+                }
+            }
         }
+        @for text in &card.warnings { (format::warning(text)) }
         @for scope in &robot.scopes { p { (action_badges(&scope.actions)) span.quiet { "in " (patterns(&scope.repositories)) } } }
         @if let Some(end) = previous_secret(robot, now) {
             p.doubtful { (icon::CLOCK) " The previous secret works until " (end.to_string().replace('T', " ").replace('Z', " UTC")) "." }
@@ -171,7 +194,7 @@ fn changes(page: &ProjectPage, card: &RobotCard, issuers: &[String], now: UtcTim
         @if previous_secret(robot, now).is_some() { p.doubtful { "Two secrets are valid at the moment. Revoke the previous one first, unless they have leaked." } }
     };
     let switch = html! {
-        input type="hidden" name="disabled" data-type="flag" value=(!robot.disabled);
+        input type="hidden" name="disabled" data-type="json" value=(!robot.disabled);
         button { @if robot.disabled { "Enable" } @else { "Disable" } }
     };
     let (retiring, deleting) = (
@@ -180,7 +203,7 @@ fn changes(page: &ProjectPage, card: &RobotCard, issuers: &[String], now: UtcTim
     );
     html! {
         div.buttons.drawers {
-            @if !robot.secrets.is_empty() {
+            @if card.is_editable && !robot.secrets.is_empty() {
                 details name=(id("drawer")) {
                     summary.button { (icon::KEY) "Rotate secret" }
                     (ApiForm { id: &id("rotate"), method: "POST", path: &format!("{path}/secrets"), done: "Secret rotated", ..ApiForm::default() }
@@ -191,13 +214,17 @@ fn changes(page: &ProjectPage, card: &RobotCard, issuers: &[String], now: UtcTim
                 (ApiForm { id: &id("retire"), method: "DELETE", path: &format!("{path}/secrets/previous"), confirm: Some(retiring), done: "Previous secret revoked", ..ApiForm::default() }
                     .inline(&html! { button { "Revoke previous secret" } }))
             }
-            details name=(id("drawer")) {
-                summary.button { "Edit" }
-                (ApiForm { id: &id("edit"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
-                    .with(&robot_fields(page, FormFields(&values), issuers), &html! { button.save { "Save" } }))
+            @if card.is_editable {
+                details name=(id("drawer")) {
+                    summary.button { "Edit" }
+                    (ApiForm { id: &id("edit"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
+                        .with(&robot_fields(page, FormFields(&values), issuers), &html! { button.save { "Save" } }))
+                }
             }
-            (ApiForm { id: &id("switch"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }.inline(&switch))
-            (ApiForm { id: &id("delete"), method: "DELETE", path, revision, confirm: Some(&deleting), done: "Robot deleted", next: None }
+            @if card.is_editable || !robot.disabled {
+                (ApiForm { id: &id("switch"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }.inline(&switch))
+            }
+            (ApiForm { id: &id("delete"), method: "DELETE", path, revision, confirm: Some(&deleting), done: "Robot deleted", ..ApiForm::default() }
                 .inline(&html! { button.danger { "Delete" } }))
         }
     }

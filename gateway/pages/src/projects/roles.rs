@@ -70,7 +70,7 @@ fn changes(entry: &RoleEntry) -> Markup {
                 (ApiForm { id: &format!("edit-{name}"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
                     .with(&role_fields(FormFields(&entry.role.to_json())), &html! { button.save { "Save" } }))
             }
-            (ApiForm { id: &format!("delete-{name}"), method: "DELETE", path, revision, confirm: Some(&question), done: "Role deleted", next: None }
+            (ApiForm { id: &format!("delete-{name}"), method: "DELETE", path, revision, confirm: Some(&question), done: "Role deleted", ..ApiForm::default() }
                 .inline(&html! { button.danger { "Delete" } }))
         }
     }

@@ -21,25 +21,33 @@ const FORMATS: [(&str, &str); 4] = [
     ("distribution", "Distribution"),
 ];
 
-pub(super) fn tab(
-    frame: &PageFrame,
-    page: &ProjectPage,
-    deliveries: &[Option<Vec<WebhookDelivery>>],
-) -> Markup {
+/// What a page shows of a webhook beside its settings.
+#[derive(Debug)]
+pub struct WebhookState {
+    /// Its recent deliveries, if they are known.
+    pub deliveries: Option<Vec<WebhookDelivery>>,
+    /// Whether the reader may pull what it sends, which editing and enabling it need.
+    pub is_editable: bool,
+}
+
+pub(super) fn tab(frame: &PageFrame, page: &ProjectPage, states: &[WebhookState]) -> Markup {
     let webhooks = &page.card.project.webhooks;
     html! {
         @if page.may_change(ProjectAction::ManageWebhooks) {
             @if page.limits.webhook_hosts.is_empty() {
                 p.notice { "Webhooks can reach no host yet. An administrator lists the allowed ones in " code { "projects.limits.webhookHosts" } "." }
+            } @else if !page.grantable.contains(ProjectAction::Read) {
+                p.notice { "A webhook sends the names and manifests of images. To add one, you need a role that lets you pull them." }
             } @else { (adding("New webhook", &new_webhook(page))) }
         }
         @if webhooks.is_empty() {
             div.empty { (icon::WEBHOOK) p { "There are no webhooks yet. A webhook notifies another system, such as Argo CD or Flux, of pushes and other events." } }
         }
-        @for (webhook, deliveries) in webhooks.iter().zip(deliveries) {
+        @for (index, (webhook, WebhookState { deliveries, is_editable })) in webhooks.iter().zip(states).enumerate() {
             section.panel id={ "webhook-" (webhook.name) } {
                 (summary(webhook, deliveries.iter().flatten().next()))
-                (changes(page, webhook))
+                (page.faults("webhooks", index))
+                (changes(page, webhook, *is_editable))
                 details.more id={ "deliveries-" (webhook.name) } {
                     summary { "Recent deliveries" }
                     @match deliveries.as_deref() {
@@ -111,12 +119,12 @@ fn summary(webhook: &ProjectWebhook, last: Option<&WebhookDelivery>) -> Markup {
     }
 }
 
-fn changes(page: &ProjectPage, webhook: &ProjectWebhook) -> Markup {
+fn changes(page: &ProjectPage, webhook: &ProjectWebhook, is_editable: bool) -> Markup {
     let (path, revision) =
         (&format!("{}/webhooks/{}", page.api(), webhook.name), Some(page.card.info.revision));
     let id = |action: &str| format!("{action}-{}", webhook.name);
     let switch = html! {
-        input type="hidden" name="enable" data-type="flag" value=(!webhook.enable);
+        input type="hidden" name="enable" data-type="json" value=(!webhook.enable);
         button { @if webhook.enable { "Disable" } @else { "Enable" } }
     };
     let question = format!("Delete the webhook {}?", webhook.name);
@@ -127,13 +135,17 @@ fn changes(page: &ProjectPage, webhook: &ProjectWebhook) -> Markup {
                     .inline(&html! { button data-opens=(id("deliveries")) { "Send a test" } }))
             }
             @if page.may_change(ProjectAction::ManageWebhooks) {
-                details {
-                    summary.button { "Edit" }
-                    (ApiForm { id: &id("edit"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
-                        .with(&webhook_fields(page, FormFields(&webhook.to_json())), &html! { button.save { "Save" } }))
+                @if is_editable {
+                    details {
+                        summary.button { "Edit" }
+                        (ApiForm { id: &id("edit"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }
+                            .with(&webhook_fields(page, FormFields(&webhook.to_json())), &html! { button.save { "Save" } }))
+                    }
                 }
-                (ApiForm { id: &id("switch"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }.inline(&switch))
-                (ApiForm { id: &id("delete"), method: "DELETE", path, revision, confirm: Some(&question), done: "Webhook deleted", next: None }
+                @if is_editable || webhook.enable {
+                    (ApiForm { id: &id("switch"), method: "PATCH", path, revision, done: "Saved", ..ApiForm::default() }.inline(&switch))
+                }
+                (ApiForm { id: &id("delete"), method: "DELETE", path, revision, confirm: Some(&question), done: "Webhook deleted", ..ApiForm::default() }
                     .inline(&html! { button.danger { "Delete" } }))
             }
         }

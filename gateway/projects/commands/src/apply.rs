@@ -7,10 +7,12 @@ use clap::Args;
 use reqwest::Method;
 use serde_json::Value;
 use zot_config::{Secret, read_document};
+use zot_process::output;
 
 use crate::{
     ApiCommand,
     client::ApiClient,
+    confirm,
     report::{CommandReport, cell, entries},
 };
 
@@ -32,6 +34,9 @@ pub struct ApplyArguments {
     /// Let new projects take over existing repositories. For administrators.
     #[arg(long)]
     adopt: bool,
+    /// Do not ask before changes that expose or remove something. Only a terminal is ever asked.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 impl ApiCommand for ApplyArguments {
@@ -43,8 +48,17 @@ impl ApiCommand for ApplyArguments {
         }
         let prune = Some(self.prune.join(",")).filter(|kinds| !kinds.is_empty());
         let call = client.call(Method::POST, &["apply"]).query("prune", prune.as_deref());
-        let call = call.flag("dryRun", self.dry_run).flag("adopt", self.adopt).body(&document);
-        let result = call.send().with_context(|| format!("apply {}", self.file.display()))?;
+        let call = call.flag("adopt", self.adopt).body(&document);
+        let send = |is_dry_run: bool| {
+            let sent = call.clone().flag("dryRun", is_dry_run).send();
+            sent.with_context(|| format!("apply {}", self.file.display()))
+        };
+        // Scripts read standard output.
+        output::print_stderr(format_args!("Registry: {}", client.base));
+        if !self.dry_run && !self.yes && confirm::has_terminal() {
+            confirm::ask_if_risky(client, &document, &send(true)?)?;
+        }
+        let result = send(self.dry_run)?;
         let text = describe(&result);
         Ok(CommandReport::new(result, text))
     }

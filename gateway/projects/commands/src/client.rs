@@ -57,7 +57,7 @@ pub(crate) struct ApiClient {
     runtime: Runtime,
     http: reqwest::Client,
     /// The URL of the registry, without a slash at its end.
-    base: String,
+    pub(crate) base: String,
     /// Its host and port.
     pub(crate) host: String,
     authorization: Option<HeaderValue>,

@@ -4,6 +4,7 @@
 mod apply;
 mod audit;
 mod client;
+mod confirm;
 mod member;
 mod project;
 mod report;
@@ -20,7 +21,7 @@ use zot_process::output;
 
 use crate::{
     client::{ApiClient, ConnectionArguments},
-    report::CommandReport,
+    report::{CommandReport, print_warnings},
 };
 
 /// The commands that manage a running registry.
@@ -128,6 +129,7 @@ impl ManagementCommand {
 
 fn execute(command: &dyn ApiCommand, connection: &ConnectionArguments) -> anyhow::Result<bool> {
     let report = command.run(&ApiClient::connect(connection)?)?;
+    print_warnings(&report.json);
     let written = if connection.json {
         output::print_json(&format!("{:#}\n", report.json))
     } else {

@@ -2,7 +2,7 @@
 
 use indicatif::DecimalBytes;
 use serde_json::{Map, Value};
-use zot_process::{escape, table::align};
+use zot_process::{escape, output, table::align};
 
 /// The result of a command.
 pub(crate) struct CommandReport {
@@ -34,6 +34,19 @@ impl CommandReport {
         let mut text = String::new();
         align(&mut text, &rows);
         Self::new(list, text)
+    }
+}
+
+/// Prints the warnings of a response, or of each entry of a list, to standard error.
+pub(crate) fn print_warnings(response: &Value) {
+    for warning in entries(&response["warnings"]) {
+        output::print_stderr(format_args!("warning: {}", cell(warning)));
+    }
+    for entry in entries(response) {
+        let name = cell(entry.get("login").unwrap_or(&entry["project"]["name"]));
+        for warning in entries(&entry["warnings"]) {
+            output::print_stderr(format_args!("warning: {name}: {}", cell(warning)));
+        }
     }
 }
 

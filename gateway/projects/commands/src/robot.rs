@@ -72,7 +72,7 @@ pub struct RobotSettings {
     /// Log in with identity tokens of this issuer. A new robot then gets no secret.
     #[arg(long, value_name = "URL", requires = "subject")]
     issuer: Option<String>,
-    /// The claim `sub` of these tokens.
+    /// The claim `sub` of these tokens, such as `repo:acme@*/app@*:ref:refs/tags/*`.
     #[arg(long, requires = "issuer")]
     subject: Option<String>,
     /// A further claim that the tokens must have; may be repeated.

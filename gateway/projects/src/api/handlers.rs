@@ -21,7 +21,7 @@ const PAGE_ENTRIES_MAX: usize = 1000;
 
 /// The actions of the audit log: each kind with its verbs.
 const AUDITED_ACTIONS: [(&str, &str); 8] = [
-    ("project", "create, update, delete, restore"),
+    ("project", "create, update, delete, restore, close"),
     ("member", "add, update, remove"),
     ("robot", "create, update, disable, enable, rotate, retire, delete, restore"),
     ("webhook", "add, update, remove"),
@@ -196,8 +196,8 @@ async fn webhooks(
         }
         plan.update_project(project, new)
     };
-    let snapshot = service.write(build).await?.snapshot;
-    Ok(render::project(&service.view_after(&snapshot, project)?))
+    let written = service.write(build).await?;
+    Ok(render::project(&service.view_after(written, project)?))
 }
 
 #[boxed]
@@ -241,7 +241,8 @@ async fn apply(service: &ProjectService, input: &OperationInput<'_>) -> Response
     let outcome =
         if dry_run { service.dry_run(build).await? } else { service.write(build).await? };
     let changes: Value = outcome.changes.iter().map(render::change).collect();
-    Ok(json!({ "dryRun": dry_run, "changes": changes, "notes": outcome.notes }))
+    let (notes, warnings) = (outcome.notes, outcome.warnings);
+    Ok(json!({ "dryRun": dry_run, "changes": changes, "notes": notes, "warnings": warnings }))
 }
 
 fn pruned_kind(word: &str) -> Result<PrunedKind, ProjectError> {

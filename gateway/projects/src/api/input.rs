@@ -73,7 +73,10 @@ impl<'a> OperationInput<'a> {
 }
 
 /// A `+` stays a `+`, because the names of robots have it.
-fn query(operation: &ApiOperation, query: &str) -> Result<Vec<(String, String)>, ProjectError> {
+pub(super) fn query(
+    operation: &ApiOperation,
+    query: &str,
+) -> Result<Vec<(String, String)>, ProjectError> {
     let mut found: Vec<(String, String)> = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, "true"));

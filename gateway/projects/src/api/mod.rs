@@ -40,6 +40,15 @@ pub struct ApiResponse {
     pub body: Option<Value>,
 }
 
+/// Whether a request is a dry run or a preview, which is sent with `POST` but changes nothing.
+pub fn is_dry_run(method: &str, route: &ApiRoute, query: &str) -> bool {
+    route.operation(method).is_some_and(|operation| {
+        let parameters = input::query(operation, query).unwrap_or_default();
+        operation.id == operations::OperationId::PreviewRetention
+            || parameters.iter().any(|(name, value)| name == "dryRun" && value == "true")
+    })
+}
+
 /// Serves a request.
 #[boxed]
 pub async fn serve(

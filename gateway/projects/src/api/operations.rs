@@ -63,7 +63,7 @@ operations! {
     GetProject: "GET" "/projects/{project}" &[], "" => 200 "ProjectView",
         "Returns a project. Its members, policies and webhooks need `viewSettings`.";
     UpdateProject: "PATCH" "/projects/{project}" &[], "ProjectPatch" => 200 "ProjectView",
-        "Replaces some keys of a project. Each changed key needs its own action.";
+        "Replaces some keys of a project. Each changed key needs its own action. Retention also needs `delete`, and a webhook `read`.";
     DeleteProject: "DELETE" "/projects/{project}" &["keepImages"], "" => 204 "",
         "Deletes a project and its robots, but never an image. Needs `manageProject`.";
     GetUsage: "GET" "/projects/{project}/usage" &[], "" => 200 "Usage",
@@ -85,18 +85,18 @@ operations! {
     GetRobot: "GET" "/projects/{project}/robots/{robot}" &[], "" => 200 "RobotView",
         "Returns a robot. Needs `viewSettings`.";
     UpdateRobot: "PATCH" "/projects/{project}/robots/{robot}" &[], "RobotPatch" => 200 "RobotView",
-        "Replaces some keys of a robot, such as `disabled`. Its secrets stay. Needs `manageRobots`.";
+        "Replaces some keys of a robot, such as `disabled`. Its secrets stay. Needs `manageRobots`, and the robot's actions.";
     DeleteRobot: "DELETE" "/projects/{project}/robots/{robot}" &[], "" => 204 "",
-        "Deletes a robot. Needs `manageRobots`.";
+        "Deletes a robot. Needs `manageRobots`, and the robot's actions.";
     RotateSecret: "POST" "/projects/{project}/robots/{robot}/secrets" &[], "Rotation?" => 200 "RobotView",
-        "Creates a new secret, which only this response has. The previous one stays valid for a while. Needs `manageRobots`.";
+        "Creates a new secret, which only this response has. The previous one stays valid for a while. Needs `manageRobots`, and the robot's actions.";
     RetireSecret: "DELETE" "/projects/{project}/robots/{robot}/secrets/previous" &[], "" => 200 "RobotView",
-        "Invalidates the previous secret now. Needs `manageRobots`.";
+        "Invalidates the previous secret now. Needs `manageRobots`, and the robot's actions.";
 
     CreateWebhook: "POST" "/projects/{project}/webhooks" &[], "Webhook" => 200 "ProjectView",
-        "Adds a webhook to a project. Needs `manageWebhooks`.";
+        "Adds a webhook to a project. Needs `manageWebhooks`, and `read` on its repositories.";
     UpdateWebhook: "PATCH" "/projects/{project}/webhooks/{webhook}" &[], "WebhookPatch" => 200 "ProjectView",
-        "Replaces some keys of a webhook. The revision is that of the project. Needs `manageWebhooks`.";
+        "Replaces some keys of a webhook. The revision is that of the project. Needs `manageWebhooks`, and unless it only disables the webhook, `read` on its repositories.";
     DeleteWebhook: "DELETE" "/projects/{project}/webhooks/{webhook}" &[], "" => 204 "",
         "Removes a webhook. Needs `manageWebhooks`.";
     TestWebhook: "POST" "/projects/{project}/webhooks/{webhook}/test" &[], "" => 200 "Delivery",

@@ -36,6 +36,7 @@ pub(super) fn project(view: &ProjectView) -> Value {
         "effectiveQuotaBytes": view.quota.map(ByteSize::bytes),
         "actions": view.actions.iter().collect::<Vec<ProjectAction>>(),
         "roles": view.roles,
+        "warnings": view.warnings,
     })
 }
 
@@ -48,6 +49,7 @@ pub(super) fn robot(view: &RobotView) -> Value {
         "info": view.info,
         "secrets": secrets.collect::<Value>(),
         "lastUsedAt": view.last_used,
+        "warnings": view.warnings,
     });
     if let Some(secret) = &view.secret {
         shown["secret"] = secret.reveal().into();

@@ -17,7 +17,7 @@ struct ProjectDifference<'a> {
 }
 
 /// The changes to a project. There are none if only members or webhooks changed their order.
-pub(super) fn project_changes(old: &Project, new: &Project) -> Vec<AuditEntry> {
+pub(crate) fn project_changes(old: &Project, new: &Project) -> Vec<AuditEntry> {
     let mut difference = ProjectDifference { project: &new.name, entries: Vec::new() };
     let (before, after) = (old.to_json(), new.to_json());
     for key in ["description", "visibility", "personalOf", "quota"] {

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use zot_config::JsonForm;
 use zot_projects::{
-    Project, ProjectAction, ProjectRole, ProjectSnapshot, ProjectWebhook, RecordSource,
-    RobotAccount, robot_login,
+    Project, ProjectAction, ProjectEntry, ProjectRole, ProjectSnapshot, ProjectWebhook,
+    RecordSource, RobotAccount, robot_login,
 };
 
 use super::ChangePlan;
@@ -20,7 +20,7 @@ use crate::{
     json_merge::{
         JsonKeys, compact, keys_of, merged_project, merged_robot, merged_role, without_defaults,
     },
-    views::ProjectView,
+    views::{ProjectView, project_warnings},
 };
 
 /// The keys of a project that only administrators set. Pruning does not reset them.
@@ -88,6 +88,7 @@ impl ChangePlan<'_> {
             for entry in snapshot.projects().filter(|it| !has(&projects, it.name())) {
                 let rights = self.caller.rights(snapshot, entry, self.file);
                 if entry.info.source == RecordSource::Api
+                    && !entry.info.is_placeholder
                     && entry.project.personal_of.is_none()
                     && rights.may(ProjectAction::ManageProject)
                 {
@@ -127,14 +128,17 @@ impl ChangePlan<'_> {
         settings.remove("robots");
         refuse_empty_patterns(keys, "members")?;
         let snapshot = self.snapshot;
-        if let Some(old) = snapshot.project(name) {
-            self.rights(name)?.require_settings()?;
+        // A project that the caller cannot see must look like an unused name.
+        let found = self.caller.find(snapshot, name, self.file).ok();
+        if let Some((old, rights)) = found.filter(|(old, _)| !old.info.is_placeholder) {
+            rights.require_settings()?;
             if old.info.source == RecordSource::Api {
                 let place = format!("project {name}");
                 settings = self.with_omitted(&settings, &compact(&old.project), &place, options);
             }
             keep_omitted_secrets(&mut settings, &old.project);
             self.update_project(name, merged_project(&old.project, &settings)?)?;
+            self.warn_about(old);
         } else {
             let listed = merged_project(&Project::default(), &settings)?;
             let mut new = self.with_creator(listed.clone());
@@ -159,6 +163,14 @@ impl ChangePlan<'_> {
                 .map_err(|error| error.within(&format!("robot `{robot}`")))?;
         }
         Ok(robots)
+    }
+
+    /// Reports the faulty settings that a project still has after this plan.
+    fn warn_about(&mut self, stored: &ProjectEntry) {
+        let planned = self.projects.get(stored.name()).and_then(Option::as_ref);
+        let warnings = project_warnings(stored, planned.unwrap_or(&stored.project));
+        let name = stored.name();
+        self.planned.warnings.extend(warnings.iter().map(|it| format!("project `{name}`: {it}")));
     }
 
     fn prune_robots(
@@ -286,7 +298,7 @@ pub(crate) fn export(
         let robots: Vec<Value> =
             snapshot.robots_of(entry.name()).map(|it| compact_robot(&it.robot)).collect();
         let is_stored = entry.info.source == RecordSource::Api;
-        if !rights.sees_settings() || !is_stored && robots.is_empty() {
+        if !rights.sees_settings() || entry.info.is_placeholder || !is_stored && robots.is_empty() {
             continue;
         }
         let mut shown = json!({ "name": entry.name() });

@@ -32,14 +32,19 @@ impl ChangePlan<'_> {
         let is_personal = self.is_own_namespace(&name);
         if !is_personal && !self.caller.may_create_projects(self.snapshot) {
             return Err(ProjectError::Denied(format!(
-                "you cannot create the project `{name}`: ask an administrator, or to be added to `projects.creators`"
+                "you cannot create the project `{name}`: ask an administrator, or to be added to `projects.creators`. If it exists, ask one of its owners for a role"
             )));
         }
         if adopt && !self.caller.may_administer {
             return Err(ProjectError::Denied("only administrators can use `adopt`".to_owned()));
         }
         ProjectError::unless_valid(&Project::named(&name).problems())?;
-        self.require_free_name(&name)?;
+        if !self.snapshot.project(&name).is_some_and(|it| it.info.is_placeholder) {
+            self.require_free_name(&name)?;
+        } else if !adopt {
+            let reason = "it belonged to a project that was lost with the metadata";
+            return Err(self.caller.cannot_capture(&name, reason));
+        }
         if !adopt {
             self.require_unreserved(&new)?;
             self.planned.checks.push(ContentCheck::Unused(name.clone()));
@@ -131,12 +136,14 @@ impl ChangePlan<'_> {
             return Err(ProjectError::Conflict(format!("project `{name}` exists already")));
         }
         let planned = self.created.keys().map(String::as_str).find(|other| overlap(name, other));
-        match self.snapshot.overlapping(name).map(|other| other.name()).or(planned) {
-            Some(other) => Err(ProjectError::Conflict(format!(
-                "`{name}` overlaps the project `{other}`, and projects cannot be nested: choose another name"
-            ))),
-            None => Ok(()),
-        }
+        let other = match self.snapshot.overlapping(name).map(|other| other.name()).or(planned) {
+            Some(other) if self.rights(other).is_ok() => format!("the project `{other}`"),
+            Some(_) => "another project".to_owned(),
+            None => return Ok(()),
+        };
+        Err(ProjectError::Conflict(format!(
+            "`{name}` overlaps {other}, and projects cannot be nested: choose another name"
+        )))
     }
 
     fn require_unreserved(&self, new: &Project) -> Result<(), ProjectError> {

@@ -5,6 +5,7 @@
 mod describe;
 mod document;
 mod lifecycle;
+mod member_names;
 mod robots;
 mod roles;
 mod settings;
@@ -14,11 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use zot_projects::{
     AuditEntry, Project, ProjectActions, ProjectChange, ProjectLimits, ProjectSnapshot,
     ProjectTransaction, RecordInfo, RecordSource, TRANSACTION_AUDIT_ENTRIES_MAX, UtcTime,
+    split_robot_login,
 };
 
 use self::settings::is_owner;
 pub(crate) use self::{
-    describe::member_name,
+    describe::{member_name, project_changes},
     document::{ApplyOptions, PrunedKind, export},
 };
 use crate::{
@@ -45,6 +47,11 @@ pub(crate) struct PlannedChanges {
     pub(crate) checks: Vec<ContentCheck>,
     /// Remarks for the user, such as what `zot apply` did not prune.
     pub(crate) notes: Vec<String>,
+    /// What is allowed, but may not be what the user meant.
+    pub(crate) warnings: Vec<String>,
+    /// The new members that are robots which the caller may not list. They must exist, which is
+    /// checked only right before a commit: then no guess is confirmed without an audit entry.
+    pub(crate) hidden_robots: Vec<String>,
 }
 
 /// Changes that are being collected.
@@ -64,6 +71,8 @@ pub(crate) struct ChangePlan<'a> {
     robots: BTreeSet<String>,
     /// The login names of the robots that become members of a project.
     robot_members: BTreeSet<String>,
+    /// The other users and the groups that become members, as the audit log names them.
+    new_members: BTreeSet<String>,
 }
 
 impl<'a> ChangePlan<'a> {
@@ -83,20 +92,28 @@ impl<'a> ChangePlan<'a> {
             roles: BTreeMap::new(),
             robots: BTreeSet::new(),
             robot_members: BTreeSet::new(),
+            new_members: BTreeSet::new(),
         }
     }
 
     /// Checks the references between the changes, and returns them.
-    pub(crate) fn finish(self) -> Result<PlannedChanges, ProjectError> {
+    pub(crate) fn finish(mut self) -> Result<PlannedChanges, ProjectError> {
         // Otherwise the first user to create a robot of that name would get the role.
-        let is_unknown =
-            |login: &&String| self.snapshot.robot(login).is_none() && !self.robots.contains(*login);
-        match self.robot_members.iter().find(is_unknown) {
-            Some(login) => Err(ProjectError::Invalid(format!(
-                "members: the robot `{login}` does not exist: create it first"
-            ))),
-            None => Ok(self.planned),
+        for login in self.robot_members.difference(&self.robots) {
+            let is_hidden = split_robot_login(login).is_some_and(|(project, _)| {
+                !self.caller.is_admin && !self.rights(project).is_ok_and(|it| it.sees_settings())
+            });
+            if is_hidden {
+                self.planned.hidden_robots.push(login.clone());
+            } else if self.snapshot.robot(login).is_none() {
+                return Err(ProjectError::Invalid(format!(
+                    "members: the robot `{login}` does not exist: create it first"
+                )));
+            }
         }
+        let hints = self.misspelled_members();
+        self.planned.warnings.extend(hints);
+        Ok(self.planned)
     }
 
     /// The caller's permissions in a project that exists, or that this plan creates.

@@ -1,10 +1,11 @@
 //! Changes to robots and their secrets.
 //!
-//! A secret or a subject gives all of a robot's permissions. So every change that is not purely a
-//! revocation needs a caller who has these permissions, and for at least as long.
+//! A secret or a subject gives all of a robot's permissions. So every change needs a caller who has
+//! these permissions, and unless it is purely a revocation, for at least as long.
 
 use std::time::Duration;
 
+use zot_config::{ConfigProblem, KeyPath, rule_analysis::scope_faults};
 use zot_projects::{
     AuditEntry, ProjectAction, ProjectActions, ProjectChange, ProjectRole, RobotAccount,
     RobotEntry, RobotSecret, robot_login,
@@ -59,6 +60,7 @@ impl<'a> ChangePlan<'a> {
                 new.name
             ));
         }
+        self.warn_about_subjects(project, &new);
         self.robots.insert(login);
         let detail = robot_changes(None, &new);
         self.push_robot(project, new, "robot.create", detail)
@@ -73,11 +75,13 @@ impl<'a> ChangePlan<'a> {
         let (project, old) = (&old.project, &old.robot);
         require_same_name(&old.name, &new.name)?;
         new.secrets.clone_from(&old.secrets);
+        self.warn_about_subjects(project, &new);
         if *old == new {
             return Ok(());
         }
         let rights = self.rights(project)?;
         rights.require(ProjectAction::ManageRobots)?;
+        self.require_control(project, old, "change")?;
         let only_switches = RobotAccount { disabled: old.disabled, ..new.clone() } == *old;
         if !(only_switches && new.disabled) {
             self.check_robot(project, Some(old), &new, &rights)?;
@@ -122,6 +126,7 @@ impl<'a> ChangePlan<'a> {
     /// Ends the grace period of the previous secret.
     pub(crate) fn retire_secret(&mut self, project: &str, name: &str) -> Result<(), ProjectError> {
         let mut robot = self.robot(project, name, None)?.robot.clone();
+        self.require_control(project, &robot, "retire a secret of")?;
         if robot.secrets.len() < 2 {
             return Ok(());
         }
@@ -131,10 +136,17 @@ impl<'a> ChangePlan<'a> {
 
     pub(crate) fn delete_robot(&mut self, project: &str, name: &str) -> Result<(), ProjectError> {
         let entry = self.robot(project, name, None)?;
+        self.require_control(project, &entry.robot, "delete")?;
         self.remove_robot_members(&|login| *login == *entry.login)?;
         let audit = AuditEntry::new(project, "robot.delete", name, "");
         let (project, name) = (project.to_owned(), name.to_owned());
         self.push(ProjectChange::DeleteRobot { project, name }, vec![audit])
+    }
+
+    fn warn_about_subjects(&mut self, project: &str, robot: &RobotAccount) {
+        let login = robot_login(project, &robot.name);
+        let warnings = robot.warnings(&self.snapshot.config().robot_issuers);
+        self.planned.warnings.extend(warnings.iter().map(|warning| format!("{login}: {warning}")));
     }
 
     fn push_robot(
@@ -173,6 +185,9 @@ impl<'a> ChangePlan<'a> {
                     subject.issuer
                 )));
             }
+            if let Some(reason) = subject.refusal(issuers) {
+                return Err(ProjectError::Invalid(format!("subjects: {reason}")));
+            }
         }
         if old.is_none_or(|old| old.expires_at != new.expires_at) {
             self.check_expiry(new)?;
@@ -180,6 +195,12 @@ impl<'a> ChangePlan<'a> {
         let [before, after] = [scopes, new.scopes.as_slice()]
             .map(|scopes| scopes.iter().flat_map(|it| &it.repositories).collect::<Vec<_>>());
         refuse_full_names(project, &before, &after)?;
+        for (index, scope) in new.scopes.iter().enumerate().filter(|(_, it)| !scopes.contains(it)) {
+            let path = KeyPath::of("scopes").index(index).key("repositories");
+            let faults = scope_faults(&scope.repositories, &path);
+            let problems: Vec<ConfigProblem> = faults.into_iter().map(Into::into).collect();
+            ProjectError::unless_valid(&problems)?;
+        }
         self.require_as_strong(project, new, rights)
     }
 
@@ -209,23 +230,42 @@ impl<'a> ChangePlan<'a> {
             })
     }
 
-    fn require_as_strong(
+    /// Fails unless the caller may take a robot's permissions away. Owners and administrators always
+    /// may, because somebody must be able to revoke a leaked secret.
+    pub(crate) fn require_control(
+        &self,
+        project: &str,
+        robot: &RobotAccount,
+        verb: &str,
+    ) -> Result<(), ProjectError> {
+        let rights = self.rights(project)?;
+        if self.caller.may_administer || self.has_owner_actions(&rights) {
+            return Ok(());
+        }
+        let doing = format!("{verb} the robot `{}`", robot.name);
+        self.require_permissions_of(project, robot, &rights, &doing)
+    }
+
+    fn has_owner_actions(&self, rights: &CallerRights<'_>) -> bool {
+        rights.actions().contains_all(self.role_actions(ProjectRole::OWNER).unwrap_or_default())
+    }
+
+    fn require_permissions_of(
         &self,
         project: &str,
         robot: &RobotAccount,
         rights: &CallerRights<'_>,
+        doing: &str,
     ) -> Result<(), ProjectError> {
-        let doing = format!("give access to the robot `{}`", robot.name);
         let denied = ProjectActions::of(&self.limits().denied_actions);
         for scope in &robot.scopes {
             let actions = ProjectActions::of(&scope.actions).without(denied);
-            rights.require_held(actions, &scope.repositories, &doing)?;
+            rights.require_held(actions, &scope.repositories, doing)?;
         }
         // A grant to a robot trusts the owners of its project, who must be able to replace a leaked
         // secret. It does not trust everybody to whom they delegate.
-        let owner = self.role_actions(ProjectRole::OWNER).unwrap_or_default();
         let login = robot_login(project, &robot.name);
-        if !rights.actions().contains_all(owner)
+        if !self.has_owner_actions(rights)
             && self.caller.name() != login
             && !self.holds_outside_grants(project, &login)
         {
@@ -233,6 +273,17 @@ impl<'a> ChangePlan<'a> {
                 "you cannot {doing}, because it has permissions outside this project that you do not have: ask an owner of the project"
             )));
         }
+        Ok(())
+    }
+
+    pub(crate) fn require_as_strong(
+        &self,
+        project: &str,
+        robot: &RobotAccount,
+        rights: &CallerRights<'_>,
+    ) -> Result<(), ProjectError> {
+        let doing = format!("give access to the robot `{}`", robot.name);
+        self.require_permissions_of(project, robot, rights, &doing)?;
         match self.caller.expiry(self.snapshot) {
             Some(own) if robot.expires_at.is_none_or(|end| end > own) => Err(ProjectError::Denied(
                 format!("you cannot {doing}, because it would outlive you: you expire at {own}"),

@@ -1,5 +1,8 @@
 //! Changes to the settings, members, policies and webhooks of a project.
 
+use zot_config::{
+    extensions::SinkEventType, rule_analysis::new_faults, storage::RetentionPolicyConfig,
+};
 use zot_projects::{
     AuditEntry, Project, ProjectAction, ProjectActions, ProjectMember, ProjectRole, ProjectWebhook,
     ROBOT_PREFIX,
@@ -10,7 +13,10 @@ use super::{
     describe::{member_name, missing_from, project_changes},
     refuse_full_names, require_room, require_same_name, require_writable,
 };
-use crate::{caller::CallerRights, error::ProjectError, views::shown_webhooks};
+use crate::{
+    caller::CallerRights, error::ProjectError, invisible_characters::member_name_problem,
+    views::shown_webhooks,
+};
 
 /// Whether a member is an owner of the whole project.
 pub(crate) fn is_owner(member: &ProjectMember) -> bool {
@@ -25,6 +31,11 @@ impl ChangePlan<'_> {
         let (new, audit) = self.check_settings(&entry.project, new, &rights)?;
         if audit.is_empty() {
             return Ok(());
+        }
+        if entry.info.is_placeholder {
+            return Err(ProjectError::Conflict(format!(
+                "project `{name}` was lost with the metadata: create it again with `zot project create {name} --owner USER --adopt`"
+            )));
         }
         require_writable(&entry.info, &format!("project `{name}`"))?;
         self.push_project(new, audit)
@@ -78,8 +89,11 @@ impl ChangePlan<'_> {
         }
         self.check_visibility(old, &new, rights)?;
         self.check_members(old, &new, rights)?;
+        self.check_retention_rights(&old.retention, &new.retention, rights)?;
+        check_webhook_rights(&old.webhooks, &new.webhooks, rights)?;
         self.check_policies(old, &new)?;
         refuse_full_names(&new.name, &old.repository_patterns(), &new.repository_patterns())?;
+        ProjectError::unless_valid(&new_faults(old, &new))?;
         let mut audit = project_changes(old, &new);
         for entry in audit.iter_mut().filter(|entry| entry.action == "member.remove") {
             let robots = self.snapshot.robots_of(&new.name);
@@ -130,8 +144,7 @@ impl ChangePlan<'_> {
             })?;
             let doing = format!("grant the role `{role}`");
             rights.require_held(actions, &member.repositories, &doing)?;
-            self.robot_members
-                .extend(member.user.clone().filter(|it| it.starts_with(ROBOT_PREFIX)));
+            self.check_member_name(old, member)?;
         }
         if self.caller.may_administer {
             return Ok(());
@@ -158,6 +171,51 @@ impl ChangePlan<'_> {
         Ok(())
     }
 
+    fn check_member_name(
+        &mut self,
+        old: &Project,
+        member: &ProjectMember,
+    ) -> Result<(), ProjectError> {
+        let is_stored =
+            old.members.iter().any(|it| it.user == member.user && it.group == member.group);
+        let is_new = !is_stored && !self.caller.is_member(member);
+        if let Some(problem) = member_name_problem(member).filter(|_| is_new) {
+            return Err(ProjectError::Invalid(format!("members: {problem}")));
+        }
+        if let Some(login) = member.user.as_ref().filter(|it| it.starts_with(ROBOT_PREFIX)) {
+            self.robot_members.insert(login.clone());
+        } else if is_new {
+            self.new_members.insert(member_name(member));
+        }
+        Ok(())
+    }
+
+    /// A policy deletes for its author. The first match applies, so a change also gives repositories
+    /// to all later policies.
+    fn check_retention_rights(
+        &self,
+        old: &[RetentionPolicyConfig],
+        new: &[RetentionPolicyConfig],
+        rights: &CallerRights<'_>,
+    ) -> Result<(), ProjectError> {
+        let unchanged = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+        new[unchanged..].iter().try_for_each(|it| self.require_delete(rights, &it.repositories))
+    }
+
+    /// Fails unless the caller may let retention delete in these repositories.
+    pub(crate) fn require_delete(
+        &self,
+        rights: &CallerRights<'_>,
+        patterns: &[String],
+    ) -> Result<(), ProjectError> {
+        if self.limits().denied_actions.contains(&ProjectAction::Delete) {
+            let reason = "retention deletes images, and this registry does not allow `delete` (`projects.limits.deniedActions`): you can only remove the policies";
+            return Err(ProjectError::Denied(reason.to_owned()));
+        }
+        let delete = ProjectActions::of(&[ProjectAction::Delete]);
+        rights.require_held(delete, patterns, "let retention delete images")
+    }
+
     fn check_policies(&self, old: &Project, new: &Project) -> Result<(), ProjectError> {
         for policy in missing_from(&old.pull_policies, &new.pull_policies) {
             // For the file, this is a warning, which no client of the API would see.
@@ -177,6 +235,24 @@ impl ChangePlan<'_> {
         }
         Ok(())
     }
+}
+
+/// Events have the names, tags and manifests of images. So whoever directs them must be able to
+/// pull these. Disabling or removing a webhook sends nothing.
+fn check_webhook_rights(
+    old: &[ProjectWebhook],
+    new: &[ProjectWebhook],
+    rights: &CallerRights<'_>,
+) -> Result<(), ProjectError> {
+    for webhook in missing_from(old, new) {
+        let only_disables = old.contains(&ProjectWebhook { enable: true, ..webhook.clone() });
+        if !only_disables && webhook.types != [SinkEventType::RobotExpiring] {
+            let doing = format!("send events of images to the webhook `{}`", webhook.name);
+            let read = ProjectActions::of(&[ProjectAction::Read]);
+            rights.require_held(read, &webhook.repositories, &doing)?;
+        }
+    }
+    Ok(())
 }
 
 /// Robots get no management actions from a membership, so they do not count as owners.

@@ -2,7 +2,9 @@
 //! gateway.
 
 mod content;
+mod permitted;
 mod projects;
+mod quotas;
 mod reports;
 mod robots;
 mod roles;
@@ -14,11 +16,12 @@ use zot_contract::{CallContext, Registry};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::{
-    AuditEntry, ChangeAuthor, ProjectDirectory, ProjectSnapshot, ProjectTransaction,
+    AuditEntry, ChangeAuthor, ProjectChange, ProjectDirectory, ProjectSnapshot, ProjectTransaction,
     ProjectWriteError, TRANSACTION_AUDIT_ENTRIES_MAX, TRANSACTION_RECORDS_MAX,
 };
 use zot_timing::{ExponentialBackoff, jitter};
 
+pub use self::permitted::PermittedChanges;
 use crate::{
     caller::ProjectCaller,
     error::ProjectError,
@@ -74,6 +77,7 @@ pub(crate) struct WriteOutcome {
     pub(crate) snapshot: Arc<ProjectSnapshot>,
     pub(crate) changes: Vec<AuditEntry>,
     pub(crate) notes: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl ProjectService {
@@ -101,9 +105,12 @@ impl ProjectService {
         build: PlanBuilder<'_>,
     ) -> Result<WriteOutcome, ProjectError> {
         let snapshot = self.snapshot().await?;
-        let PlannedChanges { steps, notes, .. } = self.plan(&snapshot, build).await?;
+        let PlannedChanges { steps, mut notes, warnings, hidden_robots, .. } =
+            self.plan(&snapshot, build).await?;
+        let unchecked = |login: &String| format!("a dry run does not check that {login} exists");
+        notes.extend(hidden_robots.iter().map(unchecked));
         let changes = steps.into_iter().flat_map(|step| step.audit).collect();
-        Ok(WriteOutcome { snapshot, changes, notes })
+        Ok(WriteOutcome { snapshot, changes, notes, warnings })
     }
 
     /// Checks all changes, and commits them. More than one transaction holds take several, each of
@@ -113,12 +120,14 @@ impl ProjectService {
         let (actor, request) = (self.caller.name().to_owned(), self.caller.request.clone());
         let author = ChangeAuthor { actor, request };
         let (_turn, mut pauses) = (self.directory.write_turn().await, PAUSES);
-        let (mut changes, mut notes, mut conflicts) = (Vec::new(), Vec::new(), 0);
+        let (mut changes, mut conflicts) = (Vec::new(), 0);
+        let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         'planning: while conflicts < CONFLICTS_MAX {
             let mut snapshot = self.snapshot().await?;
             let planned = self.plan(&snapshot, build).await?;
+            require_robots(&snapshot, &planned.hidden_robots)?;
             if changes.is_empty() {
-                notes = planned.notes;
+                (notes, warnings) = (planned.notes, planned.warnings);
             }
             let mut expected = snapshot.revision();
             for transaction in batches(planned.steps) {
@@ -135,7 +144,7 @@ impl ProjectService {
                 (snapshot, expected) = (committed?, expected + 1);
                 changes.extend(audit);
             }
-            return Ok(WriteOutcome { snapshot, changes, notes });
+            return Ok(WriteOutcome { snapshot, changes, notes, warnings });
         }
         Err(ProjectWriteError::Conflict.into())
     }
@@ -166,8 +175,21 @@ impl ProjectService {
         for check in &planned.checks {
             self.verify(check).await?;
         }
+        self.inherit_quotas(snapshot, &mut planned).await?;
         Ok(planned)
     }
+}
+
+/// Fails unless all of these robots exist. The error does not say which of them do.
+fn require_robots(snapshot: &ProjectSnapshot, logins: &[String]) -> Result<(), ProjectError> {
+    if logins.iter().all(|login| snapshot.robot(login).is_some()) {
+        return Ok(());
+    }
+    let which = if logins.len() == 1 { "the robot" } else { "one of the robots" };
+    Err(ProjectError::Invalid(format!(
+        "members: {which} `{}` does not exist: ask an owner of its project for the name",
+        logins.join("`, `")
+    )))
 }
 
 /// Joins steps to as few transactions as possible.
@@ -176,7 +198,7 @@ fn batches(steps: Vec<ProjectTransaction>) -> Vec<ProjectTransaction> {
     for step in steps {
         // The entries measure the size too: a project with many members has many.
         let fits = |last: &&mut ProjectTransaction| {
-            last.changes.len() < TRANSACTION_RECORDS_MAX
+            record_count(last) + record_count(&step) <= TRANSACTION_RECORDS_MAX
                 && last.audit.len() + step.audit.len() <= TRANSACTION_AUDIT_ENTRIES_MAX / 4
         };
         match batches.last_mut().filter(fits) {
@@ -188,6 +210,12 @@ fn batches(steps: Vec<ProjectTransaction>) -> Vec<ProjectTransaction> {
         }
     }
     batches
+}
+
+/// The size of a transaction, as [`TRANSACTION_RECORDS_MAX`] counts it.
+fn record_count(transaction: &ProjectTransaction) -> usize {
+    let changes = transaction.changes.iter();
+    changes.map(|it| if matches!(it, ProjectChange::DeleteProject(_)) { 2 } else { 1 }).sum()
 }
 
 impl fmt::Debug for ProjectService {

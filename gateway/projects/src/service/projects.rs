@@ -1,9 +1,9 @@
 //! Projects and their members.
 
 use zot_macros::boxed;
-use zot_projects::{Project, ProjectAction, ProjectMember, ProjectSnapshot};
+use zot_projects::{Project, ProjectAction, ProjectMember};
 
-use super::{ProjectService, RecordEdit};
+use super::{ProjectService, RecordEdit, WriteOutcome};
 use crate::{
     error::ProjectError,
     plan::member_name,
@@ -61,7 +61,7 @@ impl ProjectService {
                 plan.create_project(new, adopt)
             })
             .await?;
-        self.view_after(&written.snapshot, &project.name)
+        self.view_after(written, &project.name)
     }
 
     /// Changes a project, if it still has `revision`. Each changed part needs its own action.
@@ -81,7 +81,7 @@ impl ProjectService {
                 plan.update_project(name, project)
             })
             .await?;
-        self.view_after(&written.snapshot, name)
+        self.view_after(written, name)
     }
 
     /// Adds a member, or changes the role of the entry with the same name and patterns.
@@ -104,7 +104,7 @@ impl ProjectService {
                 plan.update_project(project, new)
             })
             .await?;
-        self.view_after(&written.snapshot, project)
+        self.view_after(written, project)
     }
 
     /// Removes all entries of a user or a group. Users can always remove themselves.
@@ -153,12 +153,16 @@ impl ProjectService {
     /// A project after a change, with which the caller may have left it.
     pub(crate) fn view_after(
         &self,
-        snapshot: &ProjectSnapshot,
+        written: WriteOutcome,
         name: &str,
     ) -> Result<ProjectView, ProjectError> {
+        let WriteOutcome { snapshot, warnings, .. } = written;
         let stale = || ProjectError::Stale(format!("project `{name}`"));
         let entry = snapshot.project(name).ok_or_else(stale)?;
-        Ok(ProjectView::new(entry, &self.caller, &self.caller.rights(snapshot, entry, &self.file)))
+        let rights = self.caller.rights(&snapshot, entry, &self.file);
+        let mut view = ProjectView::new(entry, &self.caller, &rights);
+        view.warnings.extend(warnings);
+        Ok(view)
     }
 }
 

@@ -1,13 +1,18 @@
 //! The operations that change no record: previews, usage, webhook deliveries and the audit log.
 
 use serde_json::json;
-use zot_config::{extensions::EventSink, storage::RetentionPolicyConfig};
+use zot_config::{
+    extensions::{EventSink, SinkEventType},
+    projects::below_project,
+    rule_analysis::new_faults,
+    storage::RetentionPolicyConfig,
+};
 use zot_contract::{
     PageRequest, QuotaKind, QuotaStatus, RegistryError, WEBHOOK_DELIVERIES_MAX, WebhookDelivery,
 };
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_projects::{AuditPage, AuditQuery, Project, ProjectAction};
+use zot_projects::{AuditPage, AuditQuery, Project, ProjectAction, ProjectEntry};
 
 use super::{NodeAccess, ProjectService};
 use crate::{
@@ -31,13 +36,14 @@ impl ProjectService {
         after: Option<&str>,
     ) -> Result<ProjectRetentionPreview, ProjectError> {
         let snapshot = self.snapshot().await?;
-        let (_, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
         rights.require_settings()?;
         rights.require(ProjectAction::Read)?;
         if let Some(policies) = proposed {
             rights.require(ProjectAction::ManageRetention)?;
             let changed = Project { retention: policies.to_vec(), ..Project::named(project) };
             ProjectError::unless_valid(&changed.problems())?;
+            ProjectError::unless_valid(&new_faults(&entry.project, &changed))?;
         }
         let proposed = proposed.map(|policies| json!(policies).to_string());
         let page = self.repositories(project, after, PREVIEWED_REPOSITORIES_MAX).await?;
@@ -85,19 +91,35 @@ impl ProjectService {
         project: &str,
         name: &str,
     ) -> Result<WebhookDelivery, ProjectError> {
-        let id = self.webhook_id(project, name, true).await?;
+        let snapshot = self.snapshot().await?;
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require_settings()?;
+        rights.require(ProjectAction::ManageWebhooks)?;
+        let id = webhook_id(entry, name)?;
         self.send_test(project, id).await
     }
 
-    /// The recent deliveries to a project's webhook, the newest first.
+    /// The recent deliveries to a project's webhook, the newest first. Those about a repository that
+    /// the caller cannot pull from name neither it nor the image.
     #[boxed]
     pub async fn webhook_deliveries(
         &self,
         project: &str,
         name: &str,
     ) -> Result<Vec<WebhookDelivery>, ProjectError> {
-        let id = self.webhook_id(project, name, false).await?;
-        self.deliveries(id).await
+        let snapshot = self.snapshot().await?;
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require_settings()?;
+        let mut deliveries = self.deliveries(webhook_id(entry, name)?).await?;
+        for delivery in &mut deliveries {
+            let is_about_robot = delivery.event_type == SinkEventType::RobotExpiring.as_str();
+            let relative = below_project(project, &delivery.repository);
+            if !is_about_robot && !relative.is_some_and(|relative| rights.may_pull(relative)) {
+                delivery.repository.clear();
+                delivery.reference.clear();
+            }
+        }
+        Ok(deliveries)
     }
 
     /// The event sinks of the configuration file.
@@ -157,24 +179,6 @@ impl ProjectService {
         Ok(self.directory.audit_log(&query).await?)
     }
 
-    #[boxed]
-    async fn webhook_id(
-        &self,
-        project: &str,
-        name: &str,
-        is_test: bool,
-    ) -> Result<u64, ProjectError> {
-        let snapshot = self.snapshot().await?;
-        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
-        rights.require_settings()?;
-        if is_test {
-            rights.require(ProjectAction::ManageWebhooks)?;
-        }
-        entry.webhook_id(name).ok_or_else(|| {
-            ProjectError::NotFound(format!("project `{project}` has no webhook `{name}`"))
-        })
-    }
-
     fn file_sinks(&self, is_allowed: bool) -> Result<&[EventSink], ProjectError> {
         if !is_allowed {
             let reason = "only administrators see the sinks of the configuration file, and testing one needs `update` in `adminPolicy`";
@@ -204,6 +208,12 @@ impl ProjectService {
         let page = PageRequest::first(WEBHOOK_DELIVERIES_MAX);
         Ok(self.registry.list_webhook_deliveries(&cx, id, &page).await?.entries)
     }
+}
+
+fn webhook_id(project: &ProjectEntry, name: &str) -> Result<u64, ProjectError> {
+    project.webhook_id(name).ok_or_else(|| {
+        ProjectError::NotFound(format!("project `{}` has no webhook `{name}`", project.name()))
+    })
 }
 
 fn repository(name: &str) -> Result<RepositoryName, ProjectError> {

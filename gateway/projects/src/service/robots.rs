@@ -20,7 +20,10 @@ impl ProjectService {
         self.caller.find(&snapshot, project, &self.file)?.1.require_settings()?;
         let uses = self.directory.last_uses(project).await?;
         let robots = snapshot.robots_of(project);
-        Ok(robots.map(|it| RobotView::new(it, uses.get(&it.robot.name).copied())).collect())
+        let views = robots.map(|entry| {
+            RobotView::new(entry, uses.get(&entry.robot.name).copied(), snapshot.config())
+        });
+        Ok(views.collect())
     }
 
     /// Creates a robot. It gets a secret, unless it logs in with identity tokens.
@@ -107,6 +110,6 @@ fn view_after(
     name: &str,
 ) -> Result<RobotView, ProjectError> {
     let entry = snapshot.robot(&robot_login(project, name));
-    let view = entry.map(|entry| RobotView::new(entry, None));
+    let view = entry.map(|entry| RobotView::new(entry, None, snapshot.config()));
     view.ok_or_else(|| ProjectError::Stale(format!("robot `{name}`")))
 }

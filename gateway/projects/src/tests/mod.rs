@@ -1,8 +1,11 @@
 //! The service over a registry in memory, through its API.
 
 mod escalation;
+mod faults;
+mod limits;
 mod names;
 mod rules;
+mod subjects;
 
 use std::sync::Arc;
 

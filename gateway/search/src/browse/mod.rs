@@ -53,6 +53,7 @@ impl ImageSearch {
         reader: Arc<dyn ReaderRights>,
         inspect: impl FnOnce(&ReaderIndex<'_>) -> T + Send + 'static,
     ) -> std::result::Result<T, SearchUnavailable> {
+        self.acknowledged.wait_until_indexed().await;
         self.complete().await?;
         let search = Arc::clone(self);
         self.workers

@@ -66,6 +66,7 @@ impl ImageSearch {
         let Ok(digest) = wanted.digest.parse::<Digest>() else {
             return Ok(UntaggedImages::default());
         };
+        self.acknowledged.wait_until_indexed().await;
         // The search in the index fails too, and tells the user why.
         if self.complete().await.is_err() {
             return Ok(UntaggedImages::default());

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use zot_contract::{
@@ -25,13 +24,6 @@ use crate::{
 
 /// The deepest nesting of indexes that is searched. Real images have one.
 const DEPTH_MAX: usize = 3;
-
-/// A repository that takes long to read is not read again for this many times as long, so that
-/// constant pushes to it keep only a part of a core busy. The pause has a limit.
-const PAUSE_FACTOR: u32 = 4;
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The time that counts as long.
-const LONG: Duration = Duration::from_millis(50);
 
 /// The result of a task, with the tasks that follow from it.
 #[derive(Debug)]
@@ -120,7 +112,6 @@ impl ImageSearch {
                 if differ { self.signed().await } else { Ok(Vec::new()) }
             }
             IndexingTask::Repository(name, subjects) => {
-                let begun = Instant::now();
                 let read = match self.read_repository(name, subjects, flaws).await {
                     Ok(repository) => Some(repository),
                     Err(RegistryError::NameUnknown { .. }) => None,
@@ -132,9 +123,6 @@ impl ImageSearch {
                     None => index.remove(&of),
                 };
                 let fitting = self.change(change).await?;
-                if begun.elapsed() > LONG {
-                    tokio::time::sleep((begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
-                }
                 Ok(fitting
                     .into_iter()
                     .map(|name| IndexingTask::Repository(name, StaleSubjects::none()))
@@ -222,8 +210,12 @@ impl ImageSearch {
                 .filter(|digest| !manifests.contains_key(digest))
                 .collect::<Vec<_>>()
             {
-                let found =
-                    known.manifests.get(&digest).filter(|_| !subjects.has(&digest)).cloned();
+                let is_current = |found: &&RepositoryManifest| {
+                    // A gateway that deletes a referrer does not know its subject.
+                    !subjects.has(&digest)
+                        && !found.referrers.iter().any(|referrer| subjects.has(&referrer.digest))
+                };
+                let found = known.manifests.get(&digest).filter(is_current).cloned();
                 match described.remove(&digest).or(found) {
                     Some(found) => {
                         wanted.extend(found.summary.children.iter().map(|child| child.digest));

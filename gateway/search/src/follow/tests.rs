@@ -4,13 +4,13 @@ use std::{sync::mpsc, thread};
 
 use futures::{FutureExt as _, stream};
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, time::timeout};
+use tokio::runtime::Handle;
 use zot_contract::{
     CallContext, MemoryRegistry, Registry, RegistryCall, RegistryGate, RegistryMethod, Result,
     UserRecord, suite::SuiteClient,
 };
 
-use super::{queue::IndexingOutcome, *};
+use super::*;
 use crate::SearchedRegistry;
 
 /// A registry that refuses to describe the images of the repository `broken`.
@@ -129,4 +129,19 @@ async fn users_do_not_wait_while_the_index_changes() {
     let answered = answers.recv_timeout(Duration::from_secs(10));
     drop(changing);
     assert_eq!(answered, Ok(Some(Ok(()))));
+}
+
+#[tokio::test]
+async fn a_query_has_a_pushed_repository_read_and_does_without_one_that_fails() {
+    let (registry, search) = search().await;
+    tokio::spawn(Arc::clone(&search).follow(stream::pending().boxed()));
+    search.complete().await.unwrap();
+    *registry.refusals.lock() = usize::MAX;
+    for name in ["broken", "whole"] {
+        SuiteClient::new(&search.observed_registry(), name).push_image(4, &["v4"]).await;
+    }
+    assert_eq!(found(&search, "whole"), (3, 3), "a push reads nothing");
+    search.acknowledged.wait_until_indexed().await;
+    assert_eq!([found(&search, "broken"), found(&search, "whole")], [(3, 3), (4, 4)]);
+    assert!(search.acknowledged.wait_until_indexed().now_or_never().is_some());
 }

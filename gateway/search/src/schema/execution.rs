@@ -42,6 +42,7 @@ impl ImageSearch {
         query: GraphqlQuery,
         reader: Arc<dyn ReaderRights>,
     ) -> GraphqlResponse {
+        self.acknowledged.wait_until_indexed().await;
         let budget = CancelOnDrop(Arc::new(self.query_memory.budget()));
         let context = GraphqlContext::new(Arc::clone(self), reader, Arc::clone(&budget.0));
         let executed = poll_on_workers(&self.workers, execute(query, context).boxed(), &budget.0);

@@ -10,7 +10,8 @@ use uuid::Uuid;
 use zot_auth::authz::RepositoryAction;
 use zot_config::extensions::PrivateUpstream;
 use zot_contract::{
-    CallContext, Registry, RegistryError, UpstreamAccess, UpstreamLogin, UpstreamProbe,
+    CallContext, Registry, RegistryError, UntrustedTokenService, UpstreamAccess, UpstreamLogin,
+    UpstreamProbe,
 };
 use zot_oci::{Digest, ErrorCode, RepositoryName};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
@@ -223,6 +224,9 @@ fn retry_after(error: &RegistryError) -> Option<Duration> {
 }
 
 fn unavailable(error: Arc<RegistryError>) -> HttpRefusal {
+    if let Some(untrusted) = UntrustedTokenService::behind(&error) {
+        return RegistryError::from(untrusted).into();
+    }
     let retry_after = retry_after(&error).unwrap_or(DENIED_FOR);
     let what = "the upstream that checks access";
     RegistryError::Unavailable { what, retry_after, source: error.into() }.into()

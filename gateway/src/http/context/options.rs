@@ -1,10 +1,10 @@
 //! The limits and options of a gateway. Each limit has its unit in its name.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use zot_config::{
     extensions::{MetricsConfig, UpstreamNamespaces},
-    http::IpNetwork,
+    http::{IpNetwork, LayerUrlFilter},
 };
 use zot_contract::PAGE_ENTRIES_MAX;
 use zot_project_service::FileSettings;
@@ -25,8 +25,10 @@ pub struct GatewayOptions {
     pub is_read_only: bool,
     /// Whether clients can delete (`http.allowDelete`).
     pub allows_delete: bool,
-    /// Whether probes and browsers get the responses of Distribution (`http.compat`).
+    /// Whether clients get the responses of Distribution (`http.compat`).
     pub imitates_distribution: bool,
+    /// The URLs that pushed manifests may have, if they are restricted (`http.layerUrls`).
+    pub layer_urls: Option<Arc<LayerUrlFilter>>,
     /// The largest manifest, in bytes.
     pub manifest_bytes_max: u64,
     /// The maximum number of entries of one result page of tags or repositories.
@@ -62,6 +64,7 @@ impl Default for GatewayOptions {
             is_read_only: false,
             allows_delete: true,
             imitates_distribution: false,
+            layer_urls: None,
             manifest_bytes_max: 4 * 1024 * 1024,
             page_entries_max: PAGE_ENTRIES_MAX,
             body_progress: Duration::from_secs(60),

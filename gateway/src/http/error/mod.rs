@@ -12,7 +12,7 @@ mod request;
 use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use zot_contract::{RegistryError, UploadId};
+use zot_contract::{RegistryError, UntrustedTokenService, UploadId};
 use zot_oci::{Digest, ErrorCode, ManifestReference};
 use zot_rpc::StartingNode;
 use zot_runtime::progress::{SlowTransfer, StalledTransfer};
@@ -155,6 +155,10 @@ impl From<RegistryError> for HttpRefusal {
     fn from(error: RegistryError) -> Self {
         use ErrorCode as C;
         use StatusCode as S;
+        // No retry helps, and clients show the reason of a 403.
+        if let Some(untrusted) = UntrustedTokenService::behind(&error) {
+            return Self::new(S::FORBIDDEN, C::Denied).detail("reason", untrusted);
+        }
         match error {
             RegistryError::NameUnknown { repository } => Self::new(S::NOT_FOUND, C::NameUnknown).detail("name", repository),
             RegistryError::BlobUnknown { digest, .. } => Self::new(S::NOT_FOUND, C::BlobUnknown).detail("digest", digest),

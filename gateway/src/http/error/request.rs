@@ -41,6 +41,23 @@ impl HttpRefusal {
         Self::new(status, code).detail("reason", reason)
     }
 
+    /// Reports an unknown repository as Distribution does: as the manifest or blob that the request
+    /// names.
+    pub(crate) fn like_distribution(self, route: &Route, method: &Method) -> Self {
+        if self.0.code != ApiErrorCode::Spec(ErrorCode::NameUnknown) || *method == Method::PUT {
+            return self;
+        }
+        match route.clone() {
+            Route::Manifest { repository, reference } => {
+                RegistryError::ManifestUnknown { repository, reference }.into()
+            }
+            Route::Blob { repository, digest } => {
+                RegistryError::BlobUnknown { repository, digest }.into()
+            }
+            _ => self,
+        }
+    }
+
     /// A method that the endpoint does not have.
     pub(crate) fn method(route: &Route) -> Self {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Unsupported)
@@ -87,6 +104,12 @@ impl HttpRefusal {
         Self::of(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable)
             .detail("unavailable", "the registry is starting")
             .header(header::RETRY_AFTER, seconds(STARTING_RETRY_AFTER))
+    }
+
+    /// A request while one of `http.maintenanceFiles` exists.
+    pub(crate) fn in_maintenance() -> Self {
+        Self::of(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable)
+            .detail("unavailable", "the registry is out of service for maintenance")
     }
 
     /// A manifest of a type that is not accepted.

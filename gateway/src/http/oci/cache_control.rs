@@ -10,50 +10,85 @@ use zot_auth::{
 };
 use zot_oci::{ManifestReference, RepositoryName};
 
-use crate::http::{context::HandlerContext, error::HttpRefusal, route::Route};
+use crate::http::{context::HandlerContext, error::HttpRefusal, header::NO_STORE, route::Route};
 
-/// The values for a blob: where everybody may read it, and elsewhere.
-const BLOB: [&str; 2] =
-    ["public, max-age=31536000, immutable", "private, max-age=31536000, immutable"];
-/// The same for a manifest by digest. It expires sooner, so that the registry still sees pulls of
-/// the image for retention, and a deletion reaches all clients.
-const MANIFEST: [&str; 2] = ["public, max-age=3600, immutable", "private, max-age=3600, immutable"];
 /// For tags and lists, which change.
-const NO_CACHE: &str = "private, no-cache";
-/// For presigned URLs, which expire, and for errors: the content may be pushed in a moment.
-const NO_STORE: &str = "no-store";
+const NO_CACHE: HeaderValue = HeaderValue::from_static("private, no-cache");
+
+/// The caches that may store content that is addressed by its digest.
+#[derive(Clone, Copy)]
+enum CacheScope {
+    /// All.
+    Public,
+    /// Those that know what `Authorization` means here. Without the word `public`, a shared cache
+    /// must not reuse the response to a request with that header (RFC 9111 section 3.5).
+    Unstated,
+    /// Only the client's own.
+    Private,
+}
+
+impl CacheScope {
+    fn of_blob(self) -> HeaderValue {
+        HeaderValue::from_static(match self {
+            Self::Public => "public, max-age=31536000, immutable",
+            Self::Unstated => "max-age=31536000, immutable",
+            Self::Private => "private, max-age=31536000, immutable",
+        })
+    }
+
+    /// A manifest expires sooner, so that the registry still sees pulls of the image for retention,
+    /// and a deletion reaches all clients.
+    fn of_manifest(self) -> HeaderValue {
+        HeaderValue::from_static(match self {
+            Self::Public => "public, max-age=3600, immutable",
+            Self::Unstated => "max-age=3600, immutable",
+            Self::Private => "private, max-age=3600, immutable",
+        })
+    }
+}
 
 /// Adds the header to the response of a pull, unless its handler has set one.
 pub(crate) fn describe(call: &HandlerContext<'_>, route: &Route, response: &mut Response) {
     if !is_pull(call, route) || response.headers().contains_key(header::CACHE_CONTROL) {
         return;
     }
-    let by_digest = |repository, [public, private]: [&'static str; 2]| {
-        if is_public(call, repository, response) { public } else { private }
-    };
     let value = match route {
+        // A presigned URL expires.
         _ if response.status() == StatusCode::TEMPORARY_REDIRECT => NO_STORE,
         // A warning is about this moment, such as an outage.
         _ if response.headers().contains_key(header::WARNING) => NO_CACHE,
-        Route::Blob { repository, .. } => by_digest(repository, BLOB),
+        Route::Blob { repository, .. } => scope(call, repository, response).of_blob(),
         Route::Manifest { repository, reference: ManifestReference::Digest(_) } => {
-            by_digest(repository, MANIFEST)
+            scope(call, repository, response).of_manifest()
         }
         _ => NO_CACHE,
     };
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(value));
+    response.headers_mut().insert(header::CACHE_CONTROL, value);
 }
 
-/// Keeps caches from storing the failure of a pull.
+/// Keeps caches from storing the failure of a pull: the content may be pushed in a moment.
 pub(crate) fn forbid(
     call: &HandlerContext<'_>,
     route: &Route,
     refusal: HttpRefusal,
 ) -> HttpRefusal {
-    if is_pull(call, route) {
-        refusal.header(header::CACHE_CONTROL, HeaderValue::from_static(NO_STORE))
+    if is_pull(call, route) { refusal.header(header::CACHE_CONTROL, NO_STORE) } else { refusal }
+}
+
+fn scope(
+    call: &HandlerContext<'_>,
+    repository: &RepositoryName,
+    response: &Response,
+) -> CacheScope {
+    if !is_public(call, repository, response) {
+        CacheScope::Private
+    } else if !call.headers().contains_key(header::AUTHORIZATION) {
+        CacheScope::Public
+    } else if call.access.challenges().are_any() {
+        CacheScope::Unstated
     } else {
-        refusal
+        // This registry has no logins, so the credentials are for a proxy that restricts access.
+        CacheScope::Private
     }
 }
 

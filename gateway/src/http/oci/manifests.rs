@@ -11,7 +11,7 @@ use zot_contract::{
 use zot_oci::{Digest, ErrorCode, ManifestReference, MediaType, RepositoryName, Tag, media_types};
 use zot_runtime::tasks::spawn_blocking;
 
-use super::{last_modified, pulls, runtimes};
+use super::{last_modified, layer_urls, pulls, runtimes};
 use crate::http::{
     context::HandlerContext,
     error::HttpRefusal,
@@ -106,6 +106,7 @@ pub(crate) async fn put(
         StatusCode::PAYLOAD_TOO_LARGE => HttpRefusal::manifest_too_large(bytes_max),
         _ => refusal,
     })?;
+    layer_urls::check(call, &bytes).await?;
     let digest = match reference {
         ManifestReference::Tag(_) => digest_of(bytes.clone()).await?,
         ManifestReference::Digest(digest) => *digest,

@@ -5,6 +5,7 @@ pub(super) mod blobs;
 pub(super) mod cache_control;
 pub(super) mod catalog;
 pub(super) mod last_modified;
+mod layer_urls;
 pub(super) mod manifests;
 pub(super) mod ollama;
 pub(super) mod outage;

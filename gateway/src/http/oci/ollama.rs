@@ -3,7 +3,7 @@
 //! host.
 
 use axum::{
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderName, StatusCode, header, request::Parts},
     response::Response,
 };
 use zot_auth::{AuthService, ClientPeer, authn::Credentials};
@@ -13,7 +13,7 @@ use crate::http::{
     access::sender::SIGNATURE,
     context::{GatewayOptions, HandlerContext},
     error::HttpRefusal,
-    header::{OCTET_STREAM, value},
+    header::{NO_STORE, OCTET_STREAM, value},
     response::{
         exact_body::ExactBody,
         render::{describe_blob, response},
@@ -87,6 +87,6 @@ pub(crate) async fn get_blob(
     describe_blob(headers, digest, OCTET_STREAM);
     headers.insert(header::CONTENT_LENGTH, blob.size.into());
     headers.insert(header::LOCATION, value(url));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(header::CACHE_CONTROL, NO_STORE);
     Ok(response)
 }

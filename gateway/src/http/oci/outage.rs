@@ -9,7 +9,7 @@ use zot_metrics::Counters;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 
 use super::{blobs, manifests, ollama};
-use crate::http::{context::HandlerContext, error::HttpRefusal};
+use crate::http::{context::HandlerContext, error::HttpRefusal, header::NO_STORE};
 
 static STALE_RESPONSES: Counters<0> = Counters::new(
     "zot_stale_responses_total",
@@ -61,7 +61,7 @@ async fn serve_stale(
     let call = HandlerContext { cx: &cx, outlet: call.outlet.clone(), ..*call };
     let mut response = Box::pin(serve(&call, repository, content)).await.ok()?;
     response.headers_mut().append(header::WARNING, WARNING);
-    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.headers_mut().insert(header::CACHE_CONTROL, NO_STORE);
     STALE_RESPONSES.add([], 1);
     Some(response)
 }

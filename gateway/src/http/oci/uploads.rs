@@ -38,12 +38,17 @@ pub(crate) async fn open(
     body: RequestBody,
 ) -> Result<Response, HttpRefusal> {
     let query = call.query()?;
-    if let Some(digest) = query.one("digest")? {
-        return push(call, repository, digest.parse()?, body).await;
-    }
-    let mut algorithm = match query.one("digest-algorithm")? {
-        Some(name) => name.parse()?,
-        None => DigestAlgorithm::default(),
+    let mut algorithm = match (query.one("digest")?, query.one("digest-algorithm")?) {
+        (Some(digest), _) => {
+            let digest: Digest = digest.parse()?;
+            // Ollama names the digest of a tensor layer without sending it, and expects a session.
+            if body.announced() != Some(0) || digest == Digest::of(digest.algorithm(), &[]) {
+                return push(call, repository, digest, body).await;
+            }
+            digest.algorithm()
+        }
+        (None, Some(name)) => name.parse()?,
+        (None, None) => DigestAlgorithm::default(),
     };
     if let Some(digest) = query.one("mount")? {
         let digest: Digest = digest.parse()?;

@@ -1,14 +1,15 @@
 //! Selects the policies in the configuration file that concern a project.
 
 use serde_json::{Value, json};
-use zot_pages::FilePolicies;
+use zot_config::JsonForm as _;
+use zot_projects::Project;
 
 /// The keys of a pull policy among those of a repository's access rules.
 const PULL_KEYS: [&str; 5] =
     ["requireSignature", "signedBy", "provenance", "vulnerabilities", "dryRun"];
 
 /// The policies whose patterns can match a repository of the project, with only those patterns.
-pub(super) fn of_project(file: &Value, project: &str) -> FilePolicies {
+pub(super) fn of_project(file: &Value, project: &str) -> Project {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let storage = &file["storage"];
     let routed = storage["subPaths"].as_object().into_iter().flatten();
@@ -25,11 +26,13 @@ pub(super) fn of_project(file: &Value, project: &str) -> FilePolicies {
         policy.insert("repositories".to_owned(), json!([pattern]));
         is_policy.then_some(Value::Object(policy))
     });
-    FilePolicies {
-        retention: narrowed(list(&store["retention"]["policies"]), project),
-        immutable_tags: narrowed(list(&storage["immutableTags"]), project),
-        pull_policies: narrowed(pull_policies.collect(), project),
-    }
+    let policies = json!({
+        "retention": narrowed(list(&store["retention"]["policies"]), project),
+        "immutableTags": narrowed(list(&storage["immutableTags"]), project),
+        "pullPolicies": narrowed(pull_policies.collect(), project),
+    });
+    // The file and a project have the same syntax for them, and the file has been read before.
+    Project::from_json(&policies).unwrap_or_default()
 }
 
 fn narrowed(mut policies: Vec<Value>, project: &str) -> Vec<Value> {
@@ -66,11 +69,10 @@ mod tests {
                 "shop/**": { "requireSignature": false, "signedBy": [] },
             } } },
         });
-        let found = of_project(&file, "shop");
-        assert_eq!(found.immutable_tags, [json!({ "repositories": ["shop/web"] })]);
-        assert_eq!(
-            found.pull_policies,
-            [json!({ "requireSignature": true, "repositories": ["**"] })]
-        );
+        let expected = json!({
+            "immutableTags": [{ "repositories": ["shop/web"] }],
+            "pullPolicies": [{ "requireSignature": true, "repositories": ["**"] }],
+        });
+        assert_eq!(of_project(&file, "shop"), Project::from_json(&expected).unwrap());
     }
 }

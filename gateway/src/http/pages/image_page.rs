@@ -110,7 +110,7 @@ impl BrowserRequest<'_> {
         if let Ok(tag) = image.image.tag.parse() {
             history.replaced = search.past_tags(repository, Some(&tag)).await?;
             history.replaced.truncate(PAST_VALUES);
-            history.can_restore = self.may_restore(repository);
+            history.restorable = self.restorable(repository, &history).await;
         }
         let scan = self.scan(repository, manifest.and_then(|shown| shown.digest)).await?;
         let has_readme =

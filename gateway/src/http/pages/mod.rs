@@ -7,7 +7,9 @@ mod image_page;
 mod operations_page;
 mod parameters;
 mod policy_effects;
+mod project_list;
 mod project_pages;
+mod push_hint;
 mod reader;
 mod repository_page;
 mod show;
@@ -23,7 +25,7 @@ use zot_timing::now_unix_ms;
 
 use super::{
     context::PageSettings,
-    header::{ZOT_API_CLIENT, ZOT_UI, value},
+    header::{NO_STORE, ZOT_API_CLIENT, ZOT_UI, value},
     response::render::{empty, response},
     uri::{host::address, percent::encode_query},
 };
@@ -37,8 +39,6 @@ const OWN_FILES: HeaderValue = HeaderValue::from_static(
 );
 const NO_FRAMES: HeaderValue = HeaderValue::from_static("DENY");
 const SAME_ORIGIN: HeaderValue = HeaderValue::from_static("same-origin");
-/// Pages depend on the user, so nobody may keep them.
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// The headers of a browser that opens a page. It cannot add the one by which pages show that they
 /// sent a request, and without which no session counts. Opening a page changes nothing, so its

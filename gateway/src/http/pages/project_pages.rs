@@ -7,17 +7,17 @@ use axum::{
     response::Response,
 };
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use zot_config::storage::RetentionPolicyConfig;
-use zot_contract::{QuotaKind, WebhookDelivery};
+use zot_contract::{QuotaKind, QuotaStatus};
 use zot_macros::boxed;
 use zot_pages::{
-    AuditFilter, AuditView, PAGE_ENTRIES, PageFrame, ProjectCard, ProjectList, ProjectPage,
-    ProjectTab, RobotCard,
+    AuditFilter, AuditView, MemberList, PAGE_ENTRIES, PageFrame, PolicyView, ProjectCard,
+    ProjectPage, ProjectTab, RobotCard, WebhookState,
 };
 use zot_project_service::{ProjectError, ProjectView};
-use zot_projects::{AuditQuery, UtcTime};
-use zot_search::{BrowseQuery, PagedList};
+use zot_projects::{AuditQuery, ProjectActions, UtcTime};
+use zot_search::BrowseQuery;
 
 use super::{file_policies, page, policy_effects::POLICIES_WITHIN, show::BrowserRequest};
 use crate::http::{error::HttpRefusal, route::ProjectSection};
@@ -48,43 +48,8 @@ impl BrowserRequest<'_> {
     }
 
     /// The frame of a page whose own filter uses the parameter of the search box.
-    fn plain_frame(&self) -> PageFrame {
+    pub(super) fn plain_frame(&self) -> PageFrame {
         PageFrame { search: String::new(), ..self.frame() }
-    }
-
-    #[boxed]
-    pub(super) async fn project_list(&self) -> Result<Response, ProjectError> {
-        let service = self.call.projects();
-        let (overview, mut projects) = (service.overview().await?, service.projects().await?);
-        let wanted = self.parameters.wanted();
-        let text = wanted.text.trim().to_lowercase();
-        projects.retain(|ProjectView { project, .. }| {
-            project.name.contains(&text) || project.description.to_lowercase().contains(&text)
-        });
-        // The reader's own come first.
-        projects.sort_by_key(|view| view.roles.is_empty());
-        let total = projects.len();
-        let shown = projects.into_iter().skip(wanted.offset).take(wanted.limit);
-        let cards: Vec<ProjectCard> = shown.map(card).collect();
-        let names: Vec<String> = cards.iter().map(|card| card.project.name.clone()).collect();
-        let counting = self.with_index(move |index| {
-            let within = |within| BrowseQuery { within, limit: 1, ..BrowseQuery::default() };
-            let counts =
-                names.into_iter().map(|name| index.repositories_within(&within(name)).total);
-            counts.collect::<Vec<usize>>()
-        });
-        // Projects can be managed while the index is not ready.
-        let mut counts = counting.await.unwrap_or_default().into_iter();
-        let counted = |card: ProjectCard| (card, counts.next());
-        let list = ProjectList {
-            found: PagedList { total, entries: cards.into_iter().map(counted).collect() },
-            wanted,
-            may_create: overview.may_create,
-            may_administer: overview.may_administer,
-            personal_namespace: overview.personal_namespace,
-            limits: overview.limits,
-        };
-        Ok(page(StatusCode::OK, zot_pages::project_list(&self.plain_frame(), &list)))
     }
 
     #[boxed]
@@ -95,14 +60,15 @@ impl BrowserRequest<'_> {
     ) -> Result<Response, ProjectError> {
         let service = self.call.projects();
         let (card, overview) = (card(service.project(name).await?), service.overview().await?);
+        let mut grantable = ProjectActions::NONE;
         let tab = match section {
             ProjectSection::RetentionPreview => return self.retention_preview(name).await,
             ProjectSection::AuditLog => ProjectTab::Audit(self.audit_view(Some(name)).await?),
             ProjectSection::Repositories => {
                 let wanted = BrowseQuery { within: name.to_owned(), ..self.parameters.wanted() };
-                let asked = wanted.clone();
+                let (asked, may_push) = (wanted.clone(), self.may_push_below(&format!("{name}/")));
                 match self.with_index(move |index| index.repositories_within(&asked)).await {
-                    Ok(found) => ProjectTab::Repositories(wanted, found),
+                    Ok(found) => ProjectTab::Repositories { wanted, found, may_push },
                     Err(response) => return Ok(response),
                 }
             }
@@ -111,52 +77,87 @@ impl BrowserRequest<'_> {
                 let html = zot_pages::trouble(&self.frame(), "Access denied", text);
                 return Ok(page(StatusCode::FORBIDDEN, html));
             }
-            ProjectSection::Members => ProjectTab::Members(
-                service.roles().await?.iter().map(|entry| entry.role.clone()).collect(),
-            ),
+            ProjectSection::Members => {
+                let permitted = service.permitted_changes(name).await?;
+                ProjectTab::Members(MemberList {
+                    roles: service.roles().await?.iter().map(|entry| entry.role.clone()).collect(),
+                    grantable: permitted.roles,
+                    changeable: permitted.members,
+                })
+            }
             ProjectSection::Robots => {
+                let permitted = service.permitted_changes(name).await?;
+                grantable = permitted.actions;
                 let robots = service.robots(name).await?.into_iter().map(|view| RobotCard {
+                    is_revocable: permitted.revocable_robots.contains(&view.robot.name),
+                    is_editable: permitted.editable_robots.contains(&view.robot.name),
                     revision: view.info.revision,
                     login: view.login,
                     last_used: view.last_used,
+                    warnings: view.warnings,
                     robot: view.robot,
                 });
                 ProjectTab::Robots(robots.collect(), overview.issuers)
             }
             ProjectSection::Policies => {
-                ProjectTab::Policies(file_policies::of_project(&self.pages.file, name))
+                let permitted = service.permitted_changes(name).await?;
+                ProjectTab::Policies(PolicyView {
+                    file: file_policies::of_project(&self.pages.file, name),
+                    may_widen_visibility: permitted.may_widen_visibility,
+                    may_save_retention: permitted.may_save_retention,
+                })
             }
             ProjectSection::Webhooks => {
+                let permitted = service.permitted_changes(name).await?;
+                grantable = permitted.actions;
                 let mut reading = Vec::new();
                 for webhook in &card.project.webhooks {
-                    reading.push(self.deliveries(name, &webhook.name));
+                    let is_editable = permitted.editable_webhooks.contains(&webhook.name);
+                    reading.push(self.webhook_state(name, &webhook.name, is_editable));
                 }
                 ProjectTab::Webhooks(join_all(reading).await)
             }
         };
-        let quotas = timeout(POLICIES_WITHIN, service.usage(name)).await;
-        let mut quotas = quotas.ok().and_then(Result::ok).unwrap_or_default().into_iter();
+        // The faults name rules by their position, which only holds for the same revision.
+        let entry = self.call.access.projects().current().project(name).cloned();
+        let entry = entry.filter(|it| card.sees_settings && it.info.revision == card.info.revision);
+        let faults = entry.map(|entry| entry.faults().to_vec()).unwrap_or_default();
+        let usage = self.project_usage(name, Instant::now() + POLICIES_WITHIN).await;
         let shown = ProjectPage {
             card,
-            usage: quotas.find(|quota| quota.kind == QuotaKind::Project),
+            usage,
             limits: overview.limits,
             may_administer: overview.may_administer,
+            grantable,
+            faults,
             tab,
         };
         Ok(page(StatusCode::OK, zot_pages::project(&self.plain_frame(), &shown)))
     }
 
+    /// The usage and the quota of a project, if the reader may see them and they arrive in time.
     #[boxed]
-    async fn deliveries(&self, project: &str, webhook: &str) -> Option<Vec<WebhookDelivery>> {
+    pub(super) async fn project_usage(&self, name: &str, deadline: Instant) -> Option<QuotaStatus> {
+        if !self.sees_limits() || Instant::now() >= deadline {
+            return None;
+        }
         let service = self.call.projects();
-        timeout(POLICIES_WITHIN, service.webhook_deliveries(project, webhook)).await.ok()?.ok()
+        let quotas = timeout_at(deadline, service.usage(name)).await.ok()?.ok()?;
+        quotas.into_iter().find(|quota| quota.kind == QuotaKind::Project)
+    }
+
+    #[boxed]
+    async fn webhook_state(&self, project: &str, webhook: &str, is_editable: bool) -> WebhookState {
+        let service = self.call.projects();
+        let found = timeout(POLICIES_WITHIN, service.webhook_deliveries(project, webhook)).await;
+        WebhookState { deliveries: found.ok().and_then(Result::ok), is_editable }
     }
 
     /// Previews the policies in the query, or else the saved ones. The text of a 400 is the reason.
     #[boxed]
     async fn retention_preview(&self, project: &str) -> Result<Response, ProjectError> {
-        let invalid = |reason: String| {
-            let mut response = page(StatusCode::BAD_REQUEST, reason);
+        let refusal = |status, reason: String| {
+            let mut response = page(status, reason);
             let plain = HeaderValue::from_static("text/plain; charset=utf-8");
             response.headers_mut().insert(header::CONTENT_TYPE, plain);
             response
@@ -165,7 +166,7 @@ impl BrowserRequest<'_> {
         let proposed = given("policies").map(serde_json::from_str::<Vec<RetentionPolicyConfig>>);
         let proposed = match proposed.transpose() {
             Ok(proposed) => proposed,
-            Err(error) => return Ok(invalid(error.to_string())),
+            Err(error) => return Ok(refusal(StatusCode::BAD_REQUEST, error.to_string())),
         };
         let service = self.call.projects();
         match service.preview_retention(project, proposed.as_deref(), given("after")).await {
@@ -177,7 +178,10 @@ impl BrowserRequest<'_> {
                 );
                 Ok(page(StatusCode::OK, html))
             }
-            Err(error) if error.status() < 500 => Ok(invalid(error.to_string())),
+            Err(ProjectError::Denied(reason)) => Ok(refusal(StatusCode::FORBIDDEN, reason)),
+            Err(error) if error.status() < 500 => {
+                Ok(refusal(StatusCode::BAD_REQUEST, error.to_string()))
+            }
             Err(error) => Err(error),
         }
     }
@@ -231,7 +235,8 @@ impl BrowserRequest<'_> {
     }
 }
 
-fn card(view: ProjectView) -> ProjectCard {
-    let ProjectView { project, info, visibility, actions, sees_settings, roles, .. } = view;
-    ProjectCard { project, info, visibility, actions, sees_settings, roles }
+pub(super) fn card(view: ProjectView) -> ProjectCard {
+    let ProjectView { project, info, visibility, actions, sees_settings, roles, warnings, .. } =
+        view;
+    ProjectCard { project, info, visibility, actions, sees_settings, roles, warnings }
 }

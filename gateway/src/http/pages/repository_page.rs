@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use axum::{http::StatusCode, response::Response};
 use zot_auth::authz::RepositoryAction;
-use zot_contract::{PageRequest, PastTag};
+use zot_contract::{DESCRIBED_TAGS_MAX, PageRequest, PastTag};
 use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName, Tag};
 use zot_pages::{PAGE_ENTRIES, PageFrame, RepositoryPage, TagHistory, TagPolicies};
@@ -165,7 +165,7 @@ impl BrowserRequest<'_> {
         history.deleted.truncate(most);
         history.replaced.truncate(most - history.deleted.len());
         history.left_out = all - history.deleted.len() - history.replaced.len();
-        history.can_restore = self.may_restore(repository);
+        history.restorable = self.restorable(repository, &history).await;
         Ok(history)
     }
 
@@ -186,16 +186,41 @@ impl BrowserRequest<'_> {
         history.replaced.sort_by_key(|past| std::cmp::Reverse(past.replaced_unix_ms));
     }
 
-    pub(super) fn may_restore(&self, repository: &RepositoryName) -> bool {
-        let may = |action| self.call.permit.may(action, repository, None);
-        may(RepositoryAction::Create) || may(RepositoryAction::Update)
+    /// The tags of a history that the reader may restore. That creates a deleted tag, and moves
+    /// any other, which must not be immutable.
+    #[boxed]
+    pub(super) async fn restorable(
+        &self,
+        repository: &RepositoryName,
+        history: &TagHistory,
+    ) -> BTreeSet<Tag> {
+        let tags = |past: &[PastTag]| past.iter().map(|it| it.tag.clone()).collect::<BTreeSet<_>>();
+        let may = |action, tag: &Tag| {
+            self.call.permit.may(action, repository, Some(&ManifestReference::Tag(tag.clone())))
+        };
+        let mut deleted = &tags(&history.deleted) | &tags(&history.just_deleted);
+        let mut moved = &tags(&history.replaced) - &deleted;
+        deleted.retain(|tag| may(RepositoryAction::Create, tag));
+        moved.retain(|tag| may(RepositoryAction::Update, tag));
+        if !moved.is_empty() {
+            let asked: Vec<Tag> = moved.iter().take(DESCRIBED_TAGS_MAX).cloned().collect();
+            let cx = self.finder.search.reading(repository);
+            let statuses = in_time(self.call.registry.describe_tags(&cx, repository, &asked)).await;
+            for status in statuses.iter().flatten().filter(|it| it.protection.prevents_move) {
+                moved.remove(&status.tag);
+            }
+        }
+        &deleted | &moved
     }
 }
 
-/// Takes tags out of a list that were deleted a moment ago. The index learns of it a little later.
+/// Takes tags out of a list that were deleted a moment ago. The index of another gateway than the
+/// one that deleted them learns of it a little later.
 fn hide_deleted(found: &mut RepositoryTags, deleted: &[PastTag]) {
     let is_deleted = |tag: &String| deleted.iter().any(|past| past.tag.as_str() == tag.as_str());
     for image in &mut found.images.entries {
+        let hidden = image.tags.iter().filter(|tag| is_deleted(tag)).count();
+        found.repository.tags = found.repository.tags.saturating_sub(hidden);
         image.tags.retain(|tag| !is_deleted(tag));
         image.deletable.retain(|tag| !is_deleted(tag));
         image.tag = image.tags.first().cloned().unwrap_or_default();

@@ -15,14 +15,14 @@ use zot_search::{
 };
 
 use super::{
-    NO_STORE, brand::show_logo, compression::compressed, frame, page, parameters::PageParameters,
+    brand::show_logo, compression::compressed, frame, page, parameters::PageParameters,
     reader::page_reader, web_ui_directory::WebUiDirectory,
 };
 use crate::http::{
     auth::user_in_person,
     context::{HandlerContext, PageSettings, SearchExtension},
     error::{HttpRefusal, sessions_unavailable},
-    header::value,
+    header::{NO_STORE, value},
     response::render::{empty, response},
     route::{PageRoute, RouteError},
     search::SearcherRights,
@@ -130,7 +130,10 @@ impl BrowserRequest<'_> {
 
     async fn home(&self) -> Result<Response, HttpRefusal> {
         Ok(match self.with_index(|index| index.home()).await {
-            Ok(view) => page(StatusCode::OK, zot_pages::home(&self.frame(), &view)),
+            Ok(view) => {
+                let prefix = (view.names.repositories == 0).then(|| self.push_prefix()).flatten();
+                page(StatusCode::OK, zot_pages::home(&self.frame(), &view, prefix.as_deref()))
+            }
             Err(response) => response,
         })
     }

@@ -3,7 +3,7 @@
 use axum::http::{HeaderMap, HeaderValue, header, request::Parts, uri::Authority};
 use zot_auth::ClientPeer;
 
-use crate::http::uri::host::host;
+use crate::http::{header::NO_STORE, uri::host::host};
 
 /// Browsers must not guess the type of content.
 const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
@@ -18,7 +18,6 @@ const NOTHING_ACTIVE: HeaderValue = HeaderValue::from_static(
 /// The same for browsers that do not know `frame-ancestors`.
 const NO_FRAMES: HeaderValue = HeaderValue::from_static("DENY");
 const NO_REFERRER: HeaderValue = HeaderValue::from_static("no-referrer");
-const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// Adds the headers to the response for a request, also to errors.
 pub(crate) fn protect(headers: &mut HeaderMap, asked: &Parts, peer: &ClientPeer) {

@@ -272,7 +272,7 @@ async fn a_login_that_comes_to_nothing_is_a_page_without_programs() {
         assert!(reply.header("content-security-policy").starts_with("default-src 'none'"));
         assert_eq!(
             (reply.header("cache-control"), reply.header("x-content-type-options")),
-            ("no-store", "nosniff")
+            ("private, no-store", "nosniff")
         );
         assert!(!String::from_utf8_lossy(&reply.body).contains("<script"), "{path}");
     }

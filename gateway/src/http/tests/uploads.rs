@@ -101,6 +101,16 @@ async fn a_blob_can_come_with_the_first_request() {
 }
 
 #[tokio::test]
+async fn a_digest_without_a_body_opens_an_upload() {
+    let (sandbox, digest) = (GatewaySandbox::start().await, digest_of("tensor"));
+    let path = format!("/v2/a/b/blobs/uploads/?digest={digest}");
+    let opened = write(&sandbox, "POST", &path, "", Body::empty()).await;
+    assert_eq!(opened.status, 202, "{opened:?}");
+    let path = format!("{}?digest={digest}", opened.header("location"));
+    assert_pushed(&sandbox, &write(&sandbox, "PUT", &path, "", "tensor").await, "tensor").await;
+}
+
+#[tokio::test]
 async fn a_blob_can_come_as_a_stream() {
     let sandbox = GatewaySandbox::start().await;
     let upload = sandbox.open_upload("a/b").await;

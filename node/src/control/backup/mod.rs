@@ -9,6 +9,7 @@
 mod choice;
 mod inspect;
 mod list;
+mod lost_projects;
 mod origin;
 mod place;
 mod restore;

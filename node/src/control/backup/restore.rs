@@ -88,6 +88,7 @@ impl ControlExecutor {
         let changes = if request.is_dry_run { "would restore" } else { "restored" };
         // First, so that no image is ever served without the rules of its project.
         let projects = self.restore_projects(files.as_ref(), &backup, request, answers).await?;
+        let closed = self.close_lost_projects(&projects, request, answers).await?;
         let all = backup.repositories.len();
         let restoring = stream::iter(backup.repositories.clone()).map(|repository| {
             let (executor, files, options) = (self.clone(), Arc::clone(&files), request.options());
@@ -114,7 +115,7 @@ impl ControlExecutor {
             let noun = if users == 1 { "user" } else { "users" };
             answers.remark(format!("{changes} {users} {noun} of the backup {name}")).await?;
         }
-        Ok(())
+        self.report_closed_projects(&closed, answers).await
     }
 
     /// Restores the projects of the backup, or those of the requested repositories, and names them.
@@ -135,7 +136,7 @@ impl ControlExecutor {
         let engine = Arc::new(default.engine.clone());
         // After a loss, the layouts have brought back the images of all projects.
         let is_lost = stored_projects(engine.clone()).await? == StoredProjects::Never
-            && default.project_marker.exists().await?;
+            && default.markers.has_had_projects().await?;
         let names: Vec<String> = backup.repositories.iter().map(|it| it.name.to_string()).collect();
         let wanted = (!request.repositories.is_empty() && !is_lost).then_some(names.as_slice());
         if self.node.expects_no_projects {

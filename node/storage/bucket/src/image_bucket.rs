@@ -9,7 +9,7 @@ use zot_macros::boxed;
 use zot_storage::{
     ListedBytes, Result,
     adoption::DistributionTree,
-    drivers::{BucketNote, ImageBucket},
+    drivers::{BucketNote, ImageBucket, PROJECT_MARKERS},
     layouts::LayoutStore,
     sessions::UploadSessionStore,
     writers::HeartbeatBucket,
@@ -54,6 +54,22 @@ impl ImageBucket for BucketBlobs {
 
     async fn set_note(&self, note: BucketNote, content: Bytes) -> Result<()> {
         self.store().bucket.put_bytes(&self.store().keys.of(note.object()), content).await
+    }
+
+    async fn list_project_markers(&self) -> Result<Vec<String>> {
+        let prefix = self.store().keys.of(PROJECT_MARKERS);
+        let listed = self.store().bucket.list(&prefix).await?;
+        let names = listed.iter().filter_map(|object| object.what.strip_prefix(&prefix));
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    async fn put_project_marker(&self, name: &str, content: Bytes) -> Result<()> {
+        let key = self.store().keys.of(&[PROJECT_MARKERS, name].concat());
+        self.store().bucket.put_bytes(&key, content).await
+    }
+
+    async fn delete_project_marker(&self, name: &str) -> Result<()> {
+        self.store().bucket.delete(&self.store().keys.of(&[PROJECT_MARKERS, name].concat())).await
     }
 
     fn unix_ms(&self) -> u64 {

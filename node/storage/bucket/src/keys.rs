@@ -8,6 +8,7 @@
 //! <prefix>_zot/store.json                         which metadata belong to the bucket
 //! <prefix>_zot/holder.json                        the process that has them on its own disk
 //! <prefix>_zot/has-projects                       says that the metadata has had projects
+//! <prefix>_zot/projects/<marker>                  says that a project exists
 //! <prefix>_zot/distribution/                      notes on what was adopted of Distribution's storage
 //! <prefix>_zot/writers/<process>                  the heartbeat of a process that has them in a database
 //! <prefix><repository>/oci-layout, index.json     the repository as an OCI image layout: its manifests and tags

@@ -48,6 +48,7 @@ use tokio::{
 use uuid::Uuid;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_macros::boxed;
+use zot_oci::RepositoryName;
 
 use crate::{
     Engine, Error, Result,
@@ -196,7 +197,8 @@ impl DistributionAdoption {
         self.exclusively(Box::pin(self.pass(cx, true))).await
     }
 
-    /// Waits until the image layouts have the images of the last pass, and notes that.
+    /// Waits until the image layouts have the images of the last pass, and notes that. Notes nothing
+    /// while a file takes the place of one.
     #[boxed]
     pub async fn note_projection(&self) -> Result<()> {
         let Some(state) = AdoptionState::read(&*self.tree).await? else { return Ok(()) };
@@ -204,7 +206,12 @@ impl DistributionAdoption {
         if !is_pending || self.update_row(&state).await? != state.lineage {
             return Ok(());
         }
-        while self.has_marks().await? {
+        while let Some(name) = self.marked_repository().await? {
+            if let Some(projector) = &self.engine.content.projector
+                && projector.is_obstructed(&name).await?
+            {
+                return Ok(());
+            }
             sleep(PROJECTED_POLL_EVERY).await;
         }
         let noting = async {
@@ -397,21 +404,23 @@ impl DistributionAdoption {
         }
     }
 
-    /// Whether the projector has yet to handle an adopted image.
-    async fn has_marks(&self) -> Result<bool> {
+    /// Returns a repository with an adopted image that the projector has yet to handle.
+    async fn marked_repository(&self) -> Result<Option<RepositoryName>> {
         let mut after = None;
         loop {
             let range = RowRange::Unprojected(after.take());
             let mut marks = self.engine.content.metadata.scan(&range, MARKS_AT_A_TIME).await?;
-            if marks.iter().any(|(_, row)| row.value == ADOPTION_MARK) {
-                return Ok(true);
+            if let Some((RowKey::Unprojected(name, _), _)) =
+                marks.iter().find(|(_, row)| row.value == ADOPTION_MARK)
+            {
+                return Ok(Some(name.clone()));
             }
             let is_full = marks.len() == MARKS_AT_A_TIME;
             match marks.pop() {
                 Some((RowKey::Unprojected(name, digest), _)) if is_full => {
                     after = Some((name, digest))
                 }
-                _ => return Ok(false),
+                _ => return Ok(None),
             }
         }
     }

@@ -141,6 +141,8 @@ impl<'a> AdoptionPass<'a> {
             names.extend(engine.content.all_repository_names().await?);
             names.sort_unstable();
             names.dedup();
+        } else if let Some(engine) = self.engine.filter(|_| self.state.is_served) {
+            self.warn_of_removed(engine, &names).await?;
         }
         self.all.store(names.len() as u64 * STEPS, Ordering::Relaxed);
         let mut outcomes = stream::iter(names)
@@ -157,6 +159,26 @@ impl<'a> AdoptionPass<'a> {
         }
         self.write_notes(notes).await?;
         Ok(report)
+    }
+
+    /// Logs the adopted repositories that are still served although the tree lacks them. They stay,
+    /// because a volume that is mounted in part looks the same. `listed` is sorted.
+    async fn warn_of_removed(&self, engine: &Engine, listed: &[RepositoryName]) -> Result<()> {
+        // In a bucket, each repository that was created here would cost a request.
+        if !self.tree.is_local() {
+            return Ok(());
+        }
+        for name in engine.content.all_repository_names().await? {
+            if listed.binary_search(&name).is_err()
+                && !self.adopted(&name).await?.manifests.is_empty()
+            {
+                tracing::warn!(
+                    repository = %name,
+                    "an adopted repository is gone from Distribution's storage, and is still served; to remove it, delete its manifests through the API"
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn write_notes(&self, notes: Vec<(String, Bytes)>) -> Result<()> {

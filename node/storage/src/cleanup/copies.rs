@@ -205,6 +205,7 @@ impl GarbageCollector {
                 pushed_unix_ms: tagged.pushed_unix_ms,
                 pulled_unix_ms,
                 is_attached: subject.is_some(),
+                needs_confirmation: false,
             };
             inventory.add(CopiedImage { decision, last_used_unix_ms, blobs });
         }
@@ -302,6 +303,7 @@ impl ImageInventory {
                 pushed_unix_ms: 0,
                 pulled_unix_ms,
                 is_attached: false,
+                needs_confirmation: false,
             };
             let blobs = blobs.into_iter().map(|(blob, size)| self.number(blob, size)).collect();
             let last_used_unix_ms = pulled_unix_ms.unwrap_or_default();

@@ -175,7 +175,7 @@ impl Engine {
         let Some(row) = self.content.metadata.get(&key).await? else {
             return Err(self.blob_unknown(repository, digest).await?);
         };
-        if let Some(manifest) = self.content.referencing_manifest(repository, digest).await? {
+        if let Some(manifest) = self.blocking_manifest(cx, repository, digest).await? {
             return Err(RegistryError::BlobReferenced {
                 repository: repository.clone(),
                 digest: *digest,

@@ -12,6 +12,7 @@ mod manifests;
 mod operations;
 mod projects;
 mod pulls;
+mod referenced;
 #[cfg(test)]
 mod tests;
 mod uploads;
@@ -72,6 +73,8 @@ pub struct Engine {
     project_check: Option<ProjectWriteCheck>,
     /// The annotations that every image must have.
     mandatory_annotations: Arc<[String]>,
+    /// Whether deletions work as in Distribution.
+    imitates_distribution: bool,
     watchers: ChangeWatchers,
 }
 
@@ -95,6 +98,7 @@ impl Engine {
             repository_limit: None,
             project_check: None,
             mandatory_annotations: Arc::default(),
+            imitates_distribution: false,
             watchers: ChangeWatchers::default(),
         }
     }
@@ -151,6 +155,13 @@ impl Engine {
     #[must_use]
     pub fn with_mandatory_annotations(self, names: Vec<String>) -> Self {
         Self { mandatory_annotations: names.into(), ..self }
+    }
+
+    /// Deletes as Distribution does: clients may delete content that a manifest refers to, and each
+    /// tag of a deleted manifest has an event.
+    #[must_use]
+    pub fn with_distribution_deletions(self, imitates_distribution: bool) -> Self {
+        Self { imitates_distribution, ..self }
     }
 
     /// Writes an event about each change for each of these sinks: see

@@ -36,6 +36,12 @@ pub trait LayoutStore: Debug + Send + Sync {
     /// Adds content to the layout of a repository or removes it, in order.
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()>;
 
+    /// Returns the path of a foreign file that takes the place of a repository's layout. While there
+    /// is one, the layout is absent and cannot be written.
+    async fn obstacle(&self, _repository: &RepositoryName) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// Replaces the `index.json` of a repository. Creates the layout if there is none.
     async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()>;
 

@@ -39,6 +39,7 @@ use std::{
 use tokio::sync::{Mutex, Notify};
 use zot_oci::RepositoryName;
 use zot_runtime::tasks::spawn;
+use zot_timing::ExpiringCache;
 
 use crate::{
     Error, Result,
@@ -74,6 +75,10 @@ const POLL_EVERY: Duration = Duration::from_secs(30);
 /// The pause after a round that failed.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 
+/// How often a file in the place of a layout is logged, and how many such files are remembered.
+const OBSTACLE_LOGGED_EVERY: Duration = Duration::from_secs(3600);
+const OBSTACLES_MAX: usize = 1024;
+
 /// Decides which repositories a process projects, if several share the stores.
 pub type Mine = Arc<dyn Fn(&RepositoryName) -> bool + Send + Sync>;
 
@@ -94,6 +99,7 @@ pub(crate) struct Projector {
     finding: Mutex<()>,
     comparison: LayoutComparison,
     journal: PushJournal,
+    logged_obstacles: parking_lot::Mutex<ExpiringCache<String, ()>>,
 }
 
 impl fmt::Debug for Projector {
@@ -129,6 +135,7 @@ impl Projector {
             finding: Mutex::new(()),
             comparison: LayoutComparison::default(),
             journal: PushJournal::default(),
+            logged_obstacles: parking_lot::Mutex::new(ExpiringCache::new(OBSTACLES_MAX)),
         }
     }
 
@@ -159,6 +166,19 @@ impl Projector {
     /// Whether this process projects a repository.
     pub(crate) fn is_mine(&self, name: &RepositoryName) -> bool {
         self.mine.as_ref().is_none_or(|mine| mine(name))
+    }
+
+    /// Whether a foreign file takes the place of a repository's layout. Its marks stay until the file
+    /// is gone.
+    pub(crate) async fn is_obstructed(&self, name: &RepositoryName) -> Result<bool> {
+        let Some(file) = self.layouts.obstacle(name).await? else { return Ok(false) };
+        if self.logged_obstacles.lock().insert_if_room(file.clone(), (), OBSTACLE_LOGGED_EVERY) {
+            tracing::warn!(
+                repository = %name, file,
+                "a file takes the place of an image layout; the repository is served, but cannot be rebuilt if the metadata is lost. Move the file away"
+            );
+        }
+        Ok(true)
     }
 
     /// Takes over what other tools changed in all layouts, if no other process has the same rows.

@@ -98,6 +98,9 @@ impl<'a> ProjectionRound<'a> {
             for marks in marks.chunk_by(|one, other| one.name == other.name) {
                 let name = &marks[0].name;
                 if self.current.as_ref() != Some(name) {
+                    if projector.is_obstructed(name).await? {
+                        continue;
+                    }
                     if seen >= enough_marks {
                         return Ok(RemainingMarks::Some);
                     }

@@ -35,7 +35,7 @@ impl ContentStore {
 
     /// The manifests that need a blob or manifest, and those of them that no other one lists. A
     /// manifest needs itself.
-    async fn manifests_with(
+    pub(crate) async fn manifests_with(
         &self,
         name: &RepositoryName,
         digest: &Digest,

@@ -42,6 +42,10 @@ impl LayoutStore for GuardedLayouts {
         self.layouts.write_index(repository, index).await
     }
 
+    async fn obstacle(&self, repository: &RepositoryName) -> Result<Option<String>> {
+        self.layouts.obstacle(repository).await
+    }
+
     async fn has_marker(&self, repository: &RepositoryName) -> Result<bool> {
         self.layouts.has_marker(repository).await
     }

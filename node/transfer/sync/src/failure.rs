@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zot_contract::{BoxError, RegistryError};
+use zot_contract::{BoxError, RegistryError, UntrustedTokenService};
 use zot_oci::{ManifestReference, RepositoryName};
 use zot_runtime::progress::SlowTransfer;
 
@@ -47,8 +47,19 @@ impl UpstreamFailure {
         Self::Unavailable { retry_after, source: Arc::from(source.into()) }
     }
 
+    /// Returns the token service that got no credentials, if that is the cause.
+    pub(crate) fn untrusted_service(&self) -> Option<&UntrustedTokenService> {
+        match self {
+            Self::Unavailable { source, .. } => source.downcast_ref(),
+            Self::Absent | Self::TooNew { .. } => None,
+        }
+    }
+
     /// The error for this registry's client; `absent` if the upstream registry does not have it.
     pub(crate) fn into_error(self, absent: impl FnOnce() -> RegistryError) -> RegistryError {
+        if let Some(untrusted) = self.untrusted_service() {
+            return untrusted.clone().into();
+        }
         match self {
             Self::Absent => absent(),
             Self::TooNew { repository, reference, until_unix_ms } => {

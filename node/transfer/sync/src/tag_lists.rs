@@ -7,9 +7,9 @@ use futures::future::join_all;
 use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
-use zot_contract::{ListPage, PAGE_ENTRIES_MAX, PageRequest, RegistryError, Result};
+use zot_contract::{CallContext, ListPage, PAGE_ENTRIES_MAX, PageRequest, RegistryError, Result};
 use zot_oci::{RepositoryName, Tag};
-use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
+use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
 
 use crate::{
     failure::UpstreamFailure,
@@ -26,6 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// the last one, and at least this time.
 const SLOWER_MAX: u32 = 4;
 const PATIENCE_MIN: Duration = Duration::from_secs(3);
+/// How long a list waits for the images that are being stored, if no upstream lists their tags.
+const STORED_WITHIN: Duration = Duration::from_secs(3);
 
 /// A repository here, its upstream, and its name there.
 type ListKey = (RepositoryName, String, RepositoryName);
@@ -87,27 +89,31 @@ impl UpstreamTagLists {
         cached.tags = 0;
     }
 
-    /// Merges `here`, the requested page of the stored tags, with the tags of `sources` that clients
-    /// can pull. An upstream that fails is left out, unless nothing else knows the repository.
+    /// Merges the requested page of the stored tags with the tags of `sources` that clients can pull.
+    /// An upstream that fails is left out, unless nothing else knows the repository.
     pub(crate) async fn merge(
         &self,
+        cx: &CallContext,
         images: &Arc<UpstreamImages>,
         repository: &RepositoryName,
         sources: &Sources,
-        here: Result<ListPage<Tag>>,
         page: &PageRequest,
     ) -> Result<ListPage<Tag>> {
-        let (here, mut unknown) = match here {
-            Ok(here) => (here, None),
-            Err(error @ RegistryError::NameUnknown { .. }) => {
-                (ListPage { entries: Vec::new(), more: false }, Some(error))
-            }
-            Err(error) => return Err(error),
-        };
+        // Before the stored tags, so that an image is among either.
+        let copies = images.running_copies(repository);
+        let (mut here, mut unknown) = stored_tags(cx, images, repository, page).await?;
         let has_copies = unknown.is_none();
         let lists =
             sources.iter().map(|source| self.list(images, repository, source, page, has_copies));
         let lists = join_all(lists).await;
+        if !copies.is_empty()
+            && sources.iter().any(|source| source.upstream.tag_list_ttl.is_some())
+            && lists.iter().all(|listed| matches!(listed, Err(UpstreamFailure::Absent)))
+        {
+            // A client has the last layer a moment before its tag is stored.
+            timeout(STORED_WITHIN, join_all(copies.iter().map(SharedTask::result))).await.ok();
+            (here, unknown) = stored_tags(cx, images, repository, page).await?;
+        }
         let (mut there, mut failed) = (Vec::new(), UpstreamFailure::Absent);
         for (source, listed) in sources.iter().zip(lists) {
             match listed {
@@ -196,6 +202,23 @@ impl UpstreamTagLists {
             });
         }
         Ok(tags)
+    }
+}
+
+/// Returns a result page of the stored tags. For an unknown repository, it is empty, and comes with
+/// that error.
+async fn stored_tags(
+    cx: &CallContext,
+    images: &UpstreamImages,
+    repository: &RepositoryName,
+    page: &PageRequest,
+) -> Result<(ListPage<Tag>, Option<RegistryError>)> {
+    match images.registry.list_tags(cx, repository, page).await {
+        Ok(here) => Ok((here, None)),
+        Err(error @ RegistryError::NameUnknown { .. }) => {
+            Ok((ListPage { entries: Vec::new(), more: false }, Some(error)))
+        }
+        Err(error) => Err(error),
     }
 }
 

@@ -85,7 +85,7 @@ declare_calls! {
         ) -> Result<bool>;
 
         /// Removes a blob from the repository. Returns [`RegistryError::BlobReferenced`] while a
-        /// manifest of the repository needs it.
+        /// manifest of the repository needs it, unless the registry imitates Distribution.
         #[call(DeleteBlob, scope = Repository(repository), effect = Change, needs = Delete)]
         async fn delete_blob(
             &self,
@@ -215,8 +215,9 @@ declare_calls! {
         /// the manifest with all its tags.
         ///
         /// Returns [`RegistryError::ManifestReferenced`] while an index of the repository lists the
-        /// manifest. Returns [`RegistryError::ManifestTagged`] if the manifest has more than one
-        /// tag and `collisions` is [`ManifestCollisionPolicy::Refused`].
+        /// manifest, unless the registry imitates Distribution. Returns
+        /// [`RegistryError::ManifestTagged`] if the manifest has more than one tag and `collisions`
+        /// is [`ManifestCollisionPolicy::Refused`].
         #[call(DeleteManifest, scope = Repository(repository), effect = Change, needs = Delete)]
         async fn delete_manifest(
             &self,

@@ -20,6 +20,12 @@ pub(super) fn translate(settings: &mut SettingsTranslator<'_>) {
             settings.rename("auth.htpasswd.realm", "http.realm");
         }
         [method] if method == "token" => translate_token(settings),
+        [method] if method == "silly" => {
+            let message =
+                "checks no password: remove it for an open registry, or use `htpasswd` or `token`";
+            settings.refuse("auth.silly", message);
+            settings.ignore(&["auth"]);
+        }
         [method] => {
             let message = "is not a supported authentication method: use `htpasswd` or `token`";
             settings.refuse(&format!("auth.{method}"), message);

@@ -1,5 +1,5 @@
-//! Distribution's other sections: logs, the pull-through cache, notifications, and the features
-//! that this registry lacks.
+//! Distribution's other sections: logs, health checks, middleware, the pull-through cache,
+//! notifications, and the features that this registry lacks.
 
 use serde_json::{Map, Value, json};
 
@@ -9,29 +9,26 @@ use crate::setting::duration;
 /// The default of `proxy.ttl`.
 const TTL: &str = "168h";
 
-/// Settings that stop the start, each with the alternative.
-const UNSUPPORTED: [(&str, &str); 8] = [
+/// Settings for monitoring that this registry lacks, each with the alternative.
+const WITHOUT_EFFECT: [(&str, &str); 3] = [
     ("reporting", "use the metrics or OpenTelemetry traces"),
-    ("health.file", "stop the process to take it out of a load balancer"),
     ("health.http", "let the load balancer check the other service"),
     ("health.tcp", "let the load balancer check the other service"),
-    ("policy", "remove it; all repositories accept all kinds of artifacts"),
-    ("proxy.exec", "set `proxy.username` and `proxy.password`"),
-    ("validation.manifests.urls.deny", "remove it; URLs of foreign layers are not checked"),
-    ("validation.manifests.indexes.platformlist", "remove it; sparse indexes are accepted"),
 ];
 
-/// Patterns of `validation.manifests.urls.allow` that allow every URL.
-const ANY_URL: [&str; 6] = [".*", "^.*$", ".+", "^https?://", "^https?://.*", "^https?://.*$"];
+/// Distribution's storage middleware. Each only changes the URL that blob downloads are redirected to.
+const REDIRECTING: [&str; 4] = ["alicdn", "cloudfront", "redirect", "rewrite"];
 
 /// Translates the sections. `deletes` says whether deletion is enabled.
 pub(super) fn translate(settings: &mut SettingsTranslator<'_>, deletes: bool) {
     translate_log(settings);
-    refuse_unsupported(settings);
+    translate_health(settings);
+    translate_middleware(settings);
+    report_unsupported(settings);
     translate_proxy(settings, deletes);
     translate_notifications(settings);
-    // Results come in pages of any size, and `/readyz` checks the storage.
-    settings.ignore(&["catalog.maxentries", "tags.maxtags", "health.storagedriver"]);
+    // Results come in pages of any size.
+    settings.ignore(&["catalog.maxentries", "tags.maxtags"]);
 }
 
 fn translate_log(settings: &mut SettingsTranslator<'_>) {
@@ -48,33 +45,52 @@ fn translate_log(settings: &mut SettingsTranslator<'_>) {
     settings.ignore(&["log.fields", "log.reportcaller"]);
 }
 
-fn refuse_unsupported(settings: &mut SettingsTranslator<'_>) {
-    if settings.flag("validation.disabled") && !settings.flag("validation.enabled") {
-        settings.ignore(&["validation"]);
+fn translate_health(settings: &mut SettingsTranslator<'_>) {
+    let mut files = Vec::new();
+    for check in settings.enabled_entries("health.file") {
+        files.extend(settings.text(&format!("{check}.file")));
+        settings.ignore(&[&format!("{check}.interval"), &format!("{check}.threshold")]);
     }
-    settings.ignore(&["validation.enabled"]);
-    for (path, instead) in UNSUPPORTED {
-        settings.refuse_if_set(path, &format!("is not supported: {instead}"));
+    if !files.is_empty() {
+        settings.set("health.file", "http.maintenanceFiles", files);
     }
-    let lists = ["log.hooks", "middleware.registry", "middleware.repository", "middleware.storage"];
-    for list in lists {
+    // `/readyz` checks the storage.
+    settings.ignore(&["health.storagedriver"]);
+}
+
+fn translate_middleware(settings: &mut SettingsTranslator<'_>) {
+    let unsupported = "is not supported: remove it, or set `disabled`";
+    for entry in settings.enabled_entries("middleware.storage") {
+        match settings.text(&format!("{entry}.name")) {
+            Some(name) if REDIRECTING.contains(&name.as_str()) => {
+                // Clients may have no access to the bucket itself.
+                settings.set("", "storage.redirectBlobURL", false);
+                let message = "has no effect: the registry serves blobs itself, without redirects";
+                settings.warn(&entry, message);
+            }
+            Some(_) => settings.refuse(&entry, unsupported),
+            None => settings.refuse_if_set(&entry, unsupported),
+        }
+        settings.ignore(&[&entry]);
+    }
+    // Only custom builds of Distribution have these, and they may restrict access.
+    for list in ["middleware.registry", "middleware.repository"] {
         for entry in settings.enabled_entries(list) {
-            settings.refuse_if_set(&entry, "is not supported: remove it, or set `disabled`");
+            settings.refuse_if_set(&entry, unsupported);
         }
     }
-    let path = "validation.manifests.urls.allow";
-    let allowed = settings.texts(path);
-    if !allowed.is_empty() && !allowed.iter().any(|pattern| ANY_URL.contains(&pattern.as_str())) {
-        settings
-            .refuse(path, "is not supported: remove it; URLs of foreign layers are not checked");
+}
+
+fn report_unsupported(settings: &mut SettingsTranslator<'_>) {
+    for (path, instead) in WITHOUT_EFFECT {
+        settings.warn_if_set(path, &format!("has no effect: {instead}"));
     }
-    let path = "validation.manifests.indexes.platforms";
-    if settings.text(path).is_some_and(|platforms| !platforms.eq_ignore_ascii_case("none")) {
-        settings.refuse(path, "only `none` is supported: remove it; sparse indexes are accepted");
+    for hook in settings.enabled_entries("log.hooks") {
+        settings.warn_if_set(&hook, "has no effect: send alerts from the log or the metrics");
     }
     if settings.flag("compatibility.schema1.enabled") {
-        let message = "is not supported: remove it; images of Docker schema 1 are not served";
-        settings.refuse("compatibility.schema1.enabled", message);
+        let message = "has no effect: images of Docker schema 1 are not served. If you have any, push them again with a current client";
+        settings.warn("compatibility.schema1.enabled", message);
     }
     if settings.flag("database.enabled") {
         let message = "belongs to GitLab's registry, whose tags are in its database: move the images over HTTP with `zot migrate`";
@@ -86,11 +102,25 @@ fn refuse_unsupported(settings: &mut SettingsTranslator<'_>) {
 fn translate_proxy(settings: &mut SettingsTranslator<'_>, deletes: bool) {
     let Some(url) = settings.text("proxy.remoteurl") else { return settings.ignore(&["proxy"]) };
     let mut upstream = json!({"urls": [url], "onDemand": true});
-    for key in ["username", "password"] {
-        if let Some(text) = settings.text(&format!("proxy.{key}")) {
-            upstream[key] = text.into();
+    match (settings.text("proxy.username"), settings.text("proxy.password")) {
+        (Some(username), Some(password)) => {
+            upstream["username"] = username.into();
+            upstream["password"] = password.into();
+        }
+        (None, None) => {}
+        (username, _) => {
+            let missing = if username.is_some() { "proxy.password" } else { "proxy.username" };
+            let message = "is empty, so pulls from the upstream are anonymous, as in Distribution";
+            settings.warn(missing, message);
         }
     }
+    // Distribution has no such key: it sends the password to any token service.
+    let token_hosts = settings.texts("proxy.trustedtokenhosts");
+    if !token_hosts.is_empty() {
+        upstream["trustedTokenHosts"] = token_hosts.into();
+    }
+    let message = "is not supported: set `proxy.username` and `proxy.password`";
+    settings.refuse_if_set("proxy.exec", message);
     settings.set("proxy", "extensions.sync.registries", json!([upstream]));
     settings.set("", "http.readOnly", true);
     settings.ignore(&["proxy.cachewritetimeout"]);
@@ -104,7 +134,8 @@ fn translate_proxy(settings: &mut SettingsTranslator<'_>, deletes: bool) {
         Some(nanoseconds) => {
             let ttl = duration::write(std::time::Duration::from_nanos(nanoseconds.unsigned_abs()));
             let used = json!({"pulledWithin": ttl});
-            let policy = json!({"repositories": ["**"], "keepTags": [used], "keepUntagged": used});
+            // Expiry that empties a repository is normal in a cache, so it is not held.
+            let policy = json!({"repositories": ["**"], "keepTags": [used], "keepUntagged": used, "holdFor": "0s"});
             settings.set("proxy.ttl", "storage.retention.policies", json!([policy]));
         }
         None => settings.refuse("proxy.ttl", "must be a duration such as `168h`"),

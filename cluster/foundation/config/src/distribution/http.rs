@@ -19,7 +19,12 @@ pub(super) fn translate(settings: &mut SettingsTranslator<'_>) {
     let is_tcp = settings.text("http.net").is_none_or(|net| net.starts_with("tcp"));
     let address = settings.text("http.addr").unwrap_or_else(|| ADDRESS.to_owned());
     match host_and_port(&address) {
-        _ if !is_tcp => settings.refuse("http.net", "only `tcp` is supported"),
+        _ if !is_tcp => {
+            settings.refuse(
+                "http.net",
+                "only `tcp` is supported: let a reverse proxy serve the socket",
+            );
+        }
         Some((host, port)) => {
             settings.set("http.addr", "http.address", host.trim_matches(['[', ']']));
             settings.set("http.addr", "http.port", port);
@@ -56,7 +61,9 @@ fn translate_tls(settings: &mut SettingsTranslator<'_>) {
         settings.set("http.tls", "http.tls", json!({}));
     }
     let message = "is not supported: get the certificate with an ACME client, and set `http.tls.certificate` and `http.tls.key`";
-    settings.refuse_if_set("http.tls.letsencrypt", message);
+    // Distribution uses Let's Encrypt only with a cache file.
+    settings.refuse_if_set("http.tls.letsencrypt.cachefile", message);
+    settings.ignore(&["http.tls.letsencrypt"]);
     translate_client_certificates(settings);
     let version = settings.text("http.tls.minimumtls");
     let suites = settings.texts("http.tls.ciphersuites");
@@ -71,6 +78,9 @@ fn translate_tls(settings: &mut SettingsTranslator<'_>) {
         // Cipher suites are a setting of older versions only.
         Some("tls1.3") => return settings.set("", "http.tls.minVersion", "tls1.3"),
         None | Some("tls1.2") => {}
+        Some("tls1.0" | "tls1.1") => {
+            settings.warn("http.tls.minimumtls", "has no effect: clients need at least TLS 1.2");
+        }
         Some(_) => settings.refuse("http.tls.minimumtls", "must be `tls1.2` or `tls1.3`"),
     }
     let is_allowed = |cipher: &&str| {
@@ -78,17 +88,24 @@ fn translate_tls(settings: &mut SettingsTranslator<'_>) {
     };
     if !suites.is_empty() && !CIPHERS.iter().all(is_allowed) {
         let message = format!(
-            "cannot be restricted: TLS 1.2 always has the ECDHE suites with {}. Allow these, or set `minimumtls` to `tls1.3`",
+            "turns TLS 1.2 off, so clients need TLS 1.3. To keep TLS 1.2, allow the ECDHE suites with {}",
             CIPHERS.join(", ")
         );
-        settings.refuse("http.tls.ciphersuites", &message);
+        settings.warn("http.tls.ciphersuites", &message);
+        settings.set("", "http.tls.minVersion", "tls1.3");
     }
 }
 
 /// In Distribution, a client certificate is a condition for connecting, and replaces no login.
 fn translate_client_certificates(settings: &mut SettingsTranslator<'_>) {
-    let mode = settings.text("http.tls.clientauth");
-    match (&settings.texts("http.tls.clientcas")[..], mode.as_deref()) {
+    let files = settings.texts("http.tls.clientcas");
+    let mut mode = settings.text("http.tls.clientauth");
+    if !files.is_empty() && mode.take_if(|mode| *mode == "require-any-client-cert").is_some() {
+        let message =
+            "is stricter than in Distribution: client certificates must chain to `clientcas`";
+        settings.warn("http.tls.clientauth", message);
+    }
+    match (&files[..], mode.as_deref()) {
         // These modes admit every client that sends no certificate.
         ([], _) | (_, Some("request-client-cert" | "verify-client-cert-if-given")) => {}
         ([file], None | Some("require-and-verify-client-cert")) => {
@@ -108,8 +125,10 @@ fn translate_client_certificates(settings: &mut SettingsTranslator<'_>) {
 
 /// The debug port has `/debug/health` for probes, so it opens even if Prometheus is not enabled.
 fn translate_debug_port(settings: &mut SettingsTranslator<'_>) {
-    let message = "is not supported: the metrics port has no TLS";
-    settings.refuse_if_set("http.debug.tls", message);
+    let message = "is not supported, so the debug port stays closed: remove it, and put a reverse proxy in front of the port";
+    if settings.warn_if_set("http.debug.tls", message) {
+        return settings.ignore(&["http.debug"]);
+    }
     if let Some(address) = settings.text("http.debug.addr") {
         match host_and_port(&address) {
             // The default file of `registry:3` has port 5001, which users also give the registry.
@@ -122,7 +141,12 @@ fn translate_debug_port(settings: &mut SettingsTranslator<'_>) {
             Some((host, port)) => {
                 let listen = format!("{host}:{port}");
                 settings.set("http.debug.addr", "extensions.metrics.prometheus.listen", listen);
-                settings.rename("http.debug.prometheus.path", "extensions.metrics.prometheus.path");
+                if settings.flag("http.debug.prometheus.enabled") {
+                    settings
+                        .rename("http.debug.prometheus.path", "extensions.metrics.prometheus.path");
+                } else {
+                    settings.set("", "extensions.metrics.enable", false);
+                }
             }
             None => settings.refuse("http.debug.addr", "must be `HOST:PORT` or `:PORT`"),
         }

@@ -1,16 +1,19 @@
 //! Translates Distribution's `config.yml` and its `REGISTRY_*` variables into a configuration of
 //! this registry.
 //!
-//! The translation removes each setting that it knows from Distribution's tree, and does one of
-//! three things: it sets a key of ours, it refuses to start, or, for tuning that clients cannot
-//! observe, nothing. Distribution ignores the rest too, so that only causes warnings. The result is
-//! then checked like any other file.
+//! The translation removes each setting that it knows from Distribution's tree, and sets a key of
+//! ours if there is one. Otherwise it warns, or does nothing for tuning that clients cannot observe.
+//! It refuses to start only if a protection would be lost, or clients would not get their images.
+//! Distribution ignores the rest too, so that only causes warnings. The result is then checked like
+//! any other file.
 
 mod auth;
+mod duplicates;
 mod features;
 mod http;
 mod storage;
 mod translator;
+mod validation;
 mod variables;
 
 use std::path::{Path, PathBuf};
@@ -19,7 +22,7 @@ use serde_json::{Value, json};
 
 pub use variables::DistributionVariables;
 
-use crate::key_path::fold;
+use crate::key_path::{KeyPath, fold};
 use crate::report::ConfigReport;
 use crate::setting::Setting as _;
 use crate::setting::secret::MASK;
@@ -56,7 +59,8 @@ pub fn translate_text(
     text: &str,
     variables: &DistributionVariables,
 ) -> Result<Option<TranslatedConfig>, ConfigError> {
-    translate(path, &source::parse(path, text)?, variables)
+    let (tree, duplicates) = parse(path, text)?;
+    translate(path, &tree, &duplicates, variables)
 }
 
 /// The file that `registry serve` reads if its command line names none.
@@ -67,14 +71,28 @@ pub fn configuration_path() -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
+/// Parses a file of either kind. Only one of Distribution may have duplicate keys, which are
+/// returned with the tree.
+pub(crate) fn parse(path: &Path, text: &str) -> Result<(Value, Vec<KeyPath>), ConfigError> {
+    match source::parse(path, text) {
+        Ok(tree) => Ok((tree, Vec::new())),
+        Err(error) => duplicates::parse(text).filter(|(tree, _)| has_version(tree)).ok_or(error),
+    }
+}
+
 /// Translates the tree of a file, if Distribution's settings apply to it.
 pub(crate) fn translate(
     path: &Path,
     tree: &Value,
+    duplicates: &[KeyPath],
     variables: &DistributionVariables,
 ) -> Result<Option<TranslatedConfig>, ConfigError> {
     let Some(mut settings) = settings_of(tree, variables) else { return Ok(None) };
     let report = ConfigReport::default();
+    for key in duplicates {
+        let message = "is in the file more than once, and later values override earlier ones: write it only once";
+        report.warning(key, message);
+    }
     variables.apply(&mut settings, &report);
     let mut translator = SettingsTranslator::new(settings, variables, &report);
     let own = translator.take("zot");
@@ -83,6 +101,7 @@ pub(crate) fn translate(
     http::translate(&mut translator);
     auth::translate(&mut translator);
     features::translate(&mut translator, deletes);
+    validation::translate(&mut translator);
     if let Some(own) = own {
         storage::keeping_retention(&mut translator, |translator| translator.overlay(own));
     }
@@ -99,7 +118,7 @@ pub(crate) fn translate(
 /// Distribution's settings before the variables apply. The default file of our own image was not
 /// written by the user, so variables beside it mean what they mean in Distribution's image.
 fn settings_of(tree: &Value, variables: &DistributionVariables) -> Option<Value> {
-    if tree["version"] == 0.1 || tree["version"] == "0.1" {
+    if has_version(tree) {
         return Some(tree.clone());
     }
     let of_image = || json!({"storage": {"rootDirectory": VOLUME}, "http": {"address": "0.0.0.0", "port": "5000"}});
@@ -107,6 +126,11 @@ fn settings_of(tree: &Value, variables: &DistributionVariables) -> Option<Value>
         let headers = json!({"X-Content-Type-Options": ["nosniff"]});
         json!({"storage": {"filesystem": {"rootdirectory": VOLUME}}, "http": {"headers": headers}})
     })
+}
+
+/// Whether a file has the `version` that Distribution requires.
+fn has_version(tree: &Value) -> bool {
+    tree["version"] == 0.1 || tree["version"] == "0.1"
 }
 
 /// Masks the values of a file that are masked in `shown`, the configuration that it results in.

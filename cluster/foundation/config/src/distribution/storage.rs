@@ -125,6 +125,11 @@ fn translate_driver(settings: &mut SettingsTranslator<'_>, driver: &str, redirec
             settings.set("", "storage.rootDirectory", root.as_deref().unwrap_or(VOLUME));
             return settings.ignore(&["storage.filesystem.maxthreads"]);
         }
+        "inmemory" => {
+            let message = "keeps the images in a temporary directory, which is removed when the registry stops";
+            settings.warn(&section, message);
+            return settings.set(&section, "storage.temporary", true);
+        }
         "s3" | "s3aws" => S3,
         "gcs" => GCS,
         "azure" => AZURE,

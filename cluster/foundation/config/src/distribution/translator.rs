@@ -87,25 +87,23 @@ impl<'a> SettingsTranslator<'a> {
 
     /// Takes a boolean that may be absent.
     pub(super) fn optional_flag(&mut self, path: &str) -> Option<bool> {
-        let value = self.take(path)?;
-        let flag = match value.as_str().map(fold).as_deref() {
-            Some("y" | "yes" | "on") => Some(true),
-            Some("n" | "no" | "off") => Some(false),
-            _ => boolean(&value),
-        };
+        let flag = yaml_boolean(&self.take(path)?);
         if flag.is_none() {
             self.refuse(path, "must be `true` or `false`");
         }
         flag
     }
 
-    /// Takes a boolean that grants something. Distribution reads `"true"` in quotes as false.
+    /// Takes a boolean that grants something. Distribution reads any other value as false, even
+    /// `"true"` in quotes.
     pub(super) fn permission(&mut self, path: &str) -> bool {
-        if self.find(path).is_some_and(|value| *value == "true") {
-            self.take(path);
-            self.warn(path, "is off, as in Distribution, because `true` is in quotes: remove them");
+        let Some(value) = self.take(path) else { return false };
+        let flag = yaml_boolean(&value).filter(|_| value != "true");
+        if flag.is_none() {
+            let message = "is off, as in Distribution: write `true` or `false`, without quotes";
+            self.warn(path, message);
         }
-        self.flag(path)
+        flag.unwrap_or(false)
     }
 
     /// Takes a duration. A number without a unit is in nanoseconds, also in a variable.
@@ -195,6 +193,15 @@ impl<'a> SettingsTranslator<'a> {
         }
     }
 
+    /// Removes a setting, and warns if it has any value. Returns whether it has.
+    pub(super) fn warn_if_set(&mut self, path: &str, message: &str) -> bool {
+        let is_set = self.take(path).is_some_and(|value| has_value(&value));
+        if is_set {
+            self.warn(path, message);
+        }
+        is_set
+    }
+
     pub(super) fn warn(&self, path: &str, message: &str) {
         self.report.warning(&KeyPath::of(path), format!("{message}{}", self.set_by(path)));
     }
@@ -251,6 +258,15 @@ fn pointer(path: &str) -> String {
         return String::new();
     }
     format!("/{}", path.replace('~', "~0").replace('/', "~1").replace('.', "/"))
+}
+
+/// A boolean, also in the words of YAML 1.1.
+fn yaml_boolean(value: &Value) -> Option<bool> {
+    match value.as_str().map(fold).as_deref() {
+        Some("y" | "yes" | "on") => Some(true),
+        Some("n" | "no" | "off") => Some(false),
+        _ => boolean(value),
+    }
 }
 
 fn scalar(value: &Value) -> Option<String> {

@@ -63,7 +63,9 @@ impl DistributionVariables {
         Self(variables.into_iter().filter(|(name, _)| is_ours(name)).collect())
     }
 
-    pub(crate) fn of_process() -> Self {
+    /// Those of this process.
+    #[must_use]
+    pub fn of_process() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         Self::new(std::env::vars_os().map(|(name, value)| (text(name), text(value))))
     }

@@ -3,7 +3,7 @@
 use super::NamedFile;
 use crate::ConfigError;
 use crate::http::HttpConfig;
-use crate::http::auth::{LoginWay, SessionDriver};
+use crate::http::auth::{BearerOidc, LoginWay, SessionDriver};
 use crate::key_path::KeyPath;
 use crate::projects::ProjectsConfig;
 
@@ -20,9 +20,17 @@ pub(super) fn files(http: &HttpConfig) -> Vec<NamedFile> {
 
 /// The files of `projects.robotIssuers`.
 pub(super) fn files_of_robots(projects: &ProjectsConfig) -> Vec<NamedFile> {
-    let (path, issuers) = (KeyPath::of("projects.robotIssuers"), projects.robot_issuers.iter());
-    let files = issuers.map(|oidc| oidc.certificate_authority_file.clone()).enumerate();
-    files.map(|(index, file)| (path.index(index).key("certificateAuthorityFile"), file)).collect()
+    of_issuers(&projects.robot_issuers, &KeyPath::of("projects.robotIssuers"))
+}
+
+fn of_issuers(issuers: &[BearerOidc], path: &KeyPath) -> Vec<NamedFile> {
+    let mut files = Vec::new();
+    for (index, oidc) in issuers.iter().enumerate() {
+        let path = path.index(index);
+        files.push((path.key("certificateAuthorityFile"), oidc.certificate_authority_file.clone()));
+        files.push((path.key("discoveryTokenFile"), oidc.discovery_token_file.clone()));
+    }
+    files
 }
 
 fn of_way(way: LoginWay<'_>, path: &KeyPath) -> Vec<NamedFile> {
@@ -39,10 +47,7 @@ fn of_way(way: LoginWay<'_>, path: &KeyPath) -> Vec<NamedFile> {
                 (path.key("bearer.cert"), bearer.cert.clone()),
                 (path.key("bearer.caBundle"), bearer.ca_bundle.clone()),
             ];
-            for (index, oidc) in bearer.oidc.iter().enumerate() {
-                let path = path.key("bearer.oidc").index(index).key("certificateAuthorityFile");
-                files.push((path, oidc.certificate_authority_file.clone()));
-            }
+            files.extend(of_issuers(&bearer.oidc, &path.key("bearer.oidc")));
             files
         }
         LoginWay::OpenId(openid) => {

@@ -38,7 +38,9 @@ pub(crate) fn check(config: &Config, part: ServerProgram, report: &ConfigReport)
         report_unusable(logins::read_credentials(&config.http), report);
         address::check(&config.http, &KeyPath::of("http"), report);
     }
-    let metrics = config.extensions.metrics.as_ref().filter(|metrics| metrics.enable);
+    // Distribution's debug port is open without metrics too.
+    let metrics = config.extensions.metrics.as_ref();
+    let metrics = metrics.filter(|metrics| metrics.enable || config.http.imitates_distribution());
     if let Some(listen) = metrics.and_then(|metrics| metrics.prometheus.listen.as_ref()) {
         address::check_listen(listen, &KeyPath::of("extensions.metrics.prometheus.listen"), report);
     }
@@ -148,6 +150,12 @@ fn store_files(store: &StoreConfig, path: &KeyPath) -> Vec<NamedFile> {
 
 fn http_files(http: &HttpConfig) -> Vec<NamedFile> {
     let mut files = logins::files(http);
+    if http.imitates_distribution() {
+        // Distribution starts without its htpasswd file.
+        let htpasswd = KeyPath::of("http.auth.htpasswd.path");
+        let is_missing = |file: &PathBuf| matches!(file.try_exists(), Ok(false));
+        files.retain(|(key, file)| *key != htpasswd || !file.as_ref().is_some_and(is_missing));
+    }
     if let Some(tls) = &http.tls {
         let path = KeyPath::of("http.tls");
         files.push((path.key("cert"), Some(tls.cert.clone())));

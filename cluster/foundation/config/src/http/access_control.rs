@@ -214,14 +214,7 @@ impl RepositoryPolicies {
 
     fn check_placeholders(&self, glob: &str, path: &KeyPath, report: &ConfigReport) {
         let glob = glob.to_lowercase();
-        let literal = placeholder::strip(&glob);
-        if literal.contains('$') {
-            report.warning(
-                path,
-                "`$` matches no repository name: the placeholders are `${username}` and `${group}`",
-            );
-        }
-        if literal == glob {
+        if placeholder::strip(&glob) == glob {
             return;
         }
         if !self.anonymous_policy.is_empty() {

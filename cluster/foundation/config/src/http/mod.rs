@@ -4,6 +4,7 @@ pub mod access_control;
 pub mod auth;
 mod headers;
 pub mod keyless_signer;
+mod layer_urls;
 pub(crate) mod limits;
 pub(crate) mod network;
 pub mod pull_rules;
@@ -13,10 +14,12 @@ pub(crate) mod tls;
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 pub use access_control::AccessControl;
 pub use auth::AuthConfig;
+pub use layer_urls::{LayerUrlFilter, LayerUrls};
 pub use limits::HttpLimits;
 pub use network::IpNetwork;
 pub use ratelimit::{MethodRate, RateLimit};
@@ -31,7 +34,7 @@ use crate::setting::section::section;
 /// Accepts and serves docker's schema 2 media types.
 pub(crate) const DOCKER_SCHEMA_2: &str = "docker2s2";
 
-/// Responds to probes and browsers as Distribution does.
+/// Behaves as Distribution does, where that differs from zot.
 pub(crate) const DISTRIBUTION: &str = "distribution";
 
 section! {
@@ -54,6 +57,10 @@ section! {
         "readOnly" => read_only: bool = false;
         /// Whether clients can delete tags, manifests and blobs.
         "allowDelete" => allow_delete: bool = true;
+        /// Restricts the `urls` in pushed manifests, such as those of foreign layers.
+        "layerUrls" => layer_urls: LayerUrls = LayerUrls::default();
+        /// Files that take the registry out of service: while one exists, requests get 503.
+        "maintenanceFiles" => maintenance_files: Vec<PathBuf> = Vec::new();
         /// Idle timeout for reading a request body; it does not limit the whole request.
         "readTimeout" => read_timeout: PeerTimeout = PROGRESS;
         /// Idle timeout for writing a response; it does not limit the whole response.
@@ -67,7 +74,7 @@ section! {
         /// Rate limits, in requests per second per client.
         "ratelimit" => ratelimit: Option<RateLimit> = None;
         /// Compatibility modes. `docker2s2` accepts Docker's media types, which `docker push`
-        /// sends; `distribution` responds to probes and browsers as Distribution does.
+        /// sends; `distribution` behaves as Distribution does, where that differs from zot.
         "compat" => compat: Vec<String> = vec![DOCKER_SCHEMA_2.to_owned()];
         /// Authentication methods.
         "auth" => auth: AuthConfig = AuthConfig::default();
@@ -114,7 +121,7 @@ impl HttpConfig {
         self.compat.iter().any(|mode| mode == DOCKER_SCHEMA_2)
     }
 
-    /// Whether probes and browsers get the responses of Distribution.
+    /// Whether the registry behaves as Distribution does, where that differs from zot.
     #[must_use]
     pub fn imitates_distribution(&self) -> bool {
         self.compat.iter().any(|mode| mode == DISTRIBUTION)
@@ -175,6 +182,7 @@ impl HttpConfig {
             report.warning(&path.key("compat").index(index), known);
         }
         headers::check(&self.headers, &path.key("headers"), report);
+        self.layer_urls.check(&path.key("layerUrls"), report);
         if let Some(tls) = &self.tls {
             tls.check(&path.key("tls"), report);
         }

@@ -34,7 +34,7 @@ impl ImmutableTagRule {
     }
 
     fn check_with(&self, path: &KeyPath, report: &ConfigReport, doubt: &dyn Fn(&KeyPath, String)) {
-        pattern::check_list(&self.repositories, &path.key("repositories"), report);
+        pattern::check_rule(&self.repositories, &path.key("repositories"), report);
         for (index, pattern) in self.repositories.iter().enumerate() {
             if let Some(advice) = comma_advice(pattern) {
                 let message = format!("{pattern:?} matches no repository: {advice}");
@@ -89,9 +89,13 @@ fn comma_advice(pattern: &str) -> Option<String> {
         }
         letter == ',' && depth == 0
     });
+    let trimmed = pattern.trim_matches([',', ' ']);
     is_list.then(|| {
+        if trimmed != pattern && !trimmed.is_empty() {
+            return comma_advice(trimmed).unwrap_or_else(|| format!("write `{trimmed}`"));
+        }
         let alternatives = format!("{{{}}}", pattern.replace(' ', ""));
-        format!("write each pattern as an entry of its own, or {alternatives:?}")
+        format!("write each as a pattern of its own, or {alternatives:?}")
     })
 }
 

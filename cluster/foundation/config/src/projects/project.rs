@@ -167,6 +167,11 @@ impl Project {
         let mut regexes = Vec::new();
         for (policy, path) in entries(&self.retention, &path.key("retention"), report) {
             check_patterns(&policy.repositories, &path.key("repositories"), report);
+            if policy.hold_for.is_some() {
+                let message =
+                    "cannot be set in a project: remove it; `storage.retention.holdFor` applies";
+                report.problem(&path.key("holdFor"), message);
+            }
             for (keep, path) in entries(&policy.keep_tags, &path.key("keepTags"), report) {
                 regexes.push((keep.patterns.as_slice(), path.key("patterns")));
             }
@@ -244,7 +249,7 @@ fn check_patterns(patterns: &[String], path: &KeyPath, report: &ConfigReport) {
     if !are_cheap(patterns, path, report) {
         return;
     }
-    pattern::check_list(patterns, path, report);
+    pattern::check_rule(patterns, path, report);
     for (index, pattern) in patterns.iter().enumerate() {
         if pattern.is_empty()
             || pattern.starts_with('/')

@@ -99,7 +99,7 @@ impl ProjectWebhook {
 
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
         check_short_name(&self.name, &path.key("name"), report);
-        pattern::check_list(&self.repositories, &path.key("repositories"), report);
+        pattern::check_rule(&self.repositories, &path.key("repositories"), report);
         match self.parsed_url().filter(|_| self.url.len() <= TEXT_BYTES_MAX) {
             None => {
                 let message = format!(

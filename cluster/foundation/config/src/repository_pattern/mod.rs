@@ -15,6 +15,7 @@
 //! `globset` does the matching. Its rules differ from these, so `braces` expands a pattern,
 //! `translation` writes each alternative as a glob, and `matcher` compiles the globs.
 
+mod analysis;
 mod braces;
 mod list_style;
 mod matcher;

@@ -7,7 +7,7 @@
 use super::{InvalidRepositoryPattern, Placeholder, braces};
 
 /// Stands for a part of a pattern that no name can match, because no name has this character.
-const UNMATCHABLE: char = '\0';
+pub(super) const UNMATCHABLE: char = '\0';
 
 /// Returns the glob for a pattern without braces.
 pub(super) fn translate(pattern: &[char]) -> Result<String, InvalidRepositoryPattern> {

@@ -1,4 +1,5 @@
-//! Durations as Go writes them: `1h30m`, `300ms`, or a bare number of nanoseconds.
+//! Durations as Go writes them: `1h30m`, `300ms`, or a bare number of nanoseconds. The unit `d` is
+//! read too, but never written: earlier releases could not read it back.
 
 use std::time::Duration;
 
@@ -6,7 +7,9 @@ use serde_json::Value;
 
 use super::{ConfigValue, Setting, integer, schema::text_or_number};
 
-const EXPECTED: &str = "a duration such as `300ms`, `30s` or `1h30m`";
+const EXPECTED: &str = "a duration such as `300ms`, `30s`, `1h30m` or `30d`";
+
+const SECOND_NS: i64 = 1_000_000_000;
 
 /// Reads a Go duration as signed nanoseconds. Returns `None` for other text, and for more than 64
 /// bits (about 292 years).
@@ -77,6 +80,7 @@ fn unit_nanoseconds(name: &str) -> Option<i64> {
         "s" => 1_000_000_000,
         "m" => 60_000_000_000,
         "h" => 3_600_000_000_000,
+        "d" => 86_400_000_000_000,
         _ => return None,
     })
 }
@@ -116,17 +120,42 @@ fn nanoseconds(found: &ConfigValue<'_>) -> Option<i64> {
     read
 }
 
+/// Reads a duration that must not be negative.
+pub(crate) fn read_unsigned(found: &ConfigValue<'_>) -> Option<Duration> {
+    let nanoseconds = nanoseconds(found)?;
+    let duration = Duration::from_nanos(nanoseconds.unsigned_abs());
+    if nanoseconds < 0 {
+        found.refuse(format!("must not be negative, is -{}", write(duration)));
+        return None;
+    }
+    Some(duration)
+}
+
+/// The duration of a plain number that means less than a second. Its author meant another unit,
+/// unless it is zero.
+pub(crate) fn without_unit(value: &Value) -> Option<Duration> {
+    let nanoseconds = integer(value).filter(|it| value.is_number() && (1..SECOND_NS).contains(it));
+    nanoseconds.map(|nanoseconds| Duration::from_nanos(nanoseconds.unsigned_abs()))
+}
+
+/// Describes such a duration, with its correction.
+pub(crate) fn describe_missing_unit(duration: Duration) -> String {
+    let number = duration.as_nanos();
+    format!(
+        "is less than a second, because a plain number counts nanoseconds: write `{number}d` for days, `{number}h` for hours or `{number}s` for seconds"
+    )
+}
+
+fn warn_of_missing_unit(found: &ConfigValue<'_>) {
+    if let Some(duration) = without_unit(found.value) {
+        found.report.warning(found.path, describe_missing_unit(duration));
+    }
+}
+
 impl Setting for Duration {
     fn read(found: &ConfigValue<'_>) -> Option<Self> {
-        let nanoseconds = nanoseconds(found)?;
-        let Ok(nanoseconds) = u64::try_from(nanoseconds) else {
-            found.refuse(format!(
-                "must not be negative, is -{}",
-                write(Duration::from_nanos(nanoseconds.unsigned_abs()))
-            ));
-            return None;
-        };
-        Some(Duration::from_nanos(nanoseconds))
+        warn_of_missing_unit(found);
+        read_unsigned(found)
     }
 
     fn show(&self) -> Value {
@@ -161,6 +190,7 @@ impl PeerTimeout {
 
 impl Setting for PeerTimeout {
     fn read(found: &ConfigValue<'_>) -> Option<Self> {
+        warn_of_missing_unit(found);
         let nanoseconds = nanoseconds(found)?;
         Some(
             u64::try_from(nanoseconds)
@@ -200,6 +230,7 @@ impl CheckInterval {
 
 impl Setting for CheckInterval {
     fn read(found: &ConfigValue<'_>) -> Option<Self> {
+        warn_of_missing_unit(found);
         let nanoseconds = u64::try_from(nanoseconds(found)?);
         Some(nanoseconds.map(Duration::from_nanos).map_or(Self::NEVER, Self))
     }
@@ -240,12 +271,18 @@ mod tests {
     }
 
     #[test]
+    fn days_are_read_and_written_as_hours() {
+        assert_eq!(duration("30d").map(write).as_deref(), Ok("720h"));
+        assert_eq!(duration("1d12h"), duration("1.5d"));
+    }
+
+    #[test]
     fn refuses_what_go_refuses() {
         for text in [
             "",
             "-",
             "5",
-            "5d",
+            "5w",
             "s",
             ".s",
             "1h 30m",

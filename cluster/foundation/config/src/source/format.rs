@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use serde_json::Value;
+use serde_saphyr::DuplicateKeyPolicy;
 
-use super::{json::plain, tree};
+use super::json::plain;
+use super::tree::{self, ResolveDuplicate};
 
 /// The format of a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +47,7 @@ impl ConfigFormat {
     pub(super) fn parse(self, text: &str) -> Result<Value, SyntaxError> {
         match self {
             Self::Json => json(text),
-            Self::Yaml => yaml(text),
+            Self::Yaml => yaml(text, None),
             Self::Toml => toml(text),
         }
     }
@@ -58,7 +60,7 @@ pub(super) fn parse_any(text: &str) -> Result<Value, SyntaxError> {
         Err(error) => error,
     };
     toml(text)
-        .or_else(|_| yaml(text))
+        .or_else(|_| yaml(text, None))
         .map_err(|yaml| if text.trim_start().starts_with('{') { json } else { yaml })
 }
 
@@ -76,14 +78,21 @@ fn json(text: &str) -> Result<Value, SyntaxError> {
     })
 }
 
-fn yaml(text: &str) -> Result<Value, SyntaxError> {
+/// The value of YAML with duplicate keys, or nothing if it has another error or `resolve` refuses.
+pub(crate) fn yaml_with_duplicates(text: &str, resolve: ResolveDuplicate<'_>) -> Option<Value> {
+    yaml(text.trim_start_matches('\u{feff}'), Some(resolve)).ok()
+}
+
+fn yaml(text: &str, resolve: Option<ResolveDuplicate<'_>>) -> Result<Value, SyntaxError> {
     if let Some(error) = strange_indentation(text) {
         return Err(error);
     }
+    let duplicates =
+        if resolve.is_some() { DuplicateKeyPolicy::PassThrough } else { DuplicateKeyPolicy::Error };
     // Only `true` and `false` are booleans: a user or a password may be called `no`.
-    let options = serde_saphyr::options! { strict_booleans: true };
+    let options = serde_saphyr::options! { strict_booleans: true, duplicate_keys: duplicates };
     serde_saphyr::with_deserializer_from_str_with_options(text, options, |deserializer| {
-        tree::read(deserializer)
+        tree::read_resolving(deserializer, resolve)
     })
     .map_err(|error| {
         let position = error.location().map(|at| (at.line(), at.column()));

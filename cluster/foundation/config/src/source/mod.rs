@@ -1,6 +1,7 @@
 //! Reads a file into a tree of values, without interpreting them.
 
 pub(crate) mod config_dir;
+mod document;
 pub(crate) mod format;
 mod json;
 pub(crate) mod tree;
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+pub use document::read_document;
 pub use format::ConfigFormat;
 use format::SyntaxError;
 
@@ -117,18 +119,13 @@ pub(crate) fn read_section<T: Setting + Default>(
 }
 
 /// Reads the text of a file of at most [`CONFIG_BYTES_MAX`] bytes.
-pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
+///
+/// # Errors
+/// The file cannot be read, is too large, or has an unknown encoding.
+pub fn read(path: &Path) -> Result<String, ConfigError> {
     let file =
         bounded(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     decode(&file).map_err(|reason| ConfigError::Encoding { path: path.to_owned(), reason })
-}
-
-/// Reads a file in any format of the configuration, without interpreting its keys.
-///
-/// # Errors
-/// The file cannot be read, is empty or too large, or has a syntax error.
-pub fn read_document(path: &Path) -> Result<Value, ConfigError> {
-    parse(path, &read(path)?)
 }
 
 fn bounded(path: &Path) -> io::Result<Vec<u8>> {

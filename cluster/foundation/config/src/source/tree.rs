@@ -1,7 +1,7 @@
-//! Reads a file of any format into a tree of values, with limits on its depth and size, and without
-//! duplicate keys.
+//! Reads a file of any format into a tree of values, with limits on its depth and size. A duplicate
+//! key is an error, unless the caller resolves it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -19,10 +19,22 @@ const TREE_COST_MAX: usize = 64 * 1024 * 1024;
 /// The cost of a value without its text: about its size in memory.
 const VALUE_COST: usize = 32;
 
+/// Gets the path of a duplicate key, its earlier value and its later one. Returns the value that
+/// counts, or nothing to refuse the document.
+pub(crate) type ResolveDuplicate<'a> = &'a dyn Fn(&[String], Value, Value) -> Option<Value>;
+
 /// Reads a whole document.
 pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
-    let left = Cell::new(TREE_COST_MAX);
-    ConfigTreeSeed { depth: 0, left: &left }.deserialize(deserializer)
+    read_resolving(deserializer, None)
+}
+
+/// Reads a whole document, which may have duplicate keys if there is `resolve`.
+pub(super) fn read_resolving<'de, D: Deserializer<'de>>(
+    deserializer: D,
+    resolve: Option<ResolveDuplicate<'_>>,
+) -> Result<Value, D::Error> {
+    let (left, keys) = (Cell::new(TREE_COST_MAX), RefCell::default());
+    ConfigTreeSeed { depth: 0, left: &left, keys: &keys, resolve }.deserialize(deserializer)
 }
 
 /// Builds a tree below a given number of enclosing objects and lists.
@@ -30,6 +42,9 @@ pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Value, 
 struct ConfigTreeSeed<'a> {
     depth: usize,
     left: &'a Cell<usize>,
+    /// The keys that lead to the current value.
+    keys: &'a RefCell<Vec<String>>,
+    resolve: Option<ResolveDuplicate<'a>>,
 }
 
 impl ConfigTreeSeed<'_> {
@@ -123,11 +138,21 @@ impl<'de> Visitor<'de> for ConfigTreeSeed<'_> {
         let seed = self.deeper()?;
         let mut object = Map::new();
         while let Some(key) = entries.next_key::<String>()? {
-            if object.contains_key(&key) {
-                return Err(A::Error::custom(format_args!("duplicate key {key:?}")));
-            }
+            let duplicate = || A::Error::custom(format_args!("duplicate key {key:?}"));
+            let earlier = match (object.remove(&key), self.resolve) {
+                (Some(_), None) => return Err(duplicate()),
+                (earlier, resolve) => earlier.zip(resolve),
+            };
             self.spend(key.len())?;
-            let value = entries.next_value_seed(seed)?;
+            self.keys.borrow_mut().push(key.clone());
+            let mut value = entries.next_value_seed(seed)?;
+            if let Some((earlier, resolve)) = earlier {
+                let keys = self.keys.borrow();
+                // The caller may keep the path.
+                self.spend(keys.iter().map(String::len).sum())?;
+                value = resolve(&keys, earlier, value).ok_or_else(duplicate)?;
+            }
+            self.keys.borrow_mut().pop();
             object.insert(key, value);
         }
         Ok(Value::Object(object))

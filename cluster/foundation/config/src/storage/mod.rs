@@ -31,7 +31,11 @@ pub use dynamodb::DynamoDb;
 pub use gcs::GcsConfig;
 pub use metadata_cache::MetadataCacheConfig;
 pub use quota::QuotaConfig;
-pub use retention::{KeepTags, KeepUntagged, RetentionConfig, RetentionPolicyConfig};
+pub(crate) use retention::NO_TAG;
+pub use retention::{
+    KeepPeriod, KeepTags, KeepTagsList, KeepUntagged, RetentionConfig, RetentionPolicyConfig,
+    RuleOrigin,
+};
 pub use s3::{PART_BYTES, S3Config};
 pub use store::StoreConfig;
 pub use window::TimeWindow;
@@ -128,19 +132,22 @@ impl StorageConfig {
         }
     }
 
-    /// Gives remote stores without a local directory one of their own in `directory`.
+    /// Gives temporary stores, and remote stores without a local directory, one of their own in
+    /// `directory`.
     pub fn keep_locally_in(&mut self, directory: &Path) {
         let stores = std::iter::once(&mut self.default).chain(self.sub_paths.values_mut());
-        for (index, store) in stores.enumerate().filter(|(_, store)| store.has_no_directory()) {
+        let needs_one = |store: &StoreConfig| store.temporary || store.has_no_directory();
+        for (index, store) in stores.enumerate().filter(|(_, store)| needs_one(store)) {
             store.root_directory = directory.join(index.to_string());
         }
         self.temporary = Some(directory.to_owned());
     }
 
-    /// Whether the local directory of a store is temporary: other processes do not know it.
+    /// Whether the local directory of a remote store is temporary: other processes do not know it.
     #[must_use]
     pub fn is_temporary(&self, store: &StoreConfig) -> bool {
-        self.temporary.as_ref().is_some_and(|directory| store.root_directory.starts_with(directory))
+        let is_inside = |directory: &PathBuf| store.root_directory.starts_with(directory);
+        store.storage_driver.is_some() && self.temporary.as_ref().is_some_and(is_inside)
     }
 }
 

@@ -27,6 +27,9 @@ section! {
         /// Local directory of the content, or of a remote store's local data. It may be empty for a
         /// remote store only.
         "rootDirectory" => root_directory: PathBuf = PathBuf::new();
+        /// Whether a local store is in a temporary directory instead, which is removed with all
+        /// images when the registry stops.
+        "temporary" => temporary: bool = false;
         /// Whether identical content is deduplicated; off by default in `subPaths`.
         "dedupe" => dedupe: bool = true;
         /// Whether a push is acknowledged only when its content is on stable storage; zot's default
@@ -126,7 +129,12 @@ impl StoreConfig {
     }
 
     pub(super) fn check(&self, path: &KeyPath, report: &ConfigReport) {
-        if self.storage_driver.is_none() && self.root_directory.as_os_str().is_empty() {
+        let has_place =
+            self.storage_driver.is_some() || !self.root_directory.as_os_str().is_empty();
+        if self.temporary && has_place {
+            let message = "cannot be used with `rootDirectory` or `storageDriver`: set it to false";
+            report.problem(&path.key("temporary"), message);
+        } else if !self.temporary && !has_place {
             report.problem(
                 &path.key("rootDirectory"),
                 "no storage config provided: set a directory to keep images in",

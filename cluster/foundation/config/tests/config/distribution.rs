@@ -139,7 +139,9 @@ fn a_cache_expires_images_only_if_distribution_would_or_a_ttl_is_set() {
 
 #[test]
 fn odd_values_mean_what_they_mean_in_distribution() {
-    for (value, deletes) in [("true", true), ("True", true), ("on", true), ("\"true\"", false)] {
+    for (value, deletes) in
+        [("true", true), ("True", true), ("on", true), ("\"true\"", false), ("maybe", false)]
+    {
         let http = &file(&[&format!("STORAGE_DELETE_ENABLED={value}")])["http"];
         assert_eq!(http["allowDelete"], deletes, "{value}");
     }
@@ -156,23 +158,20 @@ fn what_cannot_be_honoured_is_refused_by_name() {
         ("AUTH={none: {}, htpasswd: {path: /a}}", "auth"),
         ("AUTH=[htpasswd]", "auth"),
         ("AUTH_TOKEN={realm: r, service: s, rootcertbundle: /b}", "auth.token.issuer"),
-        ("STORAGE=inmemory", "storage.inmemory"),
         ("STORAGE_S3_BUCKET=b", "storage"),
         ("STORAGE={gcs: {bucket: b, credentials: {private_key: k}}}", "storage.gcs.credentials"),
         ("STORAGE_MAINTENANCE_READONLY=true", "storage.maintenance.readonly"),
-        ("STORAGE_DELETE_ENABLED=maybe", "storage.delete.enabled"),
         ("HTTP_ADDR=5000", "http.addr"),
         ("HTTP_NET=unix", "http.net"),
         ("HTTP_PREFIX=/registry/", "http.prefix"),
         ("HTTP_HEADERS_Content-Length=[1]", "http.headers[\"content-length\"]"),
         ("HTTP_TLS_CLIENTCAS=[/a, /b]", "http.tls.clientcas"),
-        ("HTTP_TLS_MINIMUMTLS=tls1.0", "http.tls.minimumtls"),
-        ("HTTP_TLS_CIPHERSUITES=[TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384]", "http.tls.ciphersuites"),
-        ("MIDDLEWARE_STORAGE_0_NAME=cloudfront", "middleware.storage.0"),
-        ("HEALTH_FILECHECKERS_0_FILE=/drain", "health.file"),
-        ("VALIDATION_MANIFESTS_URLS_DENY=[.*]", "validation.manifests.urls.deny"),
+        ("HTTP_TLS_MINIMUMTLS=ssl3", "http.tls.minimumtls"),
+        ("MIDDLEWARE_STORAGE_0_NAME=custom", "middleware.storage.0"),
+        ("MIDDLEWARE_REPOSITORY_0_NAME=custom", "middleware.repository.0"),
+        ("POLICY_REPOSITORY_CLASSES=[image]", "policy"),
+        ("VALIDATION_MANIFESTS_URLS_DENY=['(']", "http.layerUrls.deny[0]"),
         ("VALIDATION_MANIFESTS_INDEXES_PLATFORMS=all", "validation.manifests.indexes.platforms"),
-        ("COMPATIBILITY_SCHEMA1_ENABLED=true", "compatibility.schema1.enabled"),
         ("DATABASE_ENABLED=true", "database.enabled"),
         ("NOTIFICATIONS_ENDPOINTS_1_URL=http://h", "REGISTRY_NOTIFICATIONS_ENDPOINTS_1_URL"),
     ] {
@@ -181,6 +180,89 @@ fn what_cannot_be_honoured_is_refused_by_name() {
         let name = variable.split('=').next().unwrap();
         assert!(error.to_string().contains(&format!("REGISTRY_{name}")), "{error}");
     }
+}
+
+#[test]
+fn what_distribution_starts_with_causes_a_warning_and_loses_no_protection() {
+    let base = [
+        "HTTP_ADDR=localhost:1",
+        "HTTP_TLS={certificate: /c, key: /k, clientcas: [/ca]}",
+        "HTTP_DEBUG_ADDR=localhost:2",
+        "PROXY_REMOTEURL=https://h.example",
+        "PROXY_TTL=1h",
+    ];
+    let (tls_1_3, none) = (Some(("/http/tls/minVersion", json!("tls1.3"))), None);
+    for (variable, setting, effect) in [
+        ("COMPATIBILITY_SCHEMA1_ENABLED=true", "compatibility.schema1.enabled", none.clone()),
+        ("PROXY_USERNAME=u", "proxy.password", none.clone()),
+        ("PROXY_PASSWORD=p", "proxy.username", none.clone()),
+        ("HTTP_TLS_MINIMUMTLS=tls1.0", "http.tls.minimumtls", none.clone()),
+        ("HTTP_TLS_CLIENTAUTH=require-any-client-cert", "http.tls.clientauth", none.clone()),
+        ("HEALTH_TCPCHECKERS_0_ADDR=redis:6379", "health.tcp", none.clone()),
+        ("REPORTING_BUGSNAG_APIKEY=k", "reporting", none.clone()),
+        ("LOG_HOOKS_0_TYPE=mail", "log.hooks.0", none),
+        (
+            "HTTP_TLS_CIPHERSUITES=[TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384]",
+            "http.tls.ciphersuites",
+            tls_1_3,
+        ),
+        ("HTTP_DEBUG_TLS_KEY=/k", "http.debug.tls", Some(("/extensions/metrics", Value::Null))),
+        ("STORAGE=inmemory", "storage.inmemory", Some(("/storage/temporary", json!(true)))),
+        (
+            "MIDDLEWARE_STORAGE_0_NAME=cloudfront",
+            "middleware.storage.0",
+            Some(("/storage/redirectBlobURL", json!(false))),
+        ),
+    ] {
+        let pairs = [&base[..], &[variable]].concat();
+        assert_eq!(warnings(DEFAULT, &pairs), [setting]);
+        let translated = file(&pairs);
+        match effect {
+            Some((key, value)) => {
+                assert_eq!(*translated.pointer(key).unwrap_or(&Value::Null), value, "{variable}");
+            }
+            None => assert_eq!(translated, file(&base), "{variable}"),
+        }
+    }
+}
+
+#[test]
+fn a_duplicate_key_means_what_it_means_in_distribution_and_only_in_its_files() {
+    let text = "version: 0.1
+storage: {filesystem: {rootdirectory: /old}, delete: {enabled: true}}
+http: {addr: 'localhost:1', host: 'https://a.example', headers: {A: [1], B: [1]}}
+auth: {token: {realm: r}}
+storage: {filesystem: {rootdirectory: /older, rootdirectory: /new}}
+http: {addr: 'localhost:2', headers: {B: [2]}}
+auth: {htpasswd: {path: /users}}
+";
+    let once = "version: 0.1
+storage: {filesystem: {rootdirectory: /new}}
+http: {addr: 'localhost:2', host: 'https://a.example', headers: {A: [1], B: [2]}}
+auth: {htpasswd: {path: /users}}
+";
+    assert_eq!(translate(text, &[]).unwrap().printable, translate(once, &[]).unwrap().printable);
+    let duplicates = ["storage.filesystem.rootdirectory", "storage", "http", "auth"];
+    assert_eq!(warnings(text, &[]), duplicates);
+    let in_own_section = format!("{once}zot: {{log: {{}}, log: {{}}}}\n");
+    for ours in ["storage: {rootDirectory: /a, rootDirectory: /b}", &in_own_section] {
+        let error = Config::parse(Path::new("config.yml"), ours).unwrap_err();
+        assert!(error.to_string().contains("duplicate"), "{error}");
+    }
+}
+
+#[test]
+fn a_cache_trusts_the_named_token_hosts_and_only_its_expiry_is_never_held() {
+    let file = file(&[
+        "PROXY={remoteurl: 'https://h.example', ttl: 1h}",
+        "PROXY_TRUSTEDTOKENHOSTS=tokens.example",
+        "ZOT={storage: {retention: {policies: [{repositories: [ci]}]}}}",
+    ]);
+    let upstream = &file["extensions"]["sync"]["registries"][0];
+    assert_eq!(upstream["trustedTokenHosts"], json!(["tokens.example"]));
+    let retention = &file["storage"]["retention"];
+    let holds = [retention, &retention["policies"][0], &retention["policies"][1]];
+    assert_eq!(holds.map(|section| section["holdFor"].as_str()), [None, None, Some("0s")]);
 }
 
 #[test]

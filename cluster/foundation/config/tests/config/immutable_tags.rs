@@ -12,6 +12,7 @@ fn a_pattern_that_matches_nothing_says_what_to_write() {
         ("tags", "v*,release-*", "{v*,release-*}"),
         ("except", "{a,b}, c", "{{a,b},c}"),
         ("repositories", "a/**,b/**", "{a/**,b/**}"),
+        ("repositories", "app,", "write `app`"),
         ("tags", ".*", "not a regular expression"),
         ("tags", "-rc*", "`*-rc*`"),
     ] {

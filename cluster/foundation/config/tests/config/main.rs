@@ -13,6 +13,7 @@ mod immutable_tags;
 mod passwords;
 mod pull_rules;
 mod reading;
+mod rule_faults;
 mod rules;
 mod schema;
 mod sessions;

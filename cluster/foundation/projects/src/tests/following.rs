@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, advance, sleep},
+};
 
 use super::*;
 
@@ -77,6 +80,40 @@ async fn an_outage_stops_changes_at_once_and_pulls_after_their_limit() {
     let snapshot = gateway.usable().unwrap();
     assert_eq!(snapshot.widest_visibility(), ProjectVisibility::Internal);
     assert!(!snapshot.role("owner").unwrap().actions.contains(ProjectAction::Delete));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_wait_for_a_refresh_after_a_pause_but_not_in_an_outage() {
+    let database = Arc::<TestDatabase>::default();
+    let (writer, gateway) = (database.directory(json!({})), database.directory(json!({})));
+    write(&writer, &[named("team"), robot("team", "ci")]).await;
+    let file = watch::Sender::new(Arc::new(config(json!({}))));
+    let mut following = std::pin::pin!(gateway.clone().follow(file.subscribe()));
+    // The follower is paused whenever this does not poll it.
+    let mut follow_for = async |seconds| {
+        tokio::time::timeout(Duration::from_secs(seconds), &mut following).await.unwrap_err();
+    };
+    let wait = async || {
+        let begun = Instant::now();
+        gateway.catch_up().await;
+        begun.elapsed().as_secs()
+    };
+    follow_for(1).await;
+    write(&writer, &[ProjectChange::DeleteRobot { project: "team".into(), name: "ci".into() }])
+        .await;
+    advance(Duration::from_secs(4)).await;
+    assert!(!gateway.is_fresh() && gateway.usable().unwrap().robot("robot+team+ci").is_some());
+    assert_eq!(wait().await, 0);
+    assert!(gateway.usable().unwrap().robot("robot+team+ci").is_none());
+
+    database.is_down.store(true, Relaxed);
+    follow_for(10).await;
+    assert_eq!(wait().await, 0);
+
+    advance(Duration::from_secs(4)).await;
+    assert_eq!(tokio::join!(wait(), follow_for(6)).0, 5);
+    assert_eq!(wait().await, 0);
+    assert!(!gateway.is_fresh() && gateway.usable().is_ok());
 }
 
 #[tokio::test]

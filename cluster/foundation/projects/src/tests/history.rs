@@ -141,3 +141,23 @@ async fn a_restore_gives_nothing_to_a_new_project_of_an_old_name() {
     assert!(snapshot.project("team").unwrap().project.members.is_empty());
     assert_eq!(snapshot.robots().count(), 0);
 }
+
+#[tokio::test]
+async fn the_quota_of_a_deleted_project_is_restored_and_is_no_record() {
+    let database = Arc::<TestDatabase>::default();
+    let directory = database.directory(json!({}));
+    write(&directory, &[project(json!({"name": "team", "quota": "1MB"}))]).await;
+    write(&directory, &[ProjectChange::DeleteProject("team".into())]).await;
+    let backup = database.dump().await;
+    // An earlier release fails on a record, or a key in the journal, whose kind it does not know.
+    let mentions = backup.iter().filter(|row| {
+        row.key.contains("quota/") || String::from_utf8_lossy(&row.value).contains("quota/")
+    });
+    assert_eq!(mentions.map(|row| row.key.as_str()).collect::<Vec<_>>(), ["quota/team"]);
+
+    let emptied = Arc::<TestDatabase>::default();
+    restore(&emptied, &backup).await;
+    let (team, other) = (Project::named("team"), Project::named("other"));
+    let kept = kept_quotas(&emptied.directory(json!({})), &[&team, &other]).await.unwrap();
+    assert_eq!(kept, [Some(zot_config::ByteSize::of_bytes(1_000_000)), None]);
+}

@@ -2,6 +2,7 @@
 
 mod following;
 mod history;
+mod losses;
 mod writing;
 
 use std::sync::{

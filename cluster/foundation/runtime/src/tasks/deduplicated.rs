@@ -68,6 +68,12 @@ where
         });
         task
     }
+
+    /// Returns the running tasks whose keys match.
+    pub fn running(&self, matches: impl Fn(&K) -> bool) -> Vec<SharedTask<T, F>> {
+        let running = self.running.lock();
+        running.iter().filter(|(key, _)| matches(key)).map(|(_, task)| task.clone()).collect()
+    }
 }
 
 impl<K, T> DeduplicatedTasks<K, T>

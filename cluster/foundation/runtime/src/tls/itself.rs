@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::verifier::{self, AcceptServer, ShownCertificate};
-use super::{TlsError, TlsFiles, load, pem_files};
+use super::{TlsError, TlsFiles, identity, load, pem_files};
 
 /// Connects over `stream` to the server that uses these files. It accepts only the certificate in
 /// them, even if that names another host or has expired. If clients need a certificate, it sends
@@ -46,6 +46,11 @@ fn own_certificate(path: &Path) -> Result<CertificateDer<'static>, TlsError> {
 struct OwnCertificate(CertificateDer<'static>);
 
 impl AcceptServer for OwnCertificate {
+    /// rustls cannot read the key of a certificate of version 1.
+    fn checks_key(&self) -> bool {
+        !identity::is_version_1(&self.0)
+    }
+
     fn accept(&self, shown: &ShownCertificate<'_>) -> Result<(), Error> {
         if *shown.certificate == self.0 {
             Ok(())

@@ -7,31 +7,29 @@ use rustls::client::WantsClientCert;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ConfigBuilder, ServerConfig};
 
-use super::{
-    TlsError, TlsFiles, TrustedCertificates,
-    pem_files::{certificates, private_key},
-};
+use super::{TlsClients, TlsError, TlsFiles, TrustedCertificates, identity};
 
 /// Reads the files and builds the configuration. HTTP/2 is preferred to HTTP/1.1.
 pub(super) fn server_config(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let chain = certificates(&files.cert)?;
-    let key = private_key(&files.key)?;
+    let own = identity::read(&files.cert, &files.key, &provider)?;
+    if own.cert.first().is_some_and(identity::is_version_1) {
+        if files.clients == TlsClients::Members {
+            return Err(TlsError::Version1 { cert: files.cert.clone() });
+        }
+        tracing::warn!(cert = %files.cert.display(), "the certificate is X.509 version 1, which most clients accept only from an insecure registry: issue it again with a subjectAltName extension");
+    }
     let verifier = client_verifier(files, &provider)?;
     let versions = if files.offer.tls12 { vec![&TLS13, &TLS12] } else { vec![&TLS13] };
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
         .map_err(TlsError::Versions)?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key)
-        .map_err(|source| TlsError::Pair {
-            cert: files.cert.clone(),
-            key: files.key.clone(),
-            source,
-        })?;
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     let http2 = files.offer.http2.then(|| b"h2".to_vec());
     config.alpn_protocols = http2.into_iter().chain([b"http/1.1".to_vec()]).collect();
     Ok(config)
@@ -55,8 +53,8 @@ pub fn with_certificate(
     cert: &Path,
     key: &Path,
 ) -> Result<ClientConfig, TlsError> {
-    let made = builder.with_client_auth_cert(certificates(cert)?, private_key(key)?);
-    made.map_err(|source| TlsError::Pair { cert: cert.into(), key: key.into(), source })
+    let own = identity::read(cert, key, builder.crypto_provider())?;
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))))
 }
 
 fn client_verifier(

@@ -2,6 +2,7 @@
 //! optional client certificates, and a reload when a file changes.
 
 mod common_name;
+mod identity;
 mod itself;
 mod load;
 mod pem_files;
@@ -112,6 +113,26 @@ pub enum TlsError {
         /// The problem.
         #[source]
         source: rustls::Error,
+    },
+    /// A certificate has an RSA key that the cryptography provider refuses.
+    #[error(
+        "the certificate `{}` has an RSA key of {bits} bits: issue a new one with at least 2048 bits, or with an ECDSA key",
+        cert.display()
+    )]
+    ShortKey {
+        /// The certificate's file.
+        cert: PathBuf,
+        /// The length of the key.
+        bits: usize,
+    },
+    /// The certificate of a cluster member has a format that other members cannot verify.
+    #[error(
+        "the certificate `{}` is X.509 version 1: issue it again with a subjectAltName extension",
+        cert.display()
+    )]
+    Version1 {
+        /// The certificate's file.
+        cert: PathBuf,
     },
     /// No trusted certificate of a file is usable.
     #[error("use the trusted certificates in `{}`", path.display())]

@@ -18,7 +18,9 @@ use super::TlsError;
 /// Decides by its certificate whether a server is accepted.
 pub(super) trait AcceptServer: fmt::Debug + Send + Sync + 'static {
     /// Whether servers must prove that they have the key of the certificate.
-    const CHECKS_KEY: bool = true;
+    fn checks_key(&self) -> bool {
+        true
+    }
 
     /// Returns why the server is not accepted, if it is not.
     fn accept(&self, shown: &ShownCertificate<'_>) -> Result<(), Error>;
@@ -61,7 +63,9 @@ pub fn client_of_any_server() -> Result<ConfigBuilder<ClientConfig, WantsClientC
 struct AnyServer;
 
 impl AcceptServer for AnyServer {
-    const CHECKS_KEY: bool = false;
+    fn checks_key(&self) -> bool {
+        false
+    }
 
     fn accept(&self, _: &ShownCertificate<'_>) -> Result<(), Error> {
         Ok(())
@@ -99,7 +103,7 @@ impl<A: AcceptServer> ServerCertVerifier for ServerVerifier<A> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if !A::CHECKS_KEY {
+        if !self.accepted.checks_key() {
             return Ok(HandshakeSignatureValid::assertion());
         }
         verify_tls12_signature(message, certificate, signed, &self.algorithms)
@@ -111,7 +115,7 @@ impl<A: AcceptServer> ServerCertVerifier for ServerVerifier<A> {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if !A::CHECKS_KEY {
+        if !self.accepted.checks_key() {
             return Ok(HandshakeSignatureValid::assertion());
         }
         verify_tls13_signature(message, certificate, signed, &self.algorithms)

@@ -15,14 +15,19 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use zot_config::{ConfigProblem, KeyPath, Secret, http::auth::HtpasswdConfig, text::to_utf8};
+use zot_config::{
+    ConfigProblem, KeyPath, Secret,
+    http::{HttpConfig, auth::HtpasswdConfig},
+    text::to_utf8,
+};
 use zot_macros::boxed;
 use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chain};
 
 use self::users::{HtpasswdUsers, InvalidHtpasswdLine};
 use super::hashing::PasswordHashPool;
 use crate::identity::{
-    AuthenticatedUser, CredentialKind, CredentialVerdict, HtpasswdRoster, PasswordSource,
+    AuthenticatedUser, CredentialKind, CredentialVerdict, HtpasswdRoster, PasswordFingerprints,
+    PasswordSource,
 };
 
 /// The largest file, in bytes: tens of thousands of users.
@@ -45,6 +50,32 @@ pub struct HtpasswdError {
     source: io::Error,
 }
 
+/// What it means that the file does not exist at the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingHtpasswd {
+    /// The start fails, as with zot.
+    Fails,
+    /// Nobody can log in until it appears. Distribution starts without the file too.
+    HasNoUsers,
+}
+
+impl MissingHtpasswd {
+    /// The meaning in a configuration.
+    pub(crate) fn of(http: &HttpConfig) -> Self {
+        if http.imitates_distribution() { Self::HasNoUsers } else { Self::Fails }
+    }
+
+    /// Whether `error` only means that there are no users yet, which is logged.
+    fn tolerates(self, error: &HtpasswdError) -> bool {
+        let is_tolerated =
+            self == Self::HasNoUsers && error.source.kind() == io::ErrorKind::NotFound;
+        if is_tolerated {
+            tracing::warn!(path = %error.path.display(), "the htpasswd file does not exist, so nobody can log in: create it with `zot user add` or `htpasswd -B`");
+        }
+        is_tolerated
+    }
+}
+
 /// The content of the file, as of the last successful read.
 #[derive(Debug)]
 struct UserFile {
@@ -65,6 +96,7 @@ impl HtpasswdFile {
     /// The file cannot be read, or is too large.
     pub fn open(
         path: PathBuf,
+        missing: MissingHtpasswd,
         poll: Duration,
         tasks: &BackgroundTasks,
     ) -> Result<Self, HtpasswdError> {
@@ -76,7 +108,12 @@ impl HtpasswdFile {
             hashing: PasswordHashPool::new(),
             path,
         });
-        file.read()?;
+        match file.read() {
+            Err(error) if missing.tolerates(&error) => {
+                file.roster.update(PasswordFingerprints::new());
+            }
+            read => read?,
+        }
         let watched = Arc::clone(&file);
         let watch =
             Arc::clone(&file.changes).watch(poll, tasks.stop(), move || watched.read_again());
@@ -91,7 +128,7 @@ impl HtpasswdFile {
 }
 
 /// Warns of lines that cannot be used. `zot-config` reports files that cannot be read.
-pub(crate) fn check(settings: &HtpasswdConfig) -> Option<ConfigProblem> {
+pub(crate) fn check(settings: &HtpasswdConfig, missing: MissingHtpasswd) -> Option<ConfigProblem> {
     let path = &settings.path;
     match contents(path) {
         Ok(text) => {
@@ -99,7 +136,11 @@ pub(crate) fn check(settings: &HtpasswdConfig) -> Option<ConfigProblem> {
             complain(path, &users, &complaints);
             None
         }
-        Err(error) if error.source.kind() != io::ErrorKind::FileTooLarge => None,
+        Err(error)
+            if missing.tolerates(&error) || error.source.kind() != io::ErrorKind::FileTooLarge =>
+        {
+            None
+        }
         Err(error) => Some(ConfigProblem {
             path: KeyPath::of("http.auth.htpasswd.path"),
             message: chain(&error).to_string(),

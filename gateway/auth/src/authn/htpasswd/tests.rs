@@ -27,7 +27,9 @@ impl Watched {
 
     fn at(folder: TempDir, name: &str) -> Self {
         let tasks = BackgroundTasks::new();
-        let htpasswd = HtpasswdFile::open(folder.path().join(name), POLL, &tasks).unwrap();
+        let htpasswd =
+            HtpasswdFile::open(folder.path().join(name), MissingHtpasswd::HasNoUsers, POLL, &tasks)
+                .unwrap();
         Self { folder, htpasswd, tasks }
     }
 
@@ -200,13 +202,24 @@ async fn the_right_password_of_somebody_else_lets_nobody_unknown_in() {
     assert!(!watched.lets_in("mallory", "secret").await);
 }
 
+#[tokio::test]
+async fn a_file_that_may_be_missing_lets_nobody_in_until_it_appears() {
+    let watched = Watched::at(TempDir::new().unwrap(), "htpasswd");
+    assert!(!watched.lets_in("alice", "secret").await && !watched.lets_in("", "").await);
+    fs::write(watched.path("htpasswd"), line("alice")).unwrap();
+    watched.until("alice", true).await;
+}
+
 #[test]
 fn a_file_that_is_missing_or_too_large_is_an_error_that_names_it() {
     let folder = TempDir::new().unwrap();
     let path = folder.path().join("htpasswd");
     let tasks = BackgroundTasks::new();
     let refused = |path: &Path| {
-        chain(&HtpasswdFile::open(path.to_owned(), POLL, &tasks).unwrap_err()).to_string()
+        chain(
+            &HtpasswdFile::open(path.to_owned(), MissingHtpasswd::Fails, POLL, &tasks).unwrap_err(),
+        )
+        .to_string()
     };
     assert!(
         refused(&path).starts_with(&format!("read htpasswd file `{}`: ", path.display())),
@@ -215,7 +228,10 @@ fn a_file_that_is_missing_or_too_large_is_an_error_that_names_it() {
     );
     File::create(&path).unwrap().set_len(FILE_BYTES_MAX + 1).unwrap();
     assert!(refused(&path).contains("larger than 4194304 bytes"), "{}", refused(&path));
-    assert_eq!(check(&HtpasswdConfig { path }).unwrap().path.as_str(), "http.auth.htpasswd.path");
+    assert_eq!(
+        check(&HtpasswdConfig { path }, MissingHtpasswd::HasNoUsers).unwrap().path.as_str(),
+        "http.auth.htpasswd.path"
+    );
 }
 
 #[tokio::test]

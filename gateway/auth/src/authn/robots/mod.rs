@@ -13,7 +13,9 @@ use zot_config::{
     http::{access_control::ROBOT_GROUP, auth::BearerOidc},
 };
 use zot_contract::{CallSubject, RegistryError};
-use zot_projects::{ProjectDirectory, ProjectSnapshot, ROBOT_PREFIX, RobotEntry, UtcTime};
+use zot_projects::{
+    ProjectDirectory, ProjectSnapshot, ROBOT_PREFIX, RobotEntry, RobotSubject, UtcTime,
+};
 
 use self::secret::has_secret_format;
 use super::{
@@ -34,15 +36,15 @@ const TOKEN_PREFIX: &str = "eyJ";
 #[derive(Debug)]
 pub struct RobotLogins {
     projects: ProjectDirectory,
-    /// The URL and the verifier of each of `projects.robotIssuers`.
-    issuers: Vec<(String, IdentityTokens)>,
+    /// The settings and the verifier of each of `projects.robotIssuers`.
+    issuers: Vec<(BearerOidc, IdentityTokens)>,
     refresh: ThrottledRefresh,
     groups: Vec<Arc<str>>,
 }
 
 /// The claims of an identity token, and the issuer whose key has verified them.
 struct VerifiedClaims<'a> {
-    issuer: &'a str,
+    issuer: &'a BearerOidc,
     claims: Arc<Value>,
 }
 
@@ -71,7 +73,7 @@ impl RobotLogins {
         let mut logins = Self::of_secrets(projects);
         for oidc in issuers {
             let tokens = IdentityTokens::of_providers(std::slice::from_ref(oidc))?;
-            logins.issuers.push((oidc.issuer.clone(), tokens));
+            logins.issuers.push((oidc.clone(), tokens));
         }
         Ok(logins)
     }
@@ -126,11 +128,12 @@ impl RobotLogins {
         &self,
         snapshot: &ProjectSnapshot,
         user: &str,
-        VerifiedClaims { issuer, claims }: &VerifiedClaims<'_>,
+        VerifiedClaims { issuer: oidc, claims }: &VerifiedClaims<'_>,
     ) -> Result<Identity, LoginRejection> {
-        let entry = snapshot.robot(user).filter(|entry| {
-            entry.robot.subjects.iter().any(|subject| subject::accepts(subject, issuer, claims))
-        });
+        let issuer = &oidc.issuer;
+        let accepts = |subject: &&RobotSubject| subject::accepts(subject, issuer, claims);
+        let entry =
+            snapshot.robot(user).filter(|entry| entry.robot.subjects.iter().any(|it| accepts(&it)));
         // Anybody can get a token of a public issuer, so this does not say whether the robot exists.
         let entry = entry.ok_or_else(|| {
             let subject = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
@@ -138,6 +141,13 @@ impl RobotLogins {
                 "no robot of this name accepts the identity token of {issuer} with the subject {subject:?}: compare the robot's `subjects` with the token's claims"
             ))
         })?;
+        if subject::needs_owner(oidc, claims)
+            && !entry.robot.subjects.iter().filter(accepts).any(RobotSubject::names_owner)
+        {
+            return Err(LoginRejection::Refused(format!(
+                "the subject of the robot account {user} names no owner, and its issuer gives tokens to everybody: ask an owner of the project to name the organisation in the subject or its claims"
+            )));
+        }
         self.admit(entry, Some(Arc::clone(claims)))
     }
 

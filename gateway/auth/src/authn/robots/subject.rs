@@ -1,7 +1,8 @@
 //! Compares the claims of a verified identity token with the subjects of a robot.
 
 use serde_json::Value;
-use zot_projects::RobotSubject;
+use zot_config::http::auth::BearerOidc;
+use zot_projects::{RobotSubject, is_public_issuer};
 use zot_trust::matches_wildcards;
 
 /// Whether a token that `issuer` has signed is one of the subject's. `*` matches any text.
@@ -16,6 +17,13 @@ pub(super) fn accepts(subject: &RobotSubject, issuer: &str, claims: &Value) -> b
     subject.issuer == issuer
         && has("sub", &subject.subject)
         && subject.claims.iter().all(|(name, pattern)| has(name, pattern))
+}
+
+/// Whether anybody could have got a token that `oidc` has verified, so that a subject must name an
+/// owner. With `skipIssuerVerification`, the token's issuer may differ from the configured one.
+pub(super) fn needs_owner(oidc: &BearerOidc, claims: &Value) -> bool {
+    oidc.claim_mapping.validations.is_empty()
+        && (is_public_issuer(&oidc.issuer) || claims["iss"].as_str().is_some_and(is_public_issuer))
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ async fn every_answer_is_what_its_type_says_and_nothing_about_credentials_stays(
                 if is_about_credentials {
                     assert_eq!(
                         told,
-                        ["DENY", "no-referrer", "no-store"],
+                        ["DENY", "no-referrer", "private, no-store"],
                         "{method} {path}: {reply:?}"
                     );
                     assert!(
@@ -88,11 +88,12 @@ async fn every_answer_is_what_its_type_says_and_nothing_about_credentials_stays(
                         "{method} {path}"
                     );
                 } else {
-                    // Pulls tell caches what they may store.
-                    let is_pull = path.starts_with("/v2/")
-                        && ["GET", "HEAD"].contains(&method)
-                        && ["no-store", "private, no-cache"].contains(&told[2].as_str());
-                    let caching = if is_pull { told[2].clone() } else { String::new() };
+                    // No shared cache may store any of these.
+                    let caching = match method {
+                        "GET" | "HEAD" if told[2] == "private, no-cache" => told[2].clone(),
+                        "GET" | "HEAD" => "private, no-store".to_owned(),
+                        _ => String::new(),
+                    };
                     assert_eq!(
                         (told, policy),
                         ([String::new(), String::new(), caching], ""),

@@ -112,7 +112,7 @@ async fn an_identity_token_is_handed_back_and_opens_the_registry() {
         assert_eq!(reply.status, 200, "{reply:?}");
         assert_eq!(
             (reply.header("cache-control"), reply.header("pragma")),
-            ("no-store", "no-cache")
+            ("private, no-store", "no-cache")
         );
         let json = reply.json();
         assert_eq!(
@@ -151,7 +151,7 @@ async fn what_is_no_token_of_a_provider_is_refused_with_a_challenge() {
             reply.header("www-authenticate"),
             "Basic realm=\"https://registry/zot/auth/token\""
         );
-        assert_eq!(reply.header("cache-control"), "no-store");
+        assert_eq!(reply.header("cache-control"), "private, no-store");
     }
     let large = with_form(&sandbox, format!("token={}", "x".repeat(70_000))).await;
     assert_eq!(large.status, 413, "{large:?}");
@@ -172,7 +172,10 @@ async fn other_tokens_come_from_the_token_service() {
     let sandbox = token_service.registry(&upstream(&token_service)).await;
     let reply = with_password(&sandbox, "secret").await;
     assert_eq!((reply.status, reply.json()), (200, json!({"token": "abc"})));
-    assert_eq!((reply.header("set-cookie"), reply.header("cache-control")), ("", "no-store"));
+    assert_eq!(
+        (reply.header("set-cookie"), reply.header("cache-control")),
+        ("", "private, no-store")
+    );
     let origins: Vec<_> = reply.headers.get_all("access-control-allow-origin").iter().collect();
     assert_eq!(origins, ["*"], "browsers refuse two");
     let asked = token_service.received_requests().pop().unwrap().to_lowercase();

@@ -146,3 +146,49 @@ async fn a_robot_logs_in_with_the_identity_token_of_its_subject() {
     }
     assert_eq!(token_service.received_requests(), Vec::<String>::new());
 }
+
+#[tokio::test]
+async fn a_stored_subject_without_an_owner_does_not_log_in_at_a_public_issuer() {
+    let token_service = MockTokenService::start(ISSUED);
+    let url = &token_service.url;
+    // With `skipIssuerVerification`, the mock's keys verify tokens in GitHub's name.
+    let issuer = |audience: &str, validations: Value| {
+        json!({
+            "issuer": url, "audiences": [audience], "skipIssuerVerification": true,
+            "claimMapping": {"validations": validations},
+        })
+    };
+    let only_acme = json!([{"expression": "claims.sub.startsWith('repo:acme@')", "message": "no"}]);
+    let issuers = [issuer("open", json!([])), issuer("validated", only_acme)];
+    let any = json!({"issuer": url, "subject": "*", "claims": {"ref": "refs/heads/main"}});
+    let own = json!({"issuer": url, "subject": "repo:acme@*/app@*:ref:refs/heads/*"});
+    let changes = [
+        put_project(json!({"name": "team"})),
+        reader("any", &json!({"subjects": [any]})).0,
+        reader("both", &json!({"subjects": [any, own]})).0,
+    ];
+    let mut bearer = upstream(&token_service);
+    bearer["realm"] = json!("https://registry/zot/auth/token");
+    let http = json!({"auth": {"bearer": bearer}, "accessControl": {"repositories": {"**": {}}}});
+    let projects = json!({"enable": true, "robotIssuers": issuers});
+    let sandbox = with_projects(&http, &projects, &changes).await;
+    let github = "https://token.actions.githubusercontent.com";
+    for (robot, issuer, audience, owner, logs_in) in [
+        ("any", github, "open", "other@9", false),
+        ("any", github, "open", "acme@1", false),
+        ("any", github, "validated", "acme@1", true),
+        ("any", url.as_str(), "open", "other@9", true),
+        ("both", github, "open", "acme@1", true),
+        ("both", github, "open", "acme-other@9", false),
+    ] {
+        let token = token_service.issuer.sign(&json!({
+            "iss": issuer, "aud": audience, "exp": now() + 600, "ref": "refs/heads/main",
+            "sub": format!("repo:{owner}/app@2:ref:refs/heads/main"),
+        }));
+        if logs_in {
+            assert_eq!(get(&sandbox, TAGS, robot, &token).await.status, 404, "{robot} {audience}");
+        } else {
+            assert_refused(&sandbox, robot, &token, "names no owner").await;
+        }
+    }
+}

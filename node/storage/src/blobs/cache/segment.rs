@@ -1,7 +1,8 @@
 //! Segments of blobs, their keys, and the format of their files.
 //!
 //! The file of a blob with one segment has only the blob's bytes, because the digest is their
-//! checksum. Any other segment is followed by its BLAKE3 digest, in hex.
+//! checksum. Any other segment is followed by the BLAKE3 digest of its key and its bytes, in hex.
+//! So a file that has the content of another fails its verification.
 
 use std::{
     fs::File,
@@ -94,8 +95,12 @@ impl BlobSegment {
 
     /// Returns a hasher for its checksum.
     pub(super) fn hasher(&self) -> DigestHasher {
-        let of_blob = self.blob.at.key.digest().algorithm();
-        DigestHasher::new(if self.is_whole() { of_blob } else { DigestAlgorithm::Blake3 })
+        if self.is_whole() {
+            return DigestHasher::new(self.blob.at.key.digest().algorithm());
+        }
+        let mut hasher = DigestHasher::new(DigestAlgorithm::Blake3);
+        hasher.update(self.key.hex().as_bytes());
+        hasher
     }
 
     /// Compares its file with its checksum. Waits for the disk.
@@ -103,7 +108,8 @@ impl BlobSegment {
         if self.matches_checksum(path).map_err(Error::file("read", path))? {
             Ok(())
         } else {
-            Err(Error::damaged(format!("file `{}`", path.display()), "its checksum is wrong"))
+            let cause = "its checksum is wrong, or from an earlier release";
+            Err(Error::damaged(format!("file `{}`", path.display()), cause))
         }
     }
 

@@ -88,11 +88,10 @@ impl GarbageCollector {
         }
         let decided =
             |is_attached| move |(image, verdict)| decision(name, image, verdict, is_attached);
-        Ok(decisions
-            .into_iter()
-            .map(decided(false))
-            .chain(attached.into_iter().map(decided(true)))
-            .collect())
+        let attached = attached.into_iter().map(decided(true));
+        let mut all: Vec<_> = decisions.into_iter().map(decided(false)).chain(attached).collect();
+        self.release_confirmed(rules, name, &mut all).await?;
+        Ok(all)
     }
 
     /// Keeps the tags that cannot be deleted. Signatures are not among `tags`.
@@ -219,9 +218,12 @@ impl GarbageCollector {
             for (times, _) in some {
                 let is_old = is_older(times.stored_unix_ms(), rules.kept_for, known);
                 let keeps = subjects.next().unwrap_or(true) || !is_old;
-                let reason = if keeps { "attached to an image" } else { "deleteReferrers" };
-                judged
-                    .push((times.clone(), RetentionDecision { keeps, reason: reason.to_owned() }));
+                let decision = if keeps {
+                    RetentionDecision::kept("attached to an image")
+                } else {
+                    RetentionDecision::removed("deleteReferrers")
+                };
+                judged.push((times.clone(), decision));
             }
         }
         Ok(judged)
@@ -245,10 +247,7 @@ impl GarbageCollector {
             let since =
                 since.get(&image.digest).copied().unwrap_or_default().max(image.stored_unix_ms());
             if !is_older(since, delay, known) {
-                *verdict = RetentionDecision {
-                    keeps: true,
-                    reason: "younger than the retention delay".to_owned(),
-                };
+                *verdict = RetentionDecision::kept("younger than the retention delay");
             }
         }
         Ok(())
@@ -323,7 +322,7 @@ fn is_older(since_unix_ms: u64, age: Duration, known: &KnownTimes) -> bool {
 fn decision(
     name: &RepositoryName,
     image: ImageTimes,
-    RetentionDecision { keeps, reason }: RetentionDecision,
+    RetentionDecision { keeps, reason, needs_confirmation }: RetentionDecision,
     is_attached: bool,
 ) -> TagDecision {
     let ImageTimes { tag, digest, pushed_unix_ms, pulled_unix_ms, .. } = image;
@@ -336,5 +335,6 @@ fn decision(
         pushed_unix_ms,
         pulled_unix_ms,
         is_attached,
+        needs_confirmation: needs_confirmation && !keeps,
     }
 }

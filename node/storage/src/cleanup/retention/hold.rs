@@ -16,6 +16,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
@@ -36,8 +37,8 @@ use crate::{
 };
 
 impl GarbageCollector {
-    /// Returns the hold under which the next run leaves a repository alone, if it would decide like
-    /// this. Changes nothing.
+    /// Returns the hold under which the next run leaves a repository alone for a while, if it would
+    /// decide like this. Changes nothing.
     #[boxed]
     pub async fn retention_hold(
         &self,
@@ -67,14 +68,19 @@ impl GarbageCollector {
         name: &RepositoryName,
     ) -> Result<Option<RetentionHold>> {
         let decisions = self.plan_retention(rules, name).await?;
-        let (Some(hold), Some(in_force)) =
-            (self.retention_hold(rules, name, &decisions).await?, rules.in_force(name))
-        else {
-            return Ok(None);
+        let has_faults = !rules.is_dry_run() && decisions.iter().any(|it| it.needs_confirmation);
+        let hold = self.retention_hold(rules, name, &decisions).await?.or_else(|| {
+            has_faults
+                .then(|| RemovalExtent::of(&decisions, true).hold(HELD_UNTIL_CONFIRMED_UNIX_MS))
+        });
+        let (Some(hold), Some(in_force)) = (hold, rules.in_force(name)) else { return Ok(None) };
+        let faulty = rules.faults_id(name);
+        let confirm = |known: RetentionRow| RetentionRow {
+            faulty,
+            is_fault_confirmed: has_faults || known.is_fault_confirmed && known.faulty == faulty,
+            ..confirmed(&in_force, known.keeps_untagged)
         };
-        self.content
-            .change_retention_row(name, |known| confirmed(&in_force, known.keeps_untagged))
-            .await?;
+        self.content.change_retention_row(name, confirm).await?;
         Ok(Some(hold))
     }
 
@@ -103,7 +109,11 @@ impl GarbageCollector {
                     Some(after(since, held_for)),
                 )
             }
-            HoldDecision::Waits(..) => (confirmed(in_force, keeps_untagged), None),
+            HoldDecision::Waits(..) => {
+                let RetentionRow { faulty, is_fault_confirmed, .. } = known;
+                let next = confirmed(in_force, keeps_untagged);
+                (RetentionRow { faulty, is_fault_confirmed, ..next }, None)
+            }
             HoldDecision::Passes => {
                 let is_confirmed = known.is_confirmed && known.passed == in_force.id;
                 let next = RetentionRow {
@@ -187,8 +197,8 @@ impl GarbageCollector {
     ) -> Result<UntaggedRules> {
         let untagged = rules.untagged(name);
         let are_kept = untagged.are_removed
-            && has_kept_untagged
-            && self.content.retention_row(name).await?.0.keeps_untagged;
+            && (rules.doubts_untagged(name)
+                || has_kept_untagged && self.content.retention_row(name).await?.0.keeps_untagged);
         Ok(UntaggedRules { are_removed: untagged.are_removed && !are_kept, ..untagged })
     }
 
@@ -209,7 +219,9 @@ impl ContentStore {
     #[boxed]
     pub async fn note_restored(&self, name: &RepositoryName) -> Result<u64> {
         let restored_unix_ms = self.wall.unix_ms();
-        self.change_retention_row(name, |known| RetentionRow { restored_unix_ms, ..known }).await?;
+        let restored =
+            |known| RetentionRow { restored_unix_ms, is_fault_confirmed: false, ..known };
+        self.change_retention_row(name, restored).await?;
         Ok(after(restored_unix_ms, RESTORED_FOR))
     }
 
@@ -223,7 +235,7 @@ impl ContentStore {
         Ok((row.read(&key)?, Some(row.version)))
     }
 
-    async fn change_retention_row(
+    pub(super) async fn change_retention_row(
         &self,
         name: &RepositoryName,
         change: impl Fn(RetentionRow) -> RetentionRow,
@@ -267,7 +279,8 @@ pub(super) fn decides_untagged(
     name: &RepositoryName,
     known: &RetentionRow,
 ) -> bool {
-    rules.limits_untagged(name) || known.keeps_untagged && rules.untagged(name).are_removed
+    rules.limits_untagged(name)
+        || (known.keeps_untagged || rules.doubts_untagged(name)) && rules.untagged(name).are_removed
 }
 
 /// The key of what is remembered of a repository.

@@ -8,7 +8,8 @@
 //! Collection also removes untagged manifests, as soon as they are old enough. Only if a policy has
 //! rules for them, retention decides.
 //!
-//! A run that a mistake in the rules may have caused is [held](hold) for a while.
+//! A run that a mistake in the rules may have caused is [held](hold) for a while. A removal that
+//! a known fault causes [waits for a confirmation](faulty_rules).
 //!
 //! # At the same time
 //!
@@ -20,6 +21,7 @@
 
 mod attached;
 mod decide;
+mod faulty_rules;
 pub(super) mod hold;
 mod removal_extent;
 mod remove;
@@ -72,6 +74,18 @@ pub trait RetentionRules: Debug + Send + Sync {
     /// run is held.
     fn in_force(&self, _repository: &RepositoryName) -> Option<RulesInForce> {
         None
+    }
+
+    /// Identifies the rules whose faults may cause removals from a repository. A confirmation holds
+    /// until it changes.
+    fn faults_id(&self, _repository: &RepositoryName) -> u64 {
+        0
+    }
+
+    /// Whether a fault may be the reason why [`Self::untagged`] removes manifests. Then
+    /// [`Self::judge_untagged`] decides about them, and not garbage collection.
+    fn doubts_untagged(&self, _repository: &RepositoryName) -> bool {
+        false
     }
 
     /// Whether there are rules for the tags of a repository. If not, all of them stay.
@@ -160,17 +174,19 @@ pub struct RetentionDecision {
     pub keeps: bool,
     /// The reason.
     pub reason: String,
+    /// Whether it may go only through a fault in the rules.
+    pub needs_confirmation: bool,
 }
 
 impl RetentionDecision {
     /// The image stays.
     pub fn kept(reason: impl Into<String>) -> Self {
-        Self { keeps: true, reason: reason.into() }
+        Self { keeps: true, reason: reason.into(), needs_confirmation: false }
     }
 
     /// The image goes.
     pub fn removed(reason: impl Into<String>) -> Self {
-        Self { keeps: false, reason: reason.into() }
+        Self { keeps: false, reason: reason.into(), needs_confirmation: false }
     }
 }
 
@@ -194,6 +210,8 @@ pub struct TagDecision {
     pub pulled_unix_ms: Option<u64>,
     /// Whether it belongs to another image, as signatures do.
     pub is_attached: bool,
+    /// Whether a fault in the rules may cause its removal, and nobody has confirmed that yet.
+    pub needs_confirmation: bool,
 }
 
 /// The removed content.
@@ -305,12 +323,14 @@ impl GarbageCollector {
         if !reach.tags && !reach.untagged {
             return Ok(RetentionResult::default());
         }
-        let decisions = self.decide(rules, name, reach).await?;
+        let mut decisions = self.decide(rules, name, reach).await?;
+        let has_faults = in_force.is_some() && self.report_faults(rules, name, &decisions).await?;
         if let Some(in_force) = in_force
             && self.hold_back(rules, &in_force, name, &decisions).await?.is_some()
         {
             return Ok(RetentionResult { held: 1, ..RetentionResult::default() });
         }
+        decisions.retain(|decision| !has_faults || !decision.needs_confirmation);
         let (kept, removed): (Vec<_>, Vec<_>) =
             decisions.into_iter().partition(|decision| decision.keeps);
         let is_dry_run = rules.is_dry_run();
@@ -325,6 +345,7 @@ impl GarbageCollector {
             removed.into_iter().partition(|decision| decision.tag.is_some());
         let mut retained = RetentionResult {
             tags: self.remove_tags(RETENTION, name, &tags).await?,
+            held: usize::from(has_faults),
             ..RetentionResult::default()
         };
         // Clients may still be pulling an image that has just lost its tag, so the next run decides
@@ -339,8 +360,9 @@ impl GarbageCollector {
             // The policy decides about the images of removed indexes as about all others.
             untagged =
                 self.decide(rules, name, RetentionScope { tags: false, untagged: true }).await?;
-            untagged
-                .retain(|decision| !decision.keeps && !just_untagged.contains(&decision.digest));
+            untagged.retain(|it| {
+                !it.keeps && !it.needs_confirmation && !just_untagged.contains(&it.digest)
+            });
         }
         Ok(retained)
     }

@@ -57,7 +57,7 @@ impl Engine {
         let Some((row, version)) = self.content.manifest_row(repository, digest).await? else {
             return Err(self.manifest_unknown(repository, &(*digest).into()).await?);
         };
-        if let Some(index) = self.content.referencing_manifest(repository, digest).await? {
+        if let Some(index) = self.blocking_manifest(cx, repository, digest).await? {
             return Err(RegistryError::ManifestReferenced {
                 repository: repository.clone(),
                 digest: *digest,
@@ -86,7 +86,7 @@ impl Engine {
             deleted.encode_to_vec(),
         );
         transaction.changes.extend(self.content.candidate(repository, digest));
-        // One event for the manifest and all of its tags.
+        // In zot, this event stands for its tags too.
         transaction
             .changes
             .extend(self.content.image_deleted(cx, repository, &digest.to_string(), digest).await?);
@@ -137,16 +137,15 @@ impl Engine {
         mut tags: Vec<Vec<RowChange>>,
     ) -> Result<CommitOutcome> {
         let changes_max = self.content.metadata.changes_max();
+        if self.imitates_distribution {
+            self.add_tag_events(cx, repository, digest, &mut tags).await?;
+        }
         while let Some(tag) = tags.pop_if(|tag| transaction.len() + tag.len() <= changes_max) {
             transaction.changes.extend(tag);
         }
-        // They may go without the manifest, so each has an event of its own.
-        for tag in &mut tags {
-            if let Some(RowKey::Tag(_, name)) = tag.first().map(|change| change.key.clone()) {
-                tag.extend(
-                    self.content.image_deleted(cx, repository, name.as_str(), digest).await?,
-                );
-            }
+        if !self.imitates_distribution {
+            // They may go without the manifest, so each has an event of its own.
+            self.add_tag_events(cx, repository, digest, &mut tags).await?;
         }
         let unended = self.ending(cx).as_ref().map(unended);
         for mut some in packed(tags, changes_max - 2) {
@@ -161,6 +160,24 @@ impl Engine {
             }
         }
         Ok(CommitOutcome::Committed)
+    }
+
+    /// Adds an event to the deletion of each tag.
+    async fn add_tag_events(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+        tags: &mut [Vec<RowChange>],
+    ) -> Result<()> {
+        for tag in tags {
+            if let Some(RowKey::Tag(_, name)) = tag.first().map(|change| change.key.clone()) {
+                tag.extend(
+                    self.content.image_deleted(cx, repository, name.as_str(), digest).await?,
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Returns, for each tag of a manifest, its deletion and the rows that remember it. Fails if

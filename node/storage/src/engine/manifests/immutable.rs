@@ -105,7 +105,7 @@ fn unmovable(repository: &RepositoryName, tag: &Tag, digest: &Digest) -> Registr
 }
 
 /// The error for the deletion of an immutable tag, or of its manifest.
-pub(super) fn undeletable(
+pub(in crate::engine) fn undeletable(
     repository: &RepositoryName,
     tag: &Tag,
     digest: &Digest,

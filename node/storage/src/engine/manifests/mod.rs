@@ -32,6 +32,7 @@ use crate::{
         rows::{BytesLocation, ImageOrigin, ManifestRow, TagRow},
     },
 };
+pub(super) use immutable::undeletable;
 pub use lost_tags::RestoredTags;
 pub use received::{ReceivedChange, ReceivedOutcome};
 pub(crate) use rows::PushRows;

@@ -70,6 +70,37 @@ impl FilesystemLayouts {
         blocking(move || work(&this)).await
     }
 
+    /// Reads from the layout of a repository. It has nothing if a file takes its place.
+    async fn read_layout<T: Default + Send + 'static>(
+        &self,
+        repository: &RepositoryName,
+        read: impl FnOnce(&Self, &RepositoryName) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let name = repository.clone();
+        self.run(move |this| match read(this, &name) {
+            Err(_) if this.find_obstacle(&name).is_some() => Ok(T::default()),
+            found => found,
+        })
+        .await
+    }
+
+    /// Returns the file, or the symbolic link to no directory, where a layout needs a directory.
+    fn find_obstacle(&self, name: &RepositoryName) -> Option<PathBuf> {
+        let blobs = self.layout.repository_blobs(name, DigestAlgorithm::Sha256);
+        let mut paths = blobs.ancestors().take_while(|path| *path != self.layout.root());
+        let is_obstacle = |path: &&Path| {
+            fs::symlink_metadata(path).is_ok_and(|found| !found.is_dir() && !path.is_dir())
+        };
+        paths.find(is_obstacle).map(Path::to_owned)
+    }
+
+    /// Replaces the error of a write with its cause, if a file takes the place of the layout.
+    fn explain(&self, name: &RepositoryName, error: Error) -> Error {
+        let Some(obstacle) = self.find_obstacle(name) else { return error };
+        let reason = format!("it is not a directory, and `{name}` needs its name: move it away");
+        Error::file("write an image layout to", obstacle)(io::Error::other(reason))
+    }
+
     fn change(&self, name: &RepositoryName, change: LayoutChange) -> Result<()> {
         match change {
             LayoutChange::Add(content) => self.add(name, content),
@@ -172,22 +203,31 @@ impl FilesystemLayouts {
 impl LayoutStore for FilesystemLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
         let name = repository.clone();
-        self.run(move |this| changes.into_iter().try_for_each(|change| this.change(&name, change)))
+        self.run(move |this| {
+            let applied = changes.into_iter().try_for_each(|change| this.change(&name, change));
+            applied.map_err(|error| this.explain(&name, error))
+        })
+        .await
+    }
+
+    async fn obstacle(&self, repository: &RepositoryName) -> Result<Option<String>> {
+        let name = repository.clone();
+        self.run(move |this| Ok(this.find_obstacle(&name).map(|path| path.display().to_string())))
             .await
     }
 
     async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()> {
         let name = repository.clone();
         self.run(move |this| {
-            this.mark(&name)?;
+            this.mark(&name).map_err(|error| this.explain(&name, error))?;
             replace(&this.index_path(&name), &index)
         })
         .await
     }
 
     async fn has_marker(&self, repository: &RepositoryName) -> Result<bool> {
-        let path = self.marker_path(repository);
-        blocking(move || Ok(size(&path)?.is_some())).await
+        self.read_layout(repository, |this, name| Ok(size(&this.marker_path(name))?.is_some()))
+            .await
     }
 
     async fn write_marker(&self, repository: &RepositoryName) -> Result<()> {
@@ -213,8 +253,7 @@ impl LayoutStore for FilesystemLayouts {
     }
 
     async fn index(&self, repository: &RepositoryName) -> Result<Option<Bytes>> {
-        let name = repository.clone();
-        self.run(move |this| this.read_index(&name)).await
+        self.read_layout(repository, Self::read_index).await
     }
 
     fn has_stamps(&self) -> bool {
@@ -222,18 +261,16 @@ impl LayoutStore for FilesystemLayouts {
     }
 
     async fn index_stamp(&self, repository: &RepositoryName) -> Result<Option<IndexStamp>> {
-        let path = self.index_path(repository);
-        blocking(move || stamp(&path)).await
+        self.read_layout(repository, |this, name| stamp(&this.index_path(name))).await
     }
 
     async fn contents(&self, repository: &RepositoryName) -> Result<Vec<LayoutBlob>> {
-        let name = repository.clone();
-        self.run(move |this| this.list(&name)).await
+        self.read_layout(repository, Self::list).await
     }
 
     async fn read(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Bytes>> {
         let path = self.layout.repository_blob(repository, digest);
-        blocking(move || match fs::read(&path) {
+        self.read_layout(repository, move |_, _| match fs::read(&path) {
             Ok(bytes) => Ok(Some(bytes.into())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Error::file("read", &path)(error)),
@@ -243,7 +280,9 @@ impl LayoutStore for FilesystemLayouts {
 
     async fn is_intact(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool> {
         let (path, digest) = (self.layout.repository_blob(repository, digest), *digest);
-        blocking(move || Ok(digest_of(&path, digest.algorithm())? == Some(digest))).await
+        let algorithm = digest.algorithm();
+        self.read_layout(repository, move |_, _| Ok(digest_of(&path, algorithm)? == Some(digest)))
+            .await
     }
 
     async fn keep_index(&self, repository: &RepositoryName) -> Result<String> {
@@ -309,6 +348,41 @@ mod tests {
         layouts.write_index(&name, Bytes::from_static(b"{}")).await.unwrap();
         assert_eq!(layouts.read(&name, &digest).await.unwrap().unwrap(), bytes);
         assert_eq!(fs::read(marker).unwrap(), OCI_LAYOUT);
+    }
+
+    #[tokio::test]
+    async fn a_layout_is_absent_while_a_file_takes_its_place() {
+        let root = tempfile::tempdir().unwrap();
+        let layouts = FilesystemLayouts::new(StoragePaths::new(root.path()), false);
+        fs::create_dir(root.path().join("team")).unwrap();
+        for file in ["file", "team/blobs"] {
+            fs::write(root.path().join(file), "foreign").unwrap();
+        }
+        for (link, target) in [("link", "file"), ("dangling", "absent"), ("loop", "loop")] {
+            std::os::unix::fs::symlink(target, root.path().join(link)).unwrap();
+        }
+        let bytes = Bytes::from_static(b"content");
+        let digest = Digest::sha256(&bytes);
+        for (name, file) in [
+            ("file", "file"),
+            ("file/a/b", "file"),
+            ("team", "team/blobs"),
+            ("team/blobs", "team/blobs"),
+            ("link", "link"),
+            ("dangling", "dangling"),
+            ("loop/a", "loop"),
+        ] {
+            let (name, file) = (name.parse::<RepositoryName>().unwrap(), root.path().join(file));
+            assert_eq!(layouts.obstacle(&name).await.unwrap().as_deref(), file.to_str());
+            assert_eq!(layouts.index_stamp(&name).await.unwrap(), None);
+            assert_eq!(layouts.index(&name).await.unwrap(), None);
+            assert_eq!(layouts.read(&name, &digest).await.unwrap(), None);
+            assert!(layouts.contents(&name).await.unwrap().is_empty());
+            let content = LayoutContent::Inline { digest, bytes: bytes.clone() };
+            let refused = layouts.apply(&name, vec![LayoutChange::Add(content)]).await;
+            assert!(matches!(refused, Err(Error::File { path, .. }) if path == file), "{name}");
+        }
+        assert_eq!(layouts.obstacle(&"team/app".parse().unwrap()).await.unwrap(), None);
     }
 
     #[tokio::test]

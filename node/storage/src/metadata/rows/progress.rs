@@ -62,6 +62,12 @@ pub(crate) struct RetentionRow {
     /// When a user restored tags that retention had removed.
     #[prost(uint64, tag = "6")]
     pub(crate) restored_unix_ms: u64,
+    /// The last faulty rules that would have removed something through their fault.
+    #[prost(fixed64, tag = "7")]
+    pub(crate) faulty: u64,
+    /// Whether a person has confirmed those removals.
+    #[prost(bool, tag = "8")]
+    pub(crate) is_fault_confirmed: bool,
 }
 
 /// Row of [`RowKey::Progress`] for rules of retention.

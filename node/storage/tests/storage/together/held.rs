@@ -27,11 +27,13 @@ struct KeepLetter {
     letter: char,
     keeps_untagged: bool,
     since: u64,
+    /// The letter of the tags that go through a fault.
+    missed: Option<char>,
 }
 
 impl KeepLetter {
     fn new(letter: char) -> Self {
-        Self { letter, keeps_untagged: false, since: 0 }
+        Self { letter, keeps_untagged: false, since: 0, missed: None }
     }
 }
 
@@ -68,8 +70,18 @@ impl RetentionRules for KeepLetter {
             image.tag.as_ref().is_some_and(|tag| tag.as_str().starts_with(self.letter))
         };
         tags.iter()
-            .map(|image| RetentionDecision { keeps: keeps(image), reason: "a pattern".to_owned() })
+            .map(|image| RetentionDecision {
+                keeps: keeps(image),
+                reason: "a pattern".to_owned(),
+                needs_confirmation: image.tag.as_ref().is_some_and(|tag| {
+                    self.missed.is_some_and(|letter| tag.as_str().starts_with(letter))
+                }),
+            })
             .collect()
+    }
+
+    fn faults_id(&self, _: &RepositoryName) -> u64 {
+        self.missed.map_or(0, u64::from)
     }
 }
 
@@ -204,4 +216,23 @@ async fn all_tags_that_retention_removed_come_back_and_stay_for_a_while() {
     assert_eq!((restored.tags, restored.present, restored.held_until_unix_ms), (1, 10, None));
     assert_eq!([scene.run(1, rules).await, scene.run(70, rules).await], [(0, 1); 2]);
     assert_eq!(scene.run(2, rules).await, (11, 0));
+}
+
+#[tokio::test]
+async fn a_removal_through_a_fault_waits_for_a_confirmation_and_others_go_on() {
+    let scene = HeldImageFixture::new().await;
+    for (seed, tag) in (1..).zip(["a1", "a2", "a3", "v1", "x1"]) {
+        scene.client().push_image(seed, &[tag]).await;
+    }
+    let faulty = KeepLetter { missed: Some('v'), ..KeepLetter::new('a') };
+    assert_eq!([scene.run(1, faulty).await, scene.run(9000, faulty).await], [(1, 1), (0, 1)]);
+    let (collector, name) = (scene.engine().collector(), "a".parse().unwrap());
+    let hold = collector.confirm_retention(&faulty, &name).await.unwrap().unwrap();
+    assert_eq!(hold.tags, (1, 4));
+    assert_eq!(scene.run(1, faulty).await, (1, 0));
+    scene.client().push_image(6, &["v2"]).await;
+    assert_eq!(scene.run(1, faulty).await, (1, 0), "the confirmation lasts");
+    scene.client().push_image(7, &["w1"]).await;
+    let other = KeepLetter { missed: Some('w'), ..faulty };
+    assert_eq!(scene.run(1, other).await, (0, 1), "but not for another fault");
 }

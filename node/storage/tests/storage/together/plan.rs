@@ -221,6 +221,7 @@ async fn compare_untagging(scene: &CollectionFixture, client: &SuiteClient, keep
             pushed_unix_ms: 0,
             pulled_unix_ms,
             is_attached: false,
+            needs_confirmation: false,
         });
     }
     let planned = scene.engine().collector().freed_by(&LongDelay, &name, &decisions).await.unwrap();

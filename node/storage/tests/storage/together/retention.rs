@@ -72,7 +72,10 @@ impl RetentionRules for KeepRecent {
         let keeps = |image| known.now_unix_ms - last(image) < 3 * HOUR.as_millis() as u64;
         let reason = known.pulls_since_unix_ms.to_string();
         tags.iter()
-            .map(|image| RetentionDecision { keeps: keeps(image), reason: reason.clone() })
+            .map(|image| RetentionDecision {
+                keeps: keeps(image),
+                ..RetentionDecision::removed(reason.clone())
+            })
             .collect()
     }
 

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::time::Instant;
 use zot_contract::{CallContext, StoredManifest};
 use zot_oci::{ManifestReference, RepositoryName, Tag};
 
@@ -9,15 +10,16 @@ use super::{Question, UpstreamImages, registries};
 use crate::{
     failure::UpstreamFailure,
     tags::LookedUp,
-    upstream::{Sources, UpstreamDeadlines, UpstreamRepository},
+    upstream::{CLIENT_PATIENCE, Sources, UpstreamDeadlines, UpstreamRepository},
 };
 
-/// How long a client waits for an upstream registry if there is no stored image to serve.
+/// How long each upstream may take to revalidate a stored image. Without one, an upstream leaves
+/// this much for each of the next ones, as far as [`CLIENT_PATIENCE`] allows.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl UpstreamImages {
     /// Asks the upstream registries for a manifest, once for all clients that want it. `is_needed`
-    /// allows retries: there is nothing else to serve.
+    /// allows retries and more time: there is nothing else to serve.
     pub(super) async fn resolve_upstream(
         self: &Arc<Self>,
         repository: &RepositoryName,
@@ -39,8 +41,8 @@ impl UpstreamImages {
             .unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
     }
 
-    /// Returns the manifest of the first registry that has it. Each gets the full time: one that is
-    /// silent does not use up that of the next.
+    /// Returns the manifest of the first registry that has it. One that is silent leaves time for the
+    /// next.
     async fn query_upstreams(
         self: &Arc<Self>,
         repository: &RepositoryName,
@@ -48,22 +50,17 @@ impl UpstreamImages {
         sources: &Sources,
         is_needed: bool,
     ) -> Result<StoredManifest, UpstreamFailure> {
+        let begun = Instant::now();
         let has_seen = match reference {
             ManifestReference::Tag(tag) => self.has_seen(repository, tag, sources).await,
             ManifestReference::Digest(_) => false,
         };
         let mut failure = UpstreamFailure::Absent;
-        for source in sources.iter() {
-            match self
-                .query_upstream(
-                    source,
-                    repository,
-                    reference,
-                    has_seen,
-                    UpstreamDeadlines::new(PATIENCE, is_needed),
-                )
-                .await
-            {
+        for (number, source) in sources.iter().enumerate() {
+            let left = CLIENT_PATIENCE.saturating_sub(begun.elapsed());
+            let longest = if is_needed { share(left, sources.len() - number) } else { PATIENCE };
+            let patience = UpstreamDeadlines::new(longest, is_needed);
+            match self.query_upstream(source, repository, reference, has_seen, patience).await {
                 Err(UpstreamFailure::Absent) => {
                     if let ManifestReference::Tag(tag) = reference {
                         self.cooldowns.tag_deleted(source, repository, tag).await;
@@ -188,4 +185,10 @@ impl UpstreamImages {
             Err(UpstreamFailure::Unavailable { .. } | UpstreamFailure::TooNew { .. }) => {}
         }
     }
+}
+
+/// Returns how much of the time that is `left` goes to the first of some upstreams.
+fn share(left: Duration, upstreams: usize) -> Duration {
+    let upstreams = u32::try_from(upstreams).unwrap_or(u32::MAX).max(1);
+    left.saturating_sub(PATIENCE * (upstreams - 1)).max(left / upstreams)
 }

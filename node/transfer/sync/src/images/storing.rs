@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zot_contract::{CallContext, ManifestOrigin, ManifestPush, RegistryError, StoredManifest};
 use zot_oci::{Digest, Manifest, RepositoryName};
-use zot_runtime::telemetry::chain;
+use zot_runtime::{tasks::SharedTask, telemetry::chain};
 
 use super::UpstreamImages;
 use crate::upstream::Sources;
@@ -40,6 +40,11 @@ impl UpstreamImages {
                 }
             }
         });
+    }
+
+    /// Returns the tasks that store images of a repository at the moment.
+    pub(crate) fn running_copies(&self, repository: &RepositoryName) -> Vec<SharedTask<()>> {
+        self.copies.running(|(name, _)| name == repository)
     }
 
     /// Fetches the missing blobs, then stores the manifest with the tags that point to it.

@@ -110,9 +110,10 @@ impl RegistryGate for PullThrough {
         repository: &RepositoryName,
         page: &PageRequest,
     ) -> Result<ListPage<Tag>> {
-        let here = self.registry.list_tags(cx, repository, page).await;
-        let Some(sources) = self.sources(cx, repository) else { return here };
-        let tags = self.tag_lists.merge(&self.images, repository, &sources, here, page).await?;
+        let Some(sources) = self.sources(cx, repository) else {
+            return self.registry.list_tags(cx, repository, page).await;
+        };
+        let tags = self.tag_lists.merge(cx, &self.images, repository, &sources, page).await?;
         self.count_served(cx, repository, 0);
         Ok(tags)
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::TryStreamExt as _;
 use zot_config::{Secret, extensions::SyncRegistry};
-use zot_contract::{Blobs as _, Manifests as _, RegistryError};
+use zot_contract::{Blobs as _, Manifests as _, RegistryError, UntrustedTokenService};
 use zot_oci::ManifestReference;
 
 use super::*;
@@ -88,6 +88,38 @@ async fn credentials_go_to_token_services_of_the_same_host_or_named_ones_and_tok
                 .all(|asked| asked.header("authorization").is_empty())
         );
     }
+}
+
+#[tokio::test]
+async fn an_untrusted_token_service_is_named_and_public_images_are_served() {
+    let tokens = Scripted::start(|asked| match asked.path.contains("tokenless") {
+        true => Answer::new(401),
+        false => Answer::new(200).body(r#"{"token": "anonymous"}"#),
+    })
+    .await;
+    let (image, service) = (Image::new(b"a layer"), format!("localhost:{}", tokens.port));
+    let challenge = format!(r#"Bearer realm="http://{service}/token""#);
+    let there = Scripted::start(move |asked| {
+        if asked.header("authorization").is_empty() || asked.path.contains("private") {
+            return Answer::new(401).header("www-authenticate", &challenge);
+        }
+        image.answer(asked)
+    })
+    .await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let here = Here::before(&with_credentials(&there, &file));
+    let pull = async |name: &str, tag: &str| {
+        here.through.get_manifest(&cx(), &name.parse().unwrap(), &tag.parse().unwrap()).await
+    };
+    // No backoff hides the cause from the second client.
+    for (name, tag) in [("tokenless", "v1"), ("app", "private"), ("app", "private")] {
+        let error = pull(name, tag).await.unwrap_err();
+        let reason = UntrustedTokenService::behind(&error).unwrap_or_else(|| panic!("{error:?}")).0;
+        assert!(reason.contains(&format!("add `{service}` to `trustedTokenHosts`")), "{reason}");
+    }
+    pull("app", "v1").await.unwrap();
+    assert!(crate::is_absence(&pull("app", "absent").await.unwrap_err()));
+    assert!(tokens.received_requests().iter().all(|it| it.header("authorization").is_empty()));
 }
 
 #[tokio::test]

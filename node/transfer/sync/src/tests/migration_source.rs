@@ -45,6 +45,19 @@ async fn a_tag_list_beyond_the_page_limit_is_an_error() {
 }
 
 #[tokio::test]
+async fn a_catalog_with_a_lower_page_limit_is_listed() {
+    let registry = Scripted::start(|asked| match asked.path.as_str() {
+        "/v2/_catalog" => Answer::new(200)
+            .header("link", r#"</v2/_catalog?last=a&n=1>; rel="next""#)
+            .body(r#"{"repositories": ["a"]}"#),
+        "/v2/_catalog?last=a&n=1" => Answer::new(200).body(r#"{"repositories": ["b"]}"#),
+        _ => Answer::new(400),
+    })
+    .await;
+    assert_eq!(client(&registry).repositories().await.unwrap(), ["a", "b"]);
+}
+
+#[tokio::test]
 async fn referrers_are_listed_completely_or_not_at_all() {
     for (last_status, expected) in [(200, Some(21)), (404, None)] {
         let registry = Scripted::start(move |asked| {

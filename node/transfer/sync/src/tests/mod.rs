@@ -21,6 +21,7 @@ mod replicas;
 mod scripted;
 mod services;
 mod signed_copies;
+mod slow_upstreams;
 mod tag_lists;
 mod there;
 mod upstream_changes;

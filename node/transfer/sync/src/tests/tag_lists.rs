@@ -26,6 +26,24 @@ async fn the_upstream_s_list_is_fetched_once_for_many_clients() {
 }
 
 #[tokio::test]
+async fn a_pulled_tag_is_listed_if_the_upstream_has_no_list() {
+    let (image, (hold, held)) = (Image::new(b"a layer"), watch::channel(()));
+    let hold = parking_lot::Mutex::new(Some(hold));
+    // The blobs arrive only after the list was requested.
+    let registry = Scripted::start(move |asked| {
+        if asked.path.contains("/tags/list") {
+            drop(hold.lock().take());
+        }
+        let answer = image.answer(asked);
+        if asked.path.contains("/blobs/") { answer.held_by(held.clone()) } else { answer }
+    })
+    .await;
+    let here = Here::before(&registry.section());
+    here.pull(&"v1".parse().unwrap()).await.unwrap();
+    assert_eq!(in_no_time(tags(&here)).await, ["v1"]);
+}
+
+#[tokio::test]
 async fn lists_of_many_repositories_take_turns() {
     let (hold, held) = watch::channel(());
     let arrived = Arc::new(Semaphore::new(0));

@@ -3,8 +3,6 @@
 //! A check goes to the upstream itself, never to a mirror. It neither starts nor obeys a backoff,
 //! so that one client's wrong password does not affect the others.
 
-use std::time::Duration;
-
 use http::{StatusCode, header::CONTENT_TYPE};
 use reqwest::Response;
 use tokio::time::timeout_at;
@@ -12,16 +10,13 @@ use zot_contract::{CallContext, RegistryError, UpstreamAccess, UpstreamProbe};
 use zot_oci::{ManifestKind, RepositoryName};
 
 use super::{
-    Sources, UpstreamDeadlines, UpstreamRepository,
+    CLIENT_PATIENCE, Sources, UpstreamDeadlines, UpstreamRepository,
     host::{DIGEST, UpstreamHost, is_passing},
     host_failure::{HostFailure, HostFailureScope},
     repository::read_manifest,
     request::UpstreamRequestKind,
 };
 use crate::failure::UpstreamFailure;
-
-/// The longest wait for the upstream.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests `probe` from the private upstream among the `sources` of a client's call.
 pub(crate) async fn check_access(
@@ -62,7 +57,7 @@ impl UpstreamRepository {
             UpstreamProbe::Blob(digest) => (UpstreamRequestKind::Blob, format!("blobs/{digest}")),
             UpstreamProbe::Tags => (UpstreamRequestKind::Tags, "tags/list?n=1".to_owned()),
         };
-        let deadlines = UpstreamDeadlines::new(TIMEOUT, false);
+        let deadlines = UpstreamDeadlines::new(CLIENT_PATIENCE, false);
         // HEAD does not count as a pull, but some registries refuse it, with any status.
         if kind != UpstreamRequestKind::Tags {
             match self.send_probe(host, UpstreamRequestKind::Digest, &path, deadlines).await? {

@@ -145,6 +145,17 @@ impl UpstreamHost {
                 self.end_backoff(question);
                 Err(UpstreamFailure::Absent)
             }
+            // The host works, and still serves its public content. Some refuse HEAD and the referrers
+            // API even for that, so the request that replaces them decides.
+            Err(HostFailure { failure, .. }) if failure.untrusted_service().is_some() => {
+                self.end_backoff(question);
+                Err(match question.kind {
+                    UpstreamRequestKind::Digest | UpstreamRequestKind::Referrers => {
+                        UpstreamFailure::Absent
+                    }
+                    _ => failure,
+                })
+            }
             Err(trouble) => Err(self.failed(question, trouble)),
             Ok(response) => {
                 self.end_backoff(question);

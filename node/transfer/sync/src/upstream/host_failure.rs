@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, StatusCode, header::RETRY_AFTER};
+use zot_contract::UntrustedTokenService;
 
 use crate::failure::UpstreamFailure;
 
@@ -86,6 +87,13 @@ impl HostFailure {
 impl From<UpstreamFailure> for HostFailure {
     fn from(failure: UpstreamFailure) -> Self {
         Self { extent: HostFailureScope::Repository, pause: None, failure }
+    }
+}
+
+impl From<UntrustedTokenService> for HostFailure {
+    fn from(untrusted: UntrustedTokenService) -> Self {
+        let pause = UntrustedTokenService::RETRY_AFTER;
+        Self { pause: Some(pause), ..Self::from(UpstreamFailure::after(pause, untrusted)) }
     }
 }
 

@@ -55,7 +55,7 @@ impl UpstreamRegistry {
     ) -> Result<Vec<String>, UpstreamFailure> {
         let (mut all, mut query) = (Vec::<String>::new(), format!("n={ENTRIES}"));
         let mut left = LIST_BYTES_MAX;
-        for _ in 0..PAGES_MAX {
+        for number in 0..PAGES_MAX {
             let patience = if trail.is_for_copies() || trail.is_of_sites() {
                 UpstreamDeadlines::scheduled()
             } else {
@@ -64,12 +64,21 @@ impl UpstreamRegistry {
             let question = UpstreamRequest {
                 kind,
                 repository,
-                what: format!("{path}?{query}"),
+                what: if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") },
                 from: 0,
                 patience,
                 trail,
             };
-            let (response, _) = self.request(&question).await?;
+            let response = match self.request(&question).await {
+                // Distribution refuses an `n` above its `catalog.maxentries`.
+                Err(UpstreamFailure::Absent)
+                    if kind == UpstreamRequestKind::Repositories && number == 0 =>
+                {
+                    query.clear();
+                    continue;
+                }
+                response => response?.0,
+            };
             let next = next_page(response.headers());
             let read =
                 timeout_at(trail.deadline(patience), read_body(response, PAGE_BYTES_MAX.min(left)))

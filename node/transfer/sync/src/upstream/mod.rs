@@ -71,6 +71,10 @@ const COPIES_MAX: usize = 4;
 /// The most tag lists of a registry that are fetched for clients at a time. Each is in memory, and
 /// is fetched to its end even if its client leaves.
 pub(crate) const LISTINGS_MAX: usize = 32;
+/// How long a client waits for a manifest or an access check if nothing can be served instead.
+/// containerd does not repeat a failed request. It waits 30 s for a response, as a gateway does for
+/// its node.
+pub(crate) const CLIENT_PATIENCE: Duration = Duration::from_secs(25);
 /// How long a failed request is retried before the client gets an error. It is short because
 /// clients with another mirror try that one next.
 const HICCUP: Duration = Duration::from_secs(4);

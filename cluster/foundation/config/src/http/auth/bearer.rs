@@ -73,6 +73,9 @@ section! {
         "certificateAuthority" => certificate_authority: Option<String> = None;
         /// CA certificate file that verifies the provider.
         "certificateAuthorityFile" => certificate_authority_file: Option<PathBuf> = None;
+        /// File with a bearer token for the issuer's discovery document and keys, such as a
+        /// Kubernetes service account token. It is read again for each fetch.
+        "discoveryTokenFile" => discovery_token_file: Option<PathBuf> = None;
         /// Whether tokens may name another issuer.
         "skipIssuerVerification" => skip_issuer_verification: bool = false;
     }
@@ -184,6 +187,12 @@ impl BearerOidc {
             report.problem(
                 &path.key("certificateAuthorityFile"),
                 "cannot be used with `certificateAuthority`: keep one of the two",
+            );
+        }
+        if self.discovery_token_file.is_some() && url::scheme(&self.issuer) != Some("https") {
+            report.problem(
+                &path.key("discoveryTokenFile"),
+                "needs an `https` URL in `issuer`, or the token would be sent without TLS",
             );
         }
         let path = path.key("claimMapping");

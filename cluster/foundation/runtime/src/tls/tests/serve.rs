@@ -97,6 +97,21 @@ async fn a_server_is_asked_by_its_own_files_and_only_by_them() {
     assert!(!ask(&TlsFiles { cert: server.path("missing"), ..server.files() }).await);
 }
 
+#[tokio::test]
+async fn a_certificate_of_version_1_is_served_to_clients_but_not_to_members() {
+    let (server, _) = ServerFiles::new();
+    server.write("old.pem", include_str!("version_1_with_key.pem"));
+    let (cert, key) = (server.path("old.pem"), server.path("old.pem"));
+    let files = TlsFiles { cert, key, clients: TlsClients::Any, ..server.files() };
+    let source = TlsSource::load(files.clone()).unwrap();
+    let (near, far) = duplex(64 * 1024);
+    tokio::try_join!(source.acceptor().accept(far), connect_to_itself(&files, near)).unwrap();
+    let other_key = load_error(TlsFiles { key: server.path("key.pem"), ..files.clone() });
+    assert!(other_key.contains("use certificate"), "{other_key}");
+    let member = load_error(TlsFiles { clients: TlsClients::Members, ..files });
+    assert!(member.contains("X.509 version 1"), "{member}");
+}
+
 fn load_error(files: TlsFiles) -> String {
     chain(&TlsSource::load(files).unwrap_err()).to_string()
 }
@@ -118,6 +133,7 @@ fn each_unusable_file_is_named_with_the_reason() {
     server.write("empty", "");
     server.write("torn", "-----BEGIN CERTIFICATE-----\nMIIB\n");
     server.write("wrong", "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n");
+    server.write("short", include_str!("rsa_1024.pem"));
     server.write("huge", &" ".repeat(usize::try_from(PEM_BYTES_MAX).unwrap() + 1));
     let cert = |name: &str| TlsFiles { cert: server.path(name), ..good.clone() };
     let key = |name: &str| TlsFiles { key: server.path(name), ..good.clone() };
@@ -127,6 +143,7 @@ fn each_unusable_file_is_named_with_the_reason() {
         (cert("empty"), "empty", "find a certificate"),
         (cert("torn"), "torn", "parse"),
         (cert("wrong"), "wrong", "use certificate"),
+        (cert("short"), "short", "RSA key of 1024 bits: issue a new one"),
         (cert("huge"), "huge", "more than 1048576 bytes"),
         (key("absent"), "absent", "No such file"),
         (key("cert.pem"), "cert.pem", "find a private key"),

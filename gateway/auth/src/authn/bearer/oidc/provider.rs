@@ -55,6 +55,7 @@ impl IdentityTokenIssuer {
             issuer: oidc.issuer.clone(),
             discovery_url: None,
             any_issuer,
+            token_file: oidc.discovery_token_file.clone(),
             egress,
         };
         Ok(Self {

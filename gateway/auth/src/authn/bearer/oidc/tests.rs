@@ -45,6 +45,10 @@ struct Served {
     asked: AtomicUsize,
     broken: Mutex<bool>,
     hangs: Mutex<bool>,
+    /// The bearer token that requests need. Without one, they must have no login.
+    token: Mutex<Option<&'static str>>,
+    /// The URL to which all requests are redirected.
+    redirect: Mutex<Option<String>>,
     /// The connections that get no response.
     held: Mutex<Vec<TcpStream>>,
 }
@@ -101,8 +105,14 @@ impl Served {
         if *self.hangs.lock() {
             return self.held.lock().push(stream);
         }
-        let status = if *self.broken.lock() { "500 Broken" } else { "200 OK" };
-        let body = if text.contains("/keys") {
+        let token = text.lines().find_map(|line| line.strip_prefix("authorization: Bearer "));
+        let status = match &*self.redirect.lock() {
+            Some(url) => format!("307 Elsewhere\r\nlocation: {url}"),
+            None if *self.broken.lock() => "500 Broken".to_owned(),
+            None if token != *self.token.lock() => "403 Forbidden".to_owned(),
+            None => "200 OK".to_owned(),
+        };
+        let body = if text.contains("/keys") || text.contains("/openid/v1/jwks") {
             self.keys.lock().to_string()
         } else {
             self.discovery.lock().to_string()
@@ -331,4 +341,34 @@ async fn a_document_that_is_not_the_providers_is_not_believed() {
     assert!(is_unavailable(&provider.tokens(), &good).await, "no keys");
     *provider.served.keys.lock() = json!({"keys": [], "padding": "x".repeat(2_000_000)});
     assert!(is_unavailable(&provider.tokens(), &good).await, "too large");
+}
+
+#[tokio::test]
+async fn the_discovery_token_is_read_again_and_goes_only_to_the_issuer() {
+    let issuer = Issuer::elliptic();
+    let (provider, other) = (Provider::start(&issuer), Provider::start(&issuer));
+    let good = token(&issuer, "1", &provider.claims());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let open = || {
+        let discovery_token_file = Some(file.path().to_owned());
+        provider.tokens_with(|oidc| BearerOidc { discovery_token_file, ..oidc })
+    };
+    *provider.served.token.lock() = Some("second");
+    assert!(is_unavailable(&provider.tokens(), &good).await, "no token");
+    std::fs::write(&file, "first\n").unwrap();
+    let tokens = open();
+    assert!(is_unavailable(&tokens, &good).await, "an old token");
+    std::fs::write(&file, "second\n").unwrap();
+    later(3).await;
+    assert!(proof(&tokens, &good).await.is_some());
+
+    // The other server refuses every request with a token.
+    for (path, requests) in [("/openid/v1/jwks", 0), ("/keys", 1)] {
+        provider.served.discovery.lock()["jwks_uri"] = json!(format!("{}{path}", other.url));
+        assert!(proof(&open(), &good).await.is_some(), "{path}");
+        assert_eq!(other.request_count(), requests, "{path}");
+    }
+    *provider.served.redirect.lock() = Some(other.url.clone());
+    assert!(is_unavailable(&open(), &good).await);
+    assert_eq!(other.request_count(), 1, "a redirect is not followed");
 }

@@ -145,6 +145,18 @@ async fn files_that_are_corrupt_after_a_restart_are_fetched_again() {
 }
 
 #[tokio::test]
+async fn a_file_with_the_content_of_another_segment_is_fetched_again() {
+    let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
+    let at = fixture.put(1, SIZE).await;
+    fixture.warm(&at, SIZE).await;
+    let cache = &fixture.blobs.cache;
+    let keys = cache.state.lock().shelf.segments_of(fixture.blobs.key(&at));
+    fs::copy(cache.directory.path(&keys[1]), cache.directory.path(&keys[0])).unwrap();
+    let fixture = fixture.restart().await;
+    assert!(fixture.part(&at, SIZE, 0, 999).await == slice(0, 999));
+}
+
+#[tokio::test]
 async fn a_whole_blob_that_an_older_release_cached_is_served() {
     let fixture = Fixture::new(Remote::free(), 64 * MIB).await;
     let at = fixture.put(1, SIZE).await;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::HeaderValue;
+use zot_contract::UntrustedTokenService;
 
 use super::account::UpstreamAccount;
 use crate::failure::UpstreamFailure;
@@ -15,6 +16,8 @@ pub(in crate::upstream) struct UpstreamAuthorization {
     pub(in crate::upstream) header: HeaderValue,
     /// The user whose password it contains or was issued for. `None` for an anonymous token.
     pub(super) user: Option<String>,
+    /// Why the token is anonymous although there are credentials.
+    pub(super) untrusted: Option<UntrustedTokenService>,
     pub(super) is_password: bool,
     /// Whether it was created for the current request.
     pub(super) is_new: bool,
@@ -28,6 +31,7 @@ impl UpstreamAuthorization {
         Ok(Self {
             header,
             user: Some(account.name.clone()),
+            untrusted: None,
             is_password: true,
             is_new: true,
             until: None,
@@ -43,6 +47,7 @@ impl UpstreamAuthorization {
         Ok(Self {
             header,
             user,
+            untrusted: None,
             is_password: false,
             is_new: true,
             until: Instant::now().checked_add(valid_for),

@@ -221,7 +221,7 @@ impl HostLogin {
 
     /// Learns from the response to a request with credentials. A refused password says nothing
     /// about the requested image, so it is an error. A refused token mostly means that the
-    /// repository does not exist.
+    /// repository does not exist, unless its service did not get the credentials.
     pub(super) fn judge(
         &self,
         status: StatusCode,
@@ -231,6 +231,9 @@ impl HostLogin {
         if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
             self.warned.lock().pop(repository);
             return Ok(());
+        }
+        if let Some(untrusted) = shown.and_then(|shown| shown.untrusted.clone()) {
+            return Err(untrusted.into());
         }
         let host = host_and_port(&self.host);
         match shown.map(|shown| (shown.is_password, shown.user.as_deref())) {

@@ -6,6 +6,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 use url::Url;
+use zot_contract::UntrustedTokenService;
 use zot_runtime::telemetry::chain;
 
 use super::{
@@ -73,7 +74,10 @@ impl HostLogin {
         let wish = [("service", service), ("scope", scope)]
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)));
-        let (account, client) = (self.account_for(realm).await?, client.towards(realm).await?);
+        let (account, client) = (self.account().await?, client.towards(realm).await?);
+        let untrusted = account.as_ref().and_then(|_| self.check_service(realm).err());
+        // Public images need no credentials.
+        let account = account.filter(|_| untrusted.is_none());
         let request = match &account {
             // The password is a token of its own (distribution's "Authenticate with OAuth2").
             Some(UpstreamAccount { name, password }) if name == TOKEN_USER => {
@@ -107,9 +111,12 @@ impl HostLogin {
                 "the token service {name} does not respond: {reason}"
             ))
         })?;
-        match response.status() {
-            StatusCode::OK => {}
-            status => {
+        match (response.status(), &untrusted) {
+            (StatusCode::OK, _) => {}
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, Some(untrusted)) => {
+                return Err(untrusted.clone().into());
+            }
+            (status, _) => {
                 return Err(self.without_token(
                     &name,
                     status,
@@ -132,11 +139,10 @@ impl HostLogin {
                 "the token service {name} sends a response without a token"
             ))
         })?;
-        Ok(UpstreamAuthorization::token(
-            token,
-            user,
-            response.valid_for().saturating_sub(TOKEN_SPARE),
-        )?)
+        let valid_for = response.valid_for().saturating_sub(TOKEN_SPARE);
+        let mut token = UpstreamAuthorization::token(token, user, valid_for)?;
+        token.untrusted = untrusted;
+        Ok(token)
     }
 
     /// Classifies a refusal of the token service. ghcr.io gives no token for repositories that do
@@ -179,21 +185,24 @@ impl HostLogin {
         }
     }
 
-    /// Returns the account that the token service at `realm` may get.
-    async fn account_for(&self, realm: &Url) -> Result<Option<UpstreamAccount>, UpstreamFailure> {
-        let Some(account) = self.account().await? else { return Ok(None) };
+    /// Fails if the token service at `realm` may not get the credentials.
+    fn check_service(&self, realm: &Url) -> Result<(), UntrustedTokenService> {
         if may_see_credentials(&self.host, realm, &self.trusted) {
-            return Ok(Some(account));
+            return Ok(());
         }
         let (host, service) = (host_and_port(&self.host), host_and_port(realm));
-        self.warn_once(&service, || {
-            tracing::warn!(
-                host,
-                service,
-                "the token service {service} of {host} is on another domain, so it does not get the credentials; add `{service}` to `trustedTokenHosts` of this registry to send them"
-            );
-        });
-        Ok(None)
+        let reason = if may_see_credentials(&self.host, realm, std::slice::from_ref(&service)) {
+            format!(
+                "the token service {service} of {host} is on another domain, so it does not get the credentials; to send them, add `{service}` to \
+                 `trustedTokenHosts` (`proxy.trustedtokenhosts` in Distribution's config.yml)"
+            )
+        } else {
+            format!(
+                "the token service {service} of {host} uses plain HTTP, so it does not get the credentials; make {host} name an HTTPS realm"
+            )
+        };
+        self.warn_once(&service, || tracing::warn!(host, service, "{reason}"));
+        Err(UntrustedTokenService(reason))
     }
 }
 

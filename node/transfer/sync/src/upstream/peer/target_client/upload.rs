@@ -16,7 +16,7 @@ use std::{
 use futures::{TryStreamExt as _, future::BoxFuture};
 use http::{
     Method, StatusCode,
-    header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE},
+    header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE},
 };
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -249,6 +249,9 @@ impl TargetClient {
             let range = ByteRange::new(first, last).filter(|_| !is_last);
             if range.is_some() {
                 request = request.header(CONTENT_RANGE, format!("{first}-{last}"));
+                // Some links break every connection after so many bytes, and Distribution 2 ends an
+                // upload with a broken chunk. Smaller chunks help only if each has its own.
+                request = request.header(CONNECTION, "close");
             }
             let (bytes, moves) = ((blob.read)(range).await?.in_memory(), Arc::clone(&has_moved));
             let bytes = bytes.inspect_ok(move |_| moves.store(true, Ordering::Relaxed));

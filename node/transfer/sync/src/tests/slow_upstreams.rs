@@ -1,0 +1,67 @@
+//! First pulls from upstreams that take their time.
+
+use std::time::Duration;
+
+use futures::future::join;
+use tokio::{
+    sync::{Semaphore, watch},
+    time::advance,
+};
+use zot_contract::{Manifests as _, StoredManifest};
+
+use super::*;
+
+/// Pulls an uncached image while the response to the first request for `slow` takes `seconds`. The
+/// repository has a number of further upstreams, which lack the image.
+async fn pull(
+    slow: &'static str,
+    seconds: u64,
+    others: usize,
+) -> Result<StoredManifest, RegistryError> {
+    let (image, (hold, held)) = (Image::new(b"a layer"), watch::channel(()));
+    let arrived = Arc::new(Semaphore::new(0));
+    let arriving = Arc::clone(&arrived);
+    let there = Scripted::start(move |asked| {
+        let answer = if asked.path.starts_with("/token") {
+            Answer::new(200).body(r#"{"token": "for-pulls"}"#)
+        } else if asked.header("authorization").is_empty() {
+            let challenge = format!(r#"Bearer realm="http://{}/token""#, asked.header("host"));
+            return Answer::new(401).header("www-authenticate", challenge);
+        } else {
+            image.answer(asked)
+        };
+        if !asked.path.contains(slow) {
+            return answer;
+        }
+        arriving.add_permits(1);
+        answer.held_by(held.clone())
+    })
+    .await;
+    let mut section = there.section();
+    for _ in 0..others {
+        section.registries.extend(Scripted::start(|_| Answer::new(404)).await.section().registries);
+    }
+    let (here, cx, app, tag) = (Here::before(&section), cx(), app(), "v1".parse().unwrap());
+    let meanwhile = async {
+        arrived.acquire().await.unwrap().forget();
+        advance(Duration::from_secs(seconds)).await;
+        drop(hold);
+    };
+    in_no_time(join(here.through.get_manifest(&cx, &app, &tag), meanwhile)).await.0
+}
+
+#[tokio::test]
+async fn the_first_pull_waits_for_a_slow_manifest_or_token() {
+    for (slow, seconds, others) in
+        [("/manifests/", 24, 0), ("/token", 24, 0), ("/manifests/", 14, 1)]
+    {
+        let pulled = pull(slow, seconds, others).await;
+        assert!(pulled.is_ok(), "{slow}, {seconds} s: {pulled:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_first_pull_fails_before_containerd_gives_up() {
+    let pulled = pull("/manifests/", 26, 0).await;
+    assert!(matches!(pulled, Err(RegistryError::Unavailable { .. })), "{pulled:?}");
+}
