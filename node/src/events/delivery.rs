@@ -24,7 +24,6 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-use zot_config::projects::below_project;
 use zot_events::{SendError, count_events};
 use zot_oci::RepositoryName;
 use zot_runtime::{schedule::BoxError, telemetry::chain};
@@ -272,9 +271,10 @@ impl EventDelivery {
 
     async fn send(&self, event: &Event) -> Result<(), BoxError> {
         let EventReceiver { kind, place, format, project, .. } = self.receiver.as_ref();
-        // Even if the identifiers of two webhooks collide, a project sees only its own events.
         let repository = event.repository.as_str();
-        if project.as_ref().is_some_and(|it| below_project(&it.name, repository).is_none()) {
+        if let Some(project) = project
+            && !project.filter.admits(event).await?
+        {
             return Ok(());
         }
         let manifest = match format.manifest(event) {

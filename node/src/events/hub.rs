@@ -22,7 +22,7 @@ use super::{
     format::EventFormat,
     history::{self, DeliveryHistory},
     receiver::{EventReceiver, ReceivingProject},
-    routing::{FilteringRouter, SinkFilter},
+    routing::{FilteringRouter, SinkFilter, WebhookFilter},
 };
 use crate::{OpenStoreError, stores::OpenedStore};
 
@@ -122,7 +122,7 @@ impl EventHub {
     /// Prepares a webhook of a project.
     pub(super) fn open_webhook(
         &self,
-        project: &ProjectEntry,
+        project: &Arc<ProjectEntry>,
         entry: WebhookEntry<'_>,
         hosts: &WebhookHosts,
     ) -> Arc<EventReceiver> {
@@ -133,9 +133,10 @@ impl EventHub {
         let mut receiver =
             EventReceiver::new(entry.id, PROJECT_KIND, place(project, entry), format, sink);
         receiver.history = Arc::clone(&self.history);
-        let (name, retries) = (project.name().to_owned(), Arc::clone(&self.retries));
+        let (projects, retries) = (self.projects.clone(), Arc::clone(&self.retries));
+        let filter = WebhookFilter { id: entry.id, project: Arc::clone(project), projects };
         receiver.project =
-            Some(ReceivingProject { name, retries, records: self.stores.first().cloned() });
+            Some(ReceivingProject { filter, retries, records: self.stores.first().cloned() });
         Arc::new(receiver)
     }
 

@@ -112,7 +112,12 @@ impl<'a> From<&'a ClientRequest> for EventRequest<'a> {
 
 /// The type of an event, without the prefix.
 pub(super) fn type_name(event: &Event) -> &'static str {
-    let kind = match &event.kind {
+    filtered_type(event).map_or(TEST_TYPE, SinkEventType::as_str)
+}
+
+/// The type by which filters select an event. A test has none.
+pub(super) fn filtered_type(event: &Event) -> Option<SinkEventType> {
+    Some(match &event.kind {
         EventKind::RepositoryCreated => SinkEventType::RepositoryCreated,
         EventKind::ImageUpdated(_) => SinkEventType::ImageUpdated,
         EventKind::ImageDeleted(_) => SinkEventType::ImageDeleted,
@@ -120,9 +125,8 @@ pub(super) fn type_name(event: &Event) -> &'static str {
         EventKind::ImageWaits(..) => SinkEventType::ImageWaiting,
         EventKind::ImageRefused(..) => SinkEventType::ImageLintFailed,
         EventKind::RobotExpiring(..) => SinkEventType::RobotExpiring,
-        EventKind::Test => return TEST_TYPE,
-    };
-    kind.as_str()
+        EventKind::Test => return None,
+    })
 }
 
 /// The image of an event, if it is about one.

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{sync::Semaphore, time::sleep};
-use zot_config::{Config, extensions::SinkFormat};
+use zot_config::{
+    Config,
+    extensions::{SinkEventType, SinkFormat},
+};
 use zot_contract::{
     DeliveryOutcome, Registry, WEBHOOK_DELIVERIES_MAX, WebhookDelivery,
     suite::{SuiteClient, content::ManifestBuilder},
@@ -28,6 +31,7 @@ use super::{
     hub::EventHub,
     limits::KnownQueues,
     receiver::{EventReceiver, ReceivingProject},
+    routing::WebhookFilter,
     webhooks::WebhookDispatcher,
 };
 
@@ -50,12 +54,21 @@ fn hub(engine: &Engine, ports: &[u16]) -> Arc<EventHub> {
 }
 
 fn hub_with_hosts(engine: &Engine, ports: &[u16], hosts: &[&str]) -> Arc<EventHub> {
+    hub_with_settings(engine, ports, hosts, &ProjectWebhook::default())
+}
+
+fn hub_with_settings(
+    engine: &Engine,
+    ports: &[u16],
+    hosts: &[&str],
+    settings: &ProjectWebhook,
+) -> Arc<EventHub> {
     let mut config = Config::default();
     config.projects.enable = true;
     config.projects.limits.webhook_hosts = hosts.iter().map(|it| it.parse().unwrap()).collect();
     for (number, port) in ports.iter().enumerate() {
         let url = format!("http://127.0.0.1:{port}/p{number}");
-        let webhooks = vec![ProjectWebhook { name: "ci".to_owned(), url, ..Default::default() }];
+        let webhooks = vec![ProjectWebhook { name: "ci".to_owned(), url, ..settings.clone() }];
         config.projects.fixed.push(Project { webhooks, ..Project::named(&format!("p{number}")) });
     }
     let projects = ProjectDirectory::fixed(ProjectSnapshot::of_file(&config.projects));
@@ -115,6 +128,33 @@ async fn events_stay_queued_while_no_host_is_allowed() {
     assert!(matches!(send(hub(&engine, &[hook.port()])).await, (2, Ok(()))));
 }
 
+#[tokio::test]
+async fn a_narrowed_webhook_gets_only_the_queued_events_that_it_still_selects() {
+    let (engine, hook) = (engine().await, Webhook::start(port::free()));
+    let wide = hub(&engine, &[hook.port()]);
+    push(&engine, "p0/db", &["v1"]).await;
+    push(&engine, "p0/web", &["v1"]).await;
+    let (types, repositories) = (vec![SinkEventType::ImageUpdated], vec!["web".to_owned()]);
+    let settings = ProjectWebhook { types, repositories, ..Default::default() };
+    let narrow = hub_with_settings(&engine, &[hook.port()], &["127.0.0.1"], &settings);
+    let snapshot = narrow.projects.current();
+    let (project, hosts) =
+        (snapshot.project("p0").unwrap(), &snapshot.config().limits.webhook_hosts);
+    let entry = project.webhooks().next().unwrap();
+
+    // A receiver from before the webhook was widened must leave the events to its successor.
+    let stale = wide.open_webhook(project, entry, hosts);
+    assert!(matches!(EventDelivery::new(engine.content.clone(), stale).round().await, (0, Err(_))));
+
+    let current = narrow.open_webhook(project, entry, hosts);
+    let outcome = EventDelivery::new(engine.content.clone(), current).round().await;
+    assert!(matches!(outcome, (4, Ok(()))), "{outcome:?}");
+    let received = hook.received();
+    assert_eq!(received.len(), 1);
+    assert_eq!(received[0].body["name"], "p0/web");
+    assert_eq!(received[0].body["reference"], "v1");
+}
+
 /// A receiver that responds with 410 once, and counts its requests.
 #[derive(Debug, Default)]
 struct GoneOnce(Mutex<usize>);
@@ -135,7 +175,10 @@ async fn a_paused_webhook_shows_its_backlog_and_resumes_after_a_test() {
     let mut receiver =
         EventReceiver::new(1, "project", String::new(), Default::default(), sink.clone());
     let (retries, records) = (Arc::new(Semaphore::new(1)), Some(content.clone()));
-    receiver.project = Some(ReceivingProject { name: "p0".to_owned(), retries, records });
+    let projects = hub(&Engine::in_memory(), &[1]).projects.clone();
+    let project = Arc::clone(projects.current().project("p0").unwrap());
+    let filter = WebhookFilter { id: project.webhook_id("ci").unwrap(), project, projects };
+    receiver.project = Some(ReceivingProject { filter, retries, records });
     let history = Arc::clone(&receiver.history);
     let story = async {
         push(&engine, "p0/app", &["v1"]).await;

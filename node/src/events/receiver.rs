@@ -21,7 +21,7 @@ use zot_projects::UtcTime;
 use zot_storage::{ContentStore, Event, EventKind};
 use zot_timing::now_unix_ms;
 
-use super::{format::EventFormat, history::DeliveryHistory, message};
+use super::{format::EventFormat, history::DeliveryHistory, message, routing::WebhookFilter};
 
 /// The longest wait for the response to a test, whatever the sink's timeout is.
 const TEST_WITHIN: Duration = Duration::from_secs(10);
@@ -56,7 +56,8 @@ pub(super) struct EventReceiver {
 /// The project of a webhook.
 #[derive(Debug)]
 pub(super) struct ReceivingProject {
-    pub(super) name: String,
+    /// Decides which of the queued events are sent.
+    pub(super) filter: WebhookFilter,
     /// The connections that all failing webhooks share.
     pub(super) retries: Arc<Semaphore>,
     /// The store with the recent deliveries.

@@ -1,15 +1,20 @@
 //! Decides which sinks and webhooks get the events of a repository.
 
+use std::sync::Arc;
+
 use zot_config::{
     RepositoryPatternList,
     extensions::{EventSink, SinkEventType},
+    projects::below_project,
 };
 use zot_contract::BoxError;
 use zot_events::OpenSinkError;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_projects::ProjectDirectory;
-use zot_storage::{EventQueue, EventRouter, EventType};
+use zot_projects::{ProjectDirectory, ProjectEntry, WebhookEntry};
+use zot_storage::{Event, EventQueue, EventRouter, EventType};
+
+use super::message::filtered_type;
 
 /// The filters of the file's sinks, and the webhooks of projects.
 #[derive(Debug)]
@@ -28,10 +33,44 @@ pub(super) struct SinkFilter {
     repositories: Option<RepositoryPatternList>,
 }
 
+/// The filters of a project's webhook, for the events in its queue.
+///
+/// The queue outlasts a change of the webhook, and its removal for a day. Whoever has saved the
+/// current URL needed `read` only on what the current filters select.
+#[derive(Debug)]
+pub(super) struct WebhookFilter {
+    pub(super) id: u64,
+    /// The project, as it was when the receiver was opened.
+    pub(super) project: Arc<ProjectEntry>,
+    pub(super) projects: ProjectDirectory,
+}
+
 impl SinkFilter {
     pub(super) fn of(sink: &EventSink) -> Result<Self, OpenSinkError> {
         let (id, types) = (zot_events::identifier(sink), stored_types(|kind| sink.wants(kind)));
         Ok(Self { id, types, repositories: zot_events::repositories(sink)? })
+    }
+}
+
+impl WebhookFilter {
+    /// Whether the receiver gets a queued event. Fails if only a newer version of the webhook, for
+    /// which the event may have been queued, selects it: the receiver of that version sends it.
+    pub(super) async fn admits(&self, event: &Event) -> Result<bool, BoxError> {
+        if self.selects(&self.project, event) {
+            return Ok(true);
+        }
+        let newest = self.projects.refresh().await?;
+        if newest.project(self.project.name()).is_some_and(|it| self.selects(it, event)) {
+            return Err("the webhook has just changed".into());
+        }
+        Ok(false)
+    }
+
+    fn selects(&self, project: &ProjectEntry, event: &Event) -> bool {
+        // Even if the identifiers of two webhooks collide, a project sees only its own events.
+        let relative = below_project(project.name(), event.repository.as_str());
+        let Some((kind, relative)) = filtered_type(event).zip(relative) else { return false };
+        project.webhooks().any(|entry| entry.id == self.id && webhook_wants(entry, kind, relative))
     }
 }
 
@@ -52,14 +91,17 @@ impl EventRouter for FilteringRouter {
             if allows_webhooks { projects.refresh().await? } else { projects.fresh().await? };
         let Some((project, relative)) = snapshot.project_of(name) else { return Ok(queues) };
         for entry in project.webhooks() {
-            let matches = entry.repositories.matches(relative);
-            // The events of robots have the project's name, and concern no repository.
-            let is_about_robot = |kind| kind == SinkEventType::RobotExpiring && relative.is_empty();
-            let wants = |kind| entry.webhook.wants(kind) && (matches || is_about_robot(kind));
-            add(&mut queues, entry.id, stored_types(wants));
+            add(&mut queues, entry.id, stored_types(|kind| webhook_wants(entry, kind, relative)));
         }
         Ok(queues)
     }
+}
+
+/// Whether a webhook gets the events of a type in a repository, which is named without the project.
+fn webhook_wants(entry: WebhookEntry<'_>, kind: SinkEventType, relative: &str) -> bool {
+    // The events of robots have the project's name, and concern no repository.
+    let is_about_robot = kind == SinkEventType::RobotExpiring && relative.is_empty();
+    entry.webhook.wants(kind) && (is_about_robot || entry.repositories.matches(relative))
 }
 
 /// Adds a queue. A sink that is listed twice has one queue, and gets each event once.
