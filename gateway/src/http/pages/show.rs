@@ -28,8 +28,9 @@ use crate::http::{
     search::SearcherRights,
 };
 
-/// Assets have the version of their content in their address.
-const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
+/// Assets have the version of their content in their address. `public` would only let a shared
+/// cache bypass a proxy that checks `Authorization`.
+const FOR_EVER: HeaderValue = HeaderValue::from_static("max-age=31536000, immutable");
 
 /// The maximum number of images without a tag whose last tag is looked up.
 const FORMER_TAGS: usize = 5;
@@ -244,4 +245,15 @@ pub(super) fn redirected(path: &str) -> Response {
     response.headers_mut().insert(header::LOCATION, value(path.to_owned()));
     response.headers_mut().insert(header::CACHE_CONTROL, NO_STORE);
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_asset_is_cached_but_never_public() {
+        let response = asset_file(PageAsset::Style);
+        assert_eq!(response.headers()[header::CACHE_CONTROL], "max-age=31536000, immutable");
+    }
 }
