@@ -1,7 +1,11 @@
 //! A team manages itself with `zot apply` and the other commands, without a restart or an edit of
 //! the configuration file.
 
-use std::{fs, process::Command};
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    process::{Command, Stdio},
+};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -34,16 +38,44 @@ impl Terminal {
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
 
-    /// Runs `zot` as `root` on a pseudoterminal, and types `reply`. Returns all that it shows.
+    /// A command that runs `zot` as `root` on a pseudoterminal.
+    fn script(&self, line: &str) -> Command {
+        let line = format!("'{}' {line}", command().get_program().display());
+        let mut script = Command::new(needs::program("script"));
+        script
+            .args(["-qec", &line, "/dev/null"])
+            .env_remove("CI")
+            .current_dir(self.directory.path());
+        script.envs([("ZOT_REGISTRY", &*self.url), ("ZOT_USER", ROOT.0), ("ZOT_PASSWORD", ROOT.1)]);
+        script
+    }
+
+    /// Runs `zot` on a pseudoterminal, and types `reply`. Returns all that it shows.
     fn answer(&self, line: &str, reply: &str) -> String {
         self.write("typed", reply);
         let typed = fs::File::open(self.directory.path().join("typed")).unwrap();
-        let line = format!("'{}' {line}", command().get_program().display());
-        let mut script = Command::new(needs::program("script"));
-        script.args(["-qec", &line, "/dev/null"]).stdin(typed).current_dir(self.directory.path());
-        script.envs([("ZOT_REGISTRY", &*self.url), ("ZOT_USER", ROOT.0), ("ZOT_PASSWORD", ROOT.1)]);
-        let output = tokio::task::block_in_place(|| script.output()).unwrap();
+        let output = tokio::task::block_in_place(|| self.script(line).stdin(typed).output());
+        let output = output.unwrap();
         format!("{}{}", String::from_utf8(output.stdout).unwrap(), output.status)
+    }
+
+    /// Runs `zot` on a pseudoterminal, and agrees to its question after `meanwhile`. Returns what it
+    /// shows from then on.
+    fn agree_after(&self, line: &str, meanwhile: impl FnOnce()) -> String {
+        let zot = self.script(line).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let (mut zot, mut seen, mut byte) = (zot.unwrap(), Vec::new(), [0]);
+        let (mut keyboard, mut screen) = (zot.stdin.take().unwrap(), zot.stdout.take().unwrap());
+        tokio::task::block_in_place(|| {
+            while !seen.ends_with(b"[y/N]") && screen.read_exact(&mut byte).is_ok() {
+                seen.push(byte[0]);
+            }
+        });
+        meanwhile();
+        keyboard.write_all(b"y\n").unwrap();
+        let mut rest = String::new();
+        tokio::task::block_in_place(|| screen.read_to_string(&mut rest)).unwrap();
+        zot.wait().unwrap();
+        rest
     }
 
     fn run(&self, login: Login<'_>, line: &str) -> String {
@@ -252,8 +284,10 @@ async fn apply_asks_a_terminal_before_it_exposes_or_removes_something() {
     terminal.write("risky.yaml", &risky);
     let (apply, stored) =
         ("apply risky.yaml --prune robots,projects", terminal.run(ROOT, "project export"));
-    for reply in ["n\n", "\n"] {
-        let seen = terminal.answer(apply, reply);
+    terminal.write("password", ROOT.1);
+    let piped = format!("{apply} --password-stdin < password");
+    for (line, reply) in [(apply, "n\n"), (apply, "\n"), (piped.as_str(), "n\n")] {
+        let seen = terminal.answer(line, reply);
         for expected in [
             "team: widens the visibility from private to public",
             "team: removes an immutable tag rule (tags: v*)",
@@ -278,4 +312,23 @@ async fn apply_asks_a_terminal_before_it_exposes_or_removes_something() {
         terminal.run(ROOT, "apply stored.yaml --prune settings");
     }
     assert_eq!(terminal.json(ROOT, apply)["dryRun"], false, "a script is not asked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs script"]
+async fn apply_makes_only_the_confirmed_changes_and_asks_no_ci_job() {
+    let registry = Shape::AllInOne.start(settings(json!({}))).await;
+    let terminal = Terminal { url: registry.url(), directory: tempfile::tempdir().unwrap() };
+    let apply = "apply none.yaml --prune projects";
+    terminal.write("none.yaml", "projects: []");
+    terminal.run(ROOT, "project create old --owner alice");
+    let seen = terminal.agree_after(apply, || {
+        terminal.run(ROOT, "project create new --owner alice");
+    });
+    assert!(seen.contains("since the question"), "{seen}");
+
+    let mut job = terminal.script(apply);
+    let output = tokio::task::block_in_place(|| job.env("CI", "true").output()).unwrap();
+    let seen = String::from_utf8(output.stdout).unwrap();
+    assert!(seen.contains("Made 2 changes.") && !seen.contains("[y/N]"), "{seen}");
 }

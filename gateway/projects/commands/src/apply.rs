@@ -34,7 +34,8 @@ pub struct ApplyArguments {
     /// Let new projects take over existing repositories. For administrators.
     #[arg(long)]
     adopt: bool,
-    /// Do not ask before changes that expose or remove something. Only a terminal is ever asked.
+    /// Do not ask before changes that expose or remove something. Without a terminal, or if `$CI`
+    /// is set, the command never asks.
     #[arg(long, short)]
     yes: bool,
 }
@@ -55,8 +56,11 @@ impl ApiCommand for ApplyArguments {
         };
         // Scripts read standard output.
         output::print_stderr(format_args!("Registry: {}", client.base));
-        if !self.dry_run && !self.yes && confirm::has_terminal() {
-            confirm::ask_if_risky(client, &document, &send(true)?)?;
+        if !self.dry_run
+            && !self.yes
+            && let Some(mut terminal) = confirm::terminal(client)
+        {
+            confirm::ask_if_risky(client, &document, &mut terminal, &|| send(true))?;
         }
         let result = send(self.dry_run)?;
         let text = describe(&result);

@@ -60,6 +60,8 @@ pub(crate) struct ApiClient {
     pub(crate) base: String,
     /// Its host and port.
     pub(crate) host: String,
+    /// Whether standard input had the password.
+    pub(crate) has_read_stdin: bool,
     authorization: Option<HeaderValue>,
 }
 
@@ -101,6 +103,7 @@ impl ApiClient {
             http: http.build().context("create the HTTP client")?,
             base: url.as_str().trim_end_matches('/').to_owned(),
             host,
+            has_read_stdin: arguments.password_stdin,
             authorization,
         })
     }

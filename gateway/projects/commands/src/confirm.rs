@@ -4,12 +4,14 @@
 
 use std::{
     collections::BTreeMap,
-    io::{self, IsTerminal as _, Write as _},
+    fs::File,
+    io::{self, BufRead, BufReader, IsTerminal as _, Write as _},
 };
 
 use anyhow::{Context as _, ensure};
 use reqwest::Method;
 use serde_json::{Value, json};
+use zot_config::ClientVariables;
 use zot_process::output;
 
 use crate::{
@@ -29,17 +31,29 @@ struct ProjectChanges<'a> {
     changes: Vec<&'a Value>,
 }
 
-/// Whether somebody can see a question and answer it.
-pub(crate) fn has_terminal() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
+/// The input of the terminal, if somebody can see a question and answer it.
+pub(crate) fn terminal(client: &ApiClient) -> Option<Box<dyn BufRead>> {
+    // Buildkite, CircleCI and Travis CI give each job a terminal, at which it would wait forever.
+    if ClientVariables::of_process().is_ci || !io::stderr().is_terminal() {
+        None
+    } else if io::stdin().is_terminal() {
+        Some(Box::new(BufReader::new(io::stdin())))
+    } else if client.has_read_stdin {
+        Some(Box::new(BufReader::new(File::open("/dev/tty").ok()?)))
+    } else {
+        None
+    }
 }
 
-/// Fails if the dry run `plan` of `document` has risky changes, and the user declines them.
+/// Fails if a `dry_run` of `document` has risky changes and the user declines them, or if the
+/// changes are different once the user has agreed.
 pub(crate) fn ask_if_risky(
     client: &ApiClient,
     document: &Value,
-    plan: &Value,
+    terminal: &mut dyn BufRead,
+    dry_run: &dyn Fn() -> anyhow::Result<Value>,
 ) -> anyhow::Result<()> {
+    let plan = &dry_run()?;
     let (mut lines, mut previews) = (Vec::new(), 0);
     for project in by_project(plan) {
         // A new project has nothing to expose or to lose.
@@ -65,12 +79,23 @@ pub(crate) fn ask_if_risky(
     output::print_stderr(format_args!("These changes need confirmation:\n{}", lines.join("\n")));
     write!(io::stderr(), "Apply the file to {}? [y/N] ", client.base).context("ask")?;
     let mut reply = String::new();
-    io::stdin().read_line(&mut reply).context("read the reply")?;
+    terminal.read_line(&mut reply).context("read the reply")?;
     ensure!(
         matches!(reply.trim().to_ascii_lowercase().as_str(), "y" | "yes"),
         "nothing was changed: `--dry-run` lists all changes, and `--yes` makes them without asking"
     );
+    // A question can stay open for hours, and pruning deletes what others create meanwhile.
+    ensure!(
+        outline(plan) == outline(&dry_run()?),
+        "nothing was changed, because somebody has changed these projects since the question: run the command again"
+    );
     Ok(())
+}
+
+/// The changes of a plan without their details, in which a default expiry follows the clock.
+fn outline(plan: &Value) -> Vec<[&str; 3]> {
+    let changes = entries(&plan["changes"]);
+    changes.map(|change| ["project", "action", "target"].map(|key| text(change, key))).collect()
 }
 
 fn text<'a>(record: &'a Value, key: &str) -> &'a str {

@@ -15,6 +15,8 @@ pub struct ClientVariables {
     pub password: Option<Secret>,
     /// `ZOT_TOKEN`: an identity token.
     pub token: Option<Secret>,
+    /// `CI`, unless it is `false` or `0`: the command runs in a CI job.
+    pub is_ci: bool,
 }
 
 impl ClientVariables {
@@ -27,6 +29,7 @@ impl ClientVariables {
             user: read("ZOT_USER"),
             password: read("ZOT_PASSWORD").map(Secret::new),
             token: read("ZOT_TOKEN").map(Secret::new),
+            is_ci: read("CI").is_some_and(|it| it != "0" && !it.eq_ignore_ascii_case("false")),
         }
     }
 }
