@@ -5,9 +5,10 @@ use zot_projects::ProjectMember;
 /// The reason why the name of a member is not the one that it looks like.
 pub fn member_name_problem(member: &ProjectMember) -> Option<String> {
     let name = member.user.as_ref().or(member.group.as_ref())?;
-    // Some scripts need joiners or wide spaces, but only between other characters.
+    // Some scripts need joiners or wide spaces, but only between their own characters.
     let mut ends = name.chars().take(1).chain(name.chars().next_back());
-    let found = name.chars().find(|c| is_invisible(*c));
+    let is_latin = name.chars().all(|c| c.is_ascii() || is_joiner(c));
+    let found = name.chars().find(|c| is_invisible(*c) || is_latin && is_joiner(*c));
     let found = found.or_else(|| ends.find(|c| c.is_whitespace() || is_joiner(*c)))?;
     let kind = match found {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => "a no-break space",
