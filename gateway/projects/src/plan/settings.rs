@@ -209,7 +209,7 @@ impl ChangePlan<'_> {
         patterns: &[String],
     ) -> Result<(), ProjectError> {
         if self.limits().denied_actions.contains(&ProjectAction::Delete) {
-            let reason = "retention deletes images, and this registry does not allow `delete` (`projects.limits.deniedActions`): you can only remove the policies";
+            let reason = "retention deletes images, and this registry does not allow `delete` (`projects.limits.deniedActions`): you can only remove the last policy, or all of them";
             return Err(ProjectError::Denied(reason.to_owned()));
         }
         let delete = ProjectActions::of(&[ProjectAction::Delete]);

@@ -40,6 +40,8 @@ async fn retention_needs_delete_on_all_that_a_change_can_affect() {
     for user in ["alice", "root"] {
         registry.refuses(user, PATCH, json!({"retention": [all]}), "deniedActions").await;
     }
+    registry.refuses("alice", PATCH, json!({"retention": [web]}), "only remove the last").await;
+    registry.ok("alice", PATCH, json!({"retention": [db]})).await;
     let stored = registry.ok("alice", PATCH, json!({"description": "changed"})).await;
     assert!(stored["warnings"].to_string().contains("the policies delete nothing"), "{stored}");
     let removed = registry.ok("alice", PATCH, json!({"retention": []})).await;
@@ -162,6 +164,7 @@ async fn a_new_name_with_an_invisible_character_is_refused_and_a_stored_one_bloc
         ("user", "b\u{200b}ob", "`b<U+200B>ob` has a zero-width space"),
         ("user", " bob", "a stray space"),
         ("user", "bob\u{200d}", "an invisible character"),
+        ("user", "b\u{200c}ob", "an invisible character"),
         ("group", "Dev\u{a0}Team", "a no-break space"),
     ] {
         registry.refuses("alice", MEMBERS, json!({key: name, "role": "guest"}), reason).await;
