@@ -13,8 +13,8 @@ use crate::{
     upstream::{CLIENT_PATIENCE, Sources, UpstreamDeadlines, UpstreamRepository},
 };
 
-/// How long each upstream may take to revalidate a stored image. Without one, an upstream leaves
-/// this much for each of the next ones, as far as [`CLIENT_PATIENCE`] allows.
+/// How long each upstream may take to revalidate a stored image, and the least that it gets for a
+/// new one.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 impl UpstreamImages {
@@ -58,7 +58,8 @@ impl UpstreamImages {
         let mut failure = UpstreamFailure::Absent;
         for (number, source) in sources.iter().enumerate() {
             let left = CLIENT_PATIENCE.saturating_sub(begun.elapsed());
-            let longest = if is_needed { share(left, sources.len() - number) } else { PATIENCE };
+            let is_last = number + 1 == sources.len();
+            let longest = if is_needed { share(left, is_last) } else { PATIENCE };
             let patience = UpstreamDeadlines::new(longest, is_needed);
             match self.query_upstream(source, repository, reference, has_seen, patience).await {
                 Err(UpstreamFailure::Absent) => {
@@ -187,8 +188,9 @@ impl UpstreamImages {
     }
 }
 
-/// Returns how much of the time that is `left` goes to the first of some upstreams.
-fn share(left: Duration, upstreams: usize) -> Duration {
-    let upstreams = u32::try_from(upstreams).unwrap_or(u32::MAX).max(1);
-    left.saturating_sub(PATIENCE * (upstreams - 1)).max(left / upstreams)
+/// Returns how much of the time that is `left` goes to an upstream. The next ones share one reserve:
+/// those that lack the image respond at once, so their number must not shorten the wait.
+fn share(left: Duration, is_last: bool) -> Duration {
+    let reserve = if is_last { Duration::ZERO } else { PATIENCE };
+    left.saturating_sub(reserve).max(PATIENCE)
 }

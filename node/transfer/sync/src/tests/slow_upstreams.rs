@@ -53,7 +53,7 @@ async fn pull(
 #[tokio::test]
 async fn the_first_pull_waits_for_a_slow_manifest_or_token() {
     for (slow, seconds, others) in
-        [("/manifests/", 24, 0), ("/token", 24, 0), ("/manifests/", 14, 1)]
+        [("/manifests/", 24, 0), ("/token", 24, 0), ("/manifests/", 14, 1), ("/manifests/", 14, 5)]
     {
         let pulled = pull(slow, seconds, others).await;
         assert!(pulled.is_ok(), "{slow}, {seconds} s: {pulled:?}");
