@@ -97,7 +97,8 @@ fn property<'a>(schema: &'a Value, key: &str) -> Option<&'a Value> {
 /// Refuses what the file's parser would silently take for something else: YAML turns the tag `1.10`
 /// into the number 1.1, and a list whose only pattern is commented out into no restriction.
 fn refuse_ambiguous(value: &Value, schema: &Value, path: &KeyPath) -> Result<(), ProjectError> {
-    let is_list = schema["type"] == "array";
+    // The `type` of `keepTags` is not just `array`, because it also takes a word.
+    let is_list = schema["items"].is_object();
     let invalid = |path: &KeyPath, reason: &str| ProjectError::Invalid(format!("{path}: {reason}"));
     match value {
         Value::Null if is_list => Err(invalid(path, "has no entry: add one, or remove the key")),

@@ -244,6 +244,8 @@ async fn a_document_that_may_mean_something_else_is_refused() {
         ("members", bob(json!([null])), "members[0].repositories[0]: is empty"),
         ("members", bob(json!(["a/web/**"])), "write `web/**`, or `{a}/web/**`"),
         ("retention", json!([{"repositories": null}]), "retention[0].repositories: has no entry"),
+        ("retention", json!([{"keepTags": null}]), "retention[0].keepTags: has no entry"),
+        ("retention", json!([{"keepTags": {"patterns": [1.10]}}]), "patterns[0]: must be a string"),
         ("robots", scopes(json!([])), "scopes[0].repositories: has no entry"),
         ("robots", scopes(NONE), "scopes: invalid type"),
         ("robots", scopes(json!(["a/web"])), "write `web`"),
