@@ -234,10 +234,11 @@ fn deletion(page: &ProjectPage) -> Markup {
 mod tests {
     use super::*;
 
-    /// The keys of a schema at any depth, without their older names.
+    /// The keys of a schema at any depth, without their older names, and without `holdFor`, which
+    /// the API refuses.
     fn keys(schema: &Value) -> Vec<&str> {
         let own = schema["properties"].as_object().into_iter().flatten();
-        let own = own.filter(|(key, _)| *key != "repoNames");
+        let own = own.filter(|(key, _)| !["repoNames", "holdFor"].contains(&key.as_str()));
         let mut found: Vec<&str> =
             own.flat_map(|(key, schema)| [vec![key.as_str()], keys(schema)].concat()).collect();
         found.extend(schema.get("items").map(keys).unwrap_or_default());
