@@ -100,6 +100,16 @@ async fn a_change_to_a_faulty_rule_must_correct_it_and_no_rule_may_shadow_an_old
 }
 
 #[tokio::test]
+async fn a_member_with_a_stored_faulty_pattern_can_get_another_role() {
+    let member =
+        |user: &str, role: &str| json!({"user": user, "role": role, "repositories": ["web,api"]});
+    let registry = with_stored("members", &json!([member("bob", "developer")])).await;
+    let request = "POST /projects/a/members";
+    registry.ok("root", request, member("bob", "guest")).await;
+    registry.refuses("root", request, member("carol", "guest"), "members[1].repositories[0]").await;
+}
+
+#[tokio::test]
 async fn the_scopes_of_robots_are_rules_too() {
     let registry = with_stored("members", &json!([])).await;
     let scope = json!({"actions": ["read"], "repositories": ["!qa/**"]});

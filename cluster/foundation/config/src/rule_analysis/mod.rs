@@ -16,7 +16,7 @@ mod rule_list;
 
 use std::cmp::Reverse;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use fault::{RetentionRisk, RuleFault};
 pub use retention::retention_faults;
@@ -109,8 +109,10 @@ fn project_search() -> NameSearch {
     NameSearch::new(NameKind::BelowProject, PROJECT_BUDGET_BYTES)
 }
 
+/// A member is known by its name, so that it can always be given a lesser role.
 fn member_faults(project: &Project, path: &KeyPath) -> Vec<RuleFault> {
-    let members = project.members.iter().map(|it| (it.show(), it.repositories.as_slice()));
+    let members = project.members.iter();
+    let members = members.map(|it| (json!([it.user, it.group]), it.repositories.as_slice()));
     repository_faults(members, path)
 }
 
