@@ -86,8 +86,8 @@ groups:
         expr: sum by (instance, store) (zot_retention_held_repositories) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Retention would remove most tags of {{ $value }} repositories in {{ $labels.store }}, and is on hold"
-          action: Run `zot retention plan` to see them. Correct `storage.retention` and restart the registry, or run `zot retention confirm` if the policies are right.
+          summary: "Retention is on hold in {{ $value }} repositories of {{ $labels.store }}: it would remove most tags, or a rule is faulty"
+          action: Run `zot retention plan` to see them. Correct the policy in `storage.retention` or in the project, or run `zot retention confirm FILE REPOSITORY` if it is right.
 
       - alert: ZotCopiesFail
         expr: sum by (registry) (zot_copies_failing) > 0
