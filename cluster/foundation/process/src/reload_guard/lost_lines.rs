@@ -14,9 +14,12 @@ pub(super) struct LostLines<'a> {
 }
 
 impl<'a> LostLines<'a> {
-    /// Returns nothing if `new` has the end of `old`, or only changes its last line or its last
-    /// values.
+    /// Returns nothing if `new` has the end of `old`, also as a comment, or only changes its last
+    /// line or its last values.
     pub(super) fn between(old: &'a str, new: &str) -> Option<Self> {
+        if has_end_as_comment(old, new) {
+            return None;
+        }
         let (old_lines, new_lines) = (settings(old), settings(new));
         let (lines, added) =
             (unmatched_end(&old_lines, &new_lines), unmatched_end(&new_lines, &old_lines));
@@ -30,6 +33,18 @@ impl<'a> LostLines<'a> {
         let is_lost = is_within_line || !(is_edited || is_kept);
         is_lost.then_some(Self { lines, replacements: added.len(), is_within_line })
     }
+}
+
+/// Whether `new` ends with a comment that is the last line of `old`, and not an equal one further up.
+fn has_end_as_comment(old: &str, new: &str) -> bool {
+    let Some(end) = old.trim_end().lines().next_back().map(uncommented) else { return false };
+    let count = |text: &str| text.lines().filter(|line| uncommented(line) == end).count();
+    let last = new.trim_end().lines().next_back().unwrap_or_default();
+    last.trim_start().starts_with('#') && uncommented(last) == end && count(new) >= count(old)
+}
+
+fn uncommented(line: &str) -> &str {
+    line.trim_start_matches(['#', ' ', '\t']).trim_end()
 }
 
 /// The lines without their values.

@@ -228,6 +228,17 @@ fn ordinary_edits_apply() {
 }
 
 #[test]
+fn a_last_comment_shows_that_a_file_is_complete() {
+    let old = format!("{LOGINS}  realm: old\n  readOnly: true\n");
+    assert_eq!(change(&old, &format!("{LOGINS}  # realm: old\n  # readOnly: true\n")), Ok(()));
+    assert_eq!(change(&old, &format!("{LOGINS}  # realm: old\n")), Err(Truncated));
+    assert_eq!(change(&format!("{old}# footer\n"), &format!("{LOGINS}# footer\n")), Ok(()));
+    // The same comment also stands further up.
+    let (start, end) = (format!("{LOGINS}# ---\n"), "  readOnly: true\n# ---\n");
+    assert_eq!(change(&format!("{start}{end}"), &start.replace("/a", "/b")), Err(Truncated));
+}
+
+#[test]
 fn an_end_marker_also_reveals_a_cut_in_appended_lines() {
     let (old, appended) = (format!("{LOGINS}# end\n"), format!("{LOGINS}  realm: new\n"));
     assert_eq!(change(&old, &appended), Err(Truncated));
