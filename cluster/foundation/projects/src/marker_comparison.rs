@@ -51,6 +51,9 @@ impl ProjectDirectory {
                 comparison.obsolete.push(marker.clone());
             }
         }
+        let mut nested = earlier_below(snapshot, &comparison.lost);
+        comparison.lost.append(&mut nested);
+        comparison.lost.sort();
         Ok(comparison)
     }
 
@@ -65,4 +68,19 @@ impl ProjectDirectory {
         };
         Ok(!self.audit_log(&query).await?.entries.is_empty())
     }
+}
+
+/// Markers that close the earlier projects below a lost one. Such a project was deleted to
+/// make room and has come back with old rows. Its longer name would win over the placeholder.
+fn earlier_below(snapshot: &ProjectSnapshot, lost: &[ProjectMarker]) -> Vec<ProjectMarker> {
+    let mut nested = Vec::new();
+    for outer in lost {
+        for entry in snapshot.projects_below(&outer.project) {
+            let marker = ProjectMarker { project: entry.name().to_owned(), ..*outer };
+            if marker.is_absent_from(snapshot) {
+                nested.push(marker);
+            }
+        }
+    }
+    nested
 }

@@ -113,7 +113,8 @@ pub async fn restore_projects(
 /// The records of a backup beside those of the registry.
 struct RecordComparison<'a> {
     backup: &'a BackedUpRecords,
-    /// The registry's records for the keys of the backup, and for the projects of its robots.
+    /// The registry's records for the keys of the backup, for the projects of its robots, and for
+    /// the names above its projects.
     stored: BackedUpRecords,
     repositories: Option<&'a [String]>,
     /// Whether the registry's revision is lower than the backup's, as in a new database, or it has
@@ -130,6 +131,7 @@ impl<'a> RecordComparison<'a> {
     ) -> Result<Self> {
         let mut keys: BTreeSet<RecordKey> = backup.keys().cloned().collect();
         keys.extend(backup.keys().map(owner));
+        keys.extend(backup.keys().flat_map(parents));
         let names: Vec<String> = keys.iter().map(RecordKey::row).collect();
         let values = rows.get_many(&names).await?;
         let mut stored = BackedUpRecords::new();
@@ -154,11 +156,17 @@ impl<'a> RecordComparison<'a> {
         self.stored.get(key).is_some_and(|it| Some(origin(it)) == self.backup.get(key).map(origin))
     }
 
+    /// Whether another project has a name above this one. The longer name would win, and give some
+    /// of its repositories to the members and the visibility of the backup.
+    fn is_nested(&self, key: &RecordKey) -> bool {
+        parents(key).iter().any(|parent| self.stored.contains_key(parent) && !self.is_kept(parent))
+    }
+
     fn replaced(&self) -> Vec<String> {
         let mut replaced = Vec::new();
         for key in self.backup.keys() {
             if let RecordKey::Project(name) = key
-                && self.stored.contains_key(key)
+                && (self.stored.contains_key(key) || self.is_nested(key))
                 && !self.is_kept(key)
             {
                 replaced.push(name.clone());
@@ -173,6 +181,7 @@ impl<'a> RecordComparison<'a> {
         let owner = owner(key);
         let is_wanted = match (&owner, self.repositories) {
             _ if !self.backup.contains_key(&owner) => self.is_behind,
+            _ if self.is_nested(&owner) => false,
             (RecordKey::Project(name), Some(repositories)) => {
                 repositories.iter().any(|repository| below_project(name, repository).is_some())
             }
@@ -255,6 +264,12 @@ fn owner(key: &RecordKey) -> RecordKey {
         RecordKey::Robot(project, _) => RecordKey::Project(project.clone()),
         RecordKey::Project(_) | RecordKey::Role(_) => key.clone(),
     }
+}
+
+/// The projects in which a project would be nested.
+fn parents(key: &RecordKey) -> Vec<RecordKey> {
+    let RecordKey::Project(name) = key else { return Vec::new() };
+    name.match_indices('/').map(|(end, _)| RecordKey::Project(name[..end].to_owned())).collect()
 }
 
 /// Whether somebody has deleted a missing project. If the audit log no longer says, only a registry

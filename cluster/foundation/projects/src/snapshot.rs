@@ -166,7 +166,12 @@ impl ProjectSnapshot {
     /// Another project that would share repositories with a project of this name.
     pub fn overlapping(&self, name: &str) -> Option<&Arc<ProjectEntry>> {
         let mut parents = name.match_indices('/').filter_map(|(end, _)| self.project(&name[..end]));
-        parents.next().or_else(|| self.projects.with_prefix(format!("{name}/")).next())
+        parents.next().or_else(|| self.projects_below(name).next())
+    }
+
+    /// The projects that would be nested in a project of this name.
+    pub(crate) fn projects_below(&self, name: &str) -> impl Iterator<Item = &Arc<ProjectEntry>> {
+        self.projects.with_prefix(format!("{name}/"))
     }
 
     /// The widest visibility of any project.

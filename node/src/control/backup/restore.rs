@@ -161,7 +161,11 @@ impl ControlExecutor {
             answers.remark(line.trim_end().to_owned()).await?;
         }
         for name in &restored.replaced {
-            answers.remark(format!("skipped project {name}: another project has its name")).await?;
+            answers
+                .remark(format!(
+                    "skipped project {name}: another project has its name, or a prefix of it"
+                ))
+                .await?;
         }
         answers.remark(format!("{changes} {restored}")).await?;
         if !request.is_dry_run {

@@ -135,3 +135,34 @@ async fn an_earlier_project_of_the_name_does_not_get_the_images_of_a_lost_one() 
     assert_eq!(placeholders(&directory).await, ["team"]);
     assert_eq!(directory.current().robots().count(), 0);
 }
+
+#[tokio::test]
+async fn an_earlier_project_below_a_lost_one_is_closed_with_it() {
+    let database = Arc::<TestDatabase>::default();
+    let directory = database.directory(json!({}));
+    let public = project(json!({"name": "team/a", "visibility": "public"}));
+    let snapshot = write(&directory, &[public, named("teams")]).await;
+    let own = ProjectMarker::of(snapshot.project("team/a").unwrap()).unwrap();
+    let created_at = own.created_at.after(std::time::Duration::from_secs(60));
+    let lost = ProjectMarker { project: "team".to_owned(), revision: 3, created_at };
+
+    let mut markers = Markers::from([lost]);
+    assert_eq!(reconcile(&directory, &mut markers).await, ["team", "team/a"]);
+    assert!(reconcile(&directory, &mut markers).await.is_empty());
+    assert_eq!(placeholders(&directory).await, ["team", "team/a"]);
+}
+
+#[tokio::test]
+async fn a_restore_nests_no_project_in_a_later_one() {
+    let database = Arc::<TestDatabase>::default();
+    let directory = database.directory(json!({}));
+    let public = project(json!({"name": "team/a", "visibility": "public"}));
+    write(&directory, &[public, robot("team/a", "ci")]).await;
+    let backup = database.dump().await;
+    delete(&directory, "team/a").await;
+    write(&directory, &[named("team")]).await;
+
+    let restored = restore_projects(database.clone(), &backup, None, false).await.unwrap();
+    assert!(restored.entries.is_empty(), "{restored}");
+    assert_eq!(restored.replaced, ["team/a"]);
+}
