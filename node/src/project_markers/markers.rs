@@ -10,7 +10,7 @@ use zot_config::{Config, projects::below_project};
 use zot_contract::{BoxError, RegistryError, Result};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_projects::{ProjectDirectory, ProjectMarker, ProjectSnapshot};
+use zot_projects::{ProjectDirectory, ProjectMarker, ProjectSnapshot, RecordSource};
 use zot_runtime::telemetry::chain;
 
 use super::store::MarkedStore;
@@ -30,6 +30,7 @@ const ATTEMPTS_MAX: usize = 20;
 pub(crate) struct ProjectMarkers {
     pub(super) projects: ProjectDirectory,
     stores: Vec<MarkedStore>,
+    is_clustered: bool,
     /// Whether the markers have been compared with the rows since the start.
     is_compared: watch::Sender<bool>,
     /// Held while markers are listed or changed.
@@ -78,6 +79,7 @@ impl ProjectMarkers {
         Self {
             projects: projects.clone(),
             stores,
+            is_clustered,
             is_compared: watch::Sender::new(false),
             updating: Mutex::default(),
             closing: Mutex::default(),
@@ -86,6 +88,15 @@ impl ProjectMarkers {
 
     /// Whether the project of a repository is unconfirmed; without a repository, whether any is.
     pub(super) fn is_unconfirmed(&self, repository: Option<&RepositoryName>) -> bool {
+        // A gateway that has started since the loss knows only the projects of its file.
+        if self.is_clustered && self.projects.has_lost_rows() {
+            let Some(name) = repository else { return true };
+            let snapshot = self.projects.current();
+            let project = snapshot.project_of(name.as_str());
+            if project.is_some_and(|(entry, _)| entry.info.source == RecordSource::Api) {
+                return true;
+            }
+        }
         self.projects.unconfirmed().iter().any(|marker| {
             repository.is_none_or(|name| below_project(&marker.project, name.as_str()).is_some())
         })

@@ -1,7 +1,9 @@
 use std::path::Path;
 
 use zot_config::projects::{Project, ProjectsConfig};
-use zot_contract::{CallContext, MemoryRegistry, PageRequest, Registry, RegistryError};
+use zot_contract::{
+    CallContext, MemoryRegistry, PageRequest, ProjectRowWrite, Registry, RegistryError, UserName,
+};
 use zot_oci::RepositoryName;
 use zot_projects::{AuditEntry, ChangeAuthor, ProjectChange, ProjectTransaction};
 
@@ -80,6 +82,19 @@ async fn a_lost_project_is_refused_until_the_gateways_know_its_placeholder() {
     node.markers.confirm().await;
     assert!(!node.refuses("routed/team/app").await);
     assert!(node.registry.list_repositories(&cx, &page).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_node_refuses_its_projects_once_all_rows_are_lost() {
+    let root = tempfile::tempdir().unwrap();
+    let node = TestNode::start(root.path()).await;
+    node.create("team").await;
+    assert!(!node.refuses("team/app").await);
+
+    let (cx, loss) = (CallContext::internal(), [ProjectRowWrite::delete("head".to_owned())]);
+    node.registry.write_project_rows(&cx, &UserName::of_projects(), &loss).await.unwrap();
+    assert!(node.markers.projects.refresh().await.is_err());
+    assert!(node.refuses("team/app").await && !node.refuses("other/app").await);
 }
 
 #[tokio::test(start_paused = true)]

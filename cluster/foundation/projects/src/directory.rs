@@ -5,7 +5,7 @@ use std::{
     ops::Deref,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -64,6 +64,7 @@ struct DirectoryState {
     uses: PendingUses,
     pauses: PauseDetector,
     unconfirmed: ArcSwap<Vec<ProjectMarker>>,
+    has_lost_rows: AtomicBool,
 }
 
 #[derive(Default)]
@@ -115,6 +116,7 @@ impl ProjectDirectory {
             uses: PendingUses::default(),
             pauses: PauseDetector::default(),
             unconfirmed: ArcSwap::default(),
+            has_lost_rows: AtomicBool::new(false),
         }))
     }
 
@@ -243,6 +245,12 @@ impl ProjectDirectory {
         self.0.unconfirmed.store(Arc::new(markers));
     }
 
+    /// Whether all rows have disappeared since the snapshot was read. A process that starts now
+    /// cannot tell that from a registry without projects.
+    pub fn has_lost_rows(&self) -> bool {
+        self.0.has_lost_rows.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn pauses(&self) -> &PauseDetector {
         &self.0.pauses
     }
@@ -309,15 +317,19 @@ impl ProjectDirectory {
 
     async fn read_head(&self, rows: &StoredRows) -> Result<JournalPosition> {
         let had_rows = self.current().revision() > 0;
-        match rows.head().await {
+        let head = match rows.head().await {
             // Nothing is stored while a node runs a release without projects.
-            Err(RegistryError::OlderMember { .. }) if !had_rows => Ok(JournalPosition::default()),
+            Err(RegistryError::OlderMember { .. }) if !had_rows => JournalPosition::default(),
+            head => head?,
+        };
+        let is_lost = head.revision == 0 && had_rows;
+        self.0.has_lost_rows.store(is_lost, Ordering::Relaxed);
+        if is_lost {
             // An empty snapshot would open every private project.
-            Ok(head) if head.revision == 0 && had_rows => Err(RegistryError::internal(
-                "the metadata has lost all projects: run `zot restore`",
-            )),
-            head => head,
+            let reason = "the metadata has lost all projects: run `zot restore`";
+            return Err(RegistryError::internal(reason));
         }
+        Ok(head)
     }
 }
 
