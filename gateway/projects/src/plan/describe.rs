@@ -80,7 +80,15 @@ impl ProjectDifference<'_> {
                 continue;
             };
             let shown = |webhook: &ProjectWebhook| {
-                ProjectWebhook { url: webhook.origin(), ..webhook.clone() }.to_json()
+                let mut shown =
+                    ProjectWebhook { url: webhook.origin(), ..webhook.clone() }.to_json();
+                // An empty filter lets every event pass.
+                for key in ["repositories", "types"] {
+                    if is_blank(&shown[key]) {
+                        shown[key] = "all".into();
+                    }
+                }
+                shown
             };
             let mut parts = changed_keys(&shown(before), &shown(webhook));
             let hidden = [
@@ -193,5 +201,21 @@ fn text(value: &Value) -> String {
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(", "),
         Value::Object(_) => format!("({})", rule_text(value)),
         other => other.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_webhook_without_patterns_is_for_all_repositories() {
+        let with = |patterns: &[&str]| {
+            let webhook =
+                json!({"name": "cd", "url": "https://cd.example", "repositories": patterns});
+            Project::from_json(&json!({"name": "a", "webhooks": [webhook]})).unwrap()
+        };
+        let changes = project_changes(&with(&["web"]), &with(&[]));
+        assert_eq!(changes[0].detail, "repositories: web -> all");
     }
 }
