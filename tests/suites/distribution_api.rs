@@ -92,6 +92,7 @@ async fn deleted_parts_free_their_space_and_stay_deleted() {
     let quotas = json!([{"repositories": "**", "size": 120_000}]);
     let mut zot = builder.set("/storage/quotas", quotas).start().await;
     let client = zot.client();
+    wait::until_logged("counted the content of the repositories of a quota", || zot.logs()).await;
     let (index, images) = push_index(&client, "v1", 1).await;
     let more = content::bytes(3, 50_000);
     let upload = format!("/v2/app/blobs/uploads/?digest={}", digest_of(&more));

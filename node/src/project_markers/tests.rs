@@ -1,3 +1,5 @@
+//! Markers of projects, against the rows and a directory.
+
 use std::path::Path;
 
 use zot_config::projects::{Project, ProjectsConfig};

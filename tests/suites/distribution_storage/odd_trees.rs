@@ -183,8 +183,10 @@ async fn foreign_files_and_removed_directories_cost_no_image() {
     for file in ["registry", "backup"] {
         fs::remove_file(root.join(file)).unwrap();
     }
-    fs::remove_dir_all(tree.path("app")).unwrap();
     assert_eq!(zot.run("rebuild").code, Some(0));
+    zot.restart().await;
+    assert!(zot.terminate().await.success());
+    fs::remove_dir_all(tree.path("app")).unwrap();
     zot.restart().await;
     wait::until_logged("is gone from Distribution's storage", || zot.logs()).await;
     for name in names {

@@ -20,7 +20,7 @@ use super::prefix;
 const PROJECTS: &str = "/zot/api/v1/projects";
 
 /// Outside projects, every user may do everything.
-fn settings() -> [(&'static str, Value); 3] {
+fn settings() -> [(&'static str, Value); 4] {
     let all = json!(["read", "create", "update", "delete"]);
     let access = json!({
         "adminPolicy": {"users": ["root"], "actions": all},
@@ -29,6 +29,7 @@ fn settings() -> [(&'static str, Value); 3] {
     [
         ("/http/auth", json!({"htpasswd": {"path": PASSWORDS}})),
         ("/http/accessControl", access),
+        ("/extensions", json!({"search": {"enable": true}, "ui": {"enable": true}})),
         ("/projects", json!({"enable": true, "creators": {"users": ["bob"]}})),
     ]
 }
@@ -178,11 +179,11 @@ async fn a_cluster_closes_a_lost_project_and_names_it_in_its_status() {
         status == 403 && pull(&client, "root", "team", "v1").await == 200
     })
     .await;
-    let reported = cluster.status_in_which("it names the project", |status| {
-        let run = status.runs.get("report-lost-projects");
-        run.is_some_and(|run| run.result.contains("zot project create team"))
-    });
-    reported.await;
+    wait::until("the Operations page names the project", async || {
+        let page = client.get("/operations").basic("root", "secret").await;
+        page.expect(200).text().contains("zot project create team")
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -52,8 +52,8 @@ impl Watched {
     }
 
     async fn until(&self, user: &str, known: bool) {
-        let known = async { while self.lets_in(user, "secret").await != known {} };
-        tokio::time::timeout(PATIENCE, known).await.expect("the file is read again");
+        wait::until("the file is read again", async || self.lets_in(user, "secret").await == known)
+            .await;
     }
 }
 
