@@ -39,6 +39,8 @@ const CHUNK_BYTES_MAX: u64 = 16 << 20;
 const CHUNK_BYTES_MIN: u64 = 256 << 10;
 /// The most requests of an upload that may fail without progress. Each halves the chunk size.
 const FAILURES_MAX: u32 = 8;
+/// Distribution's status for a request whose body ended early.
+const CLIENT_CLOSED_REQUEST: u16 = 499;
 /// The most blobs whose repository is remembered for mounts, and the most interrupted uploads.
 const MOUNTABLE_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 const INTERRUPTED_MAX: NonZeroUsize = NonZeroUsize::new(64).unwrap();
@@ -162,6 +164,12 @@ impl TargetClient {
                 let response = failed.map_err(|error| PeerError::Failed(error.to_string()))?;
                 return self.accepted(response, repository).await.map(drop);
             }
+            if status.is_some_and(|status| status == CLIENT_CLOSED_REQUEST) {
+                // Distribution then closes the connection unannounced. The request that reuses it
+                // fails, so it must be one that does not end the upload.
+                drop(failed);
+                self.has_blob(repository, &blob.digest).await.ok();
+            }
         }
     }
 
@@ -283,5 +291,5 @@ impl TargetUploadSession {
 /// Whether smaller requests may succeed after this status. GHCR responds with 416 to a large chunk,
 /// and proxies with 408, 502 or 504 to a slow request. A token may expire while a proxy buffers one.
 fn may_pass_in_chunks(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 401 | 408 | 413 | 416 | 502 | 504)
+    matches!(status.as_u16(), 401 | 408 | 413 | 416 | CLIENT_CLOSED_REQUEST | 502 | 504)
 }
