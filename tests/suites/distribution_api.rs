@@ -101,8 +101,16 @@ async fn deleted_parts_free_their_space_and_stay_deleted() {
         client.delete(&part).await.expect(202);
     }
     client.post(&upload).body(more).await.expect(201);
-    assert_eq!(zot.run("scrub").code, Some(0));
-    let backup = zot.run_with("backup", &[zot.directory().join("backup").to_str().unwrap()]);
+    // The tag can no longer be pulled. A deleted platform only leaves a sparse index.
+    let scrub = zot.run("scrub");
+    let layer = digest_of(&images[1].layers[0]);
+    let hex = &layer["sha256:".len()..];
+    let rows: Vec<&str> = scrub.stdout.lines().skip(1).flat_map(str::split_whitespace).collect();
+    assert_eq!(rows.join(" "), format!("app v1 affected {hex} blob not found"), "{scrub:?}");
+    assert_eq!(scrub.code, Some(1));
+    let destination = zot.directory().join("backup");
+    fs::create_dir(&destination).unwrap();
+    let backup = zot.run_with("backup", &[destination.to_str().unwrap()]);
     assert!(format!("{backup:?}").contains("the repository does not have it"), "{backup:?}");
 
     assert!(zot.terminate().await.success());
@@ -118,8 +126,6 @@ async fn deleted_parts_free_their_space_and_stay_deleted() {
     }
     zot.set("/storage/gcDelay", "1ms");
     zot.restart().await;
-    let layer = digest_of(&images[1].layers[0]);
-    let hex = &layer["sha256:".len()..];
     let file = zot.root().join(format!("_blobs/sha256/{}/{hex}", &hex[..2]));
     wait::until("all content is collected", async || {
         zot.run("gc run");

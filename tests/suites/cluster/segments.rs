@@ -134,10 +134,12 @@ async fn swap_and_repair(cluster: &Cluster, whole: &[u8], ranged: &[u8]) -> bool
         firsts.iter().any(|(_, bytes)| *bytes != firsts[0].1)
     })
     .await;
-    // With each other's bytes, they have the checksums that wrong bytes from the bucket would have.
+    // They get each other's bytes, with the checksums that wrong bytes from the bucket would have.
     for (path, own) in &firsts {
         let (_, other) = firsts.iter().find(|(_, other)| other != own).unwrap();
-        fs::write(path, other).unwrap();
+        let (key, other) = (path.file_name().unwrap().as_encoded_bytes(), &other[..SEGMENT]);
+        let checksum = content::blake3_of(&[key, other].concat()).replace("blake3:", "");
+        fs::write(path, [other, checksum.as_bytes()].concat()).unwrap();
     }
 
     let is_downloaded = async || {

@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::json;
 use zot_services::port;
-use zot_tests::{Client, Image, PASSWORDS, digest_of, wait};
+use zot_tests::{Client, Image, digest_of, wait};
 
 use super::{CONFIG, Deployment, Product};
 
@@ -74,7 +74,9 @@ async fn duplicate_sections_and_a_missing_password_file_let_nobody_in(product: P
     let refused = login().await.expect(401);
     let headers = ["x-content-type-options", "x-again"].map(|name| refused.header(name));
     assert_eq!(headers, ["nosniff", "again"]);
-    fs::copy(PASSWORDS, &passwords).unwrap();
+    // Distribution accepts only bcrypt hashes.
+    fs::write(&passwords, "alice:$2b$04$8M0BXV6QXiemY7df4CUimeLjbV8dtC2IjdboG/WQlxyXfh59Z5AP.\n")
+        .unwrap();
     wait::until("the new file is read", async || login().await.status == 200).await;
 }
 with_each_product!(duplicate_sections_and_a_missing_password_file_let_nobody_in);

@@ -301,8 +301,11 @@ async fn a_small_request_cannot_describe_huge_patterns() {
         let entries: Vec<Value> = lists.iter().map(|list| json!({"patterns": list})).collect();
         json!({"retention": [{"keepTags": entries}]})
     };
-    let usual = vec![r"^v?\d+\.\d+\.\d+(-[\w.]+)?$", r"(?i)^sha-[[:xdigit:]]{40}$", r"^\w{1,128}$"];
-    registry.ok("alice", "PATCH /projects/a", keeping(vec![usual; 4])).await;
+    let usual = [r"^v?\d+\.\d+\.\d+(-[\w.]+)?$", r"(?i)^sha-[[:xdigit:]]{40}$", r"^\w{1,128}$"];
+    // Equal rules would shadow each other.
+    let usual = ["^a-", "^b-", "^c-", "^"].map(|start| usual.map(|it| it.replace('^', start)));
+    let usual = usual.iter().map(|list| list.iter().map(String::as_str).collect()).collect();
+    registry.ok("alice", "PATCH /projects/a", keeping(usual)).await;
     for (lists, reason) in [
         (vec![vec![r"(\w{100}){100}"]], "too large to compile"),
         (vec![vec![r"\w{1000}"]; 32], "too large to compile"),

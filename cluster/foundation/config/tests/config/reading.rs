@@ -128,7 +128,7 @@ fn all_problems_are_reported_together_with_their_paths() {
                    "http": {"url": "x", "port": "65536", "tls": {"cert": "/c"}}, "log": {"level": "invalid"}}"#;
     let said = parse("config.json", text).unwrap_err();
     let expected = "config.json: 6 problems\n  \
-        storage.gcInterval: expected a duration such as `300ms`, `30s` or `1h30m`, found the string \"5 minutes\"\n  \
+        storage.gcInterval: expected a duration such as `300ms`, `30s`, `1h30m` or `30d`, found the string \"5 minutes\"\n  \
         storage.gcDlay: unknown key, did you mean `gcDelay`?\n  \
         http.port: invalid port 65536: expected a port from 0 to 65535\n  \
         http.url: unknown key\n  \

@@ -167,9 +167,10 @@ fn a_file_without_authentication_or_access_control_waits_for_a_restart() {
 fn deleting_the_last_lines_applies_if_it_only_revokes() {
     let rules = "  accessControl:\n    repositories:\n      a/**:\n        defaultPolicy: [read]\n";
     let policy = "        policies:\n          - {users: [alice], actions: [update]}\n";
-    let members = "projects:\n  enable: true\n  static:\n    - name: a\n      members:\n";
     let member = "        - {user: bob, role: owner}\n";
     let admins = "    adminPolicy:\n      actions: [update]\n      users:\n        - root\n";
+    let project = "projects:\n  enable: true\n  static:\n    - name: a\n      members:\n";
+    let members = format!("{rules}{admins}{project}");
     for (kept, deleted, expected) in [
         (String::new(), "    apikey: true\n", Ok(())),
         (String::new(), "    bearer: {realm: 'https://t', service: s, cert: /c}\n", Ok(())),
@@ -178,7 +179,7 @@ fn deleting_the_last_lines_applies_if_it_only_revokes() {
         (rules.to_owned(), "      b/**:\n        defaultPolicy: [read]\n", Ok(())),
         (rules.to_owned(), admins, Ok(())),
         (format!("{rules}{admins}"), "        - bob\n", Ok(())),
-        (members.to_owned(), member, Ok(())),
+        (members.clone(), member, Ok(())),
         // The shorter pattern would let every user read.
         (rules.to_owned(), "      a/b/**:\n        defaultPolicy: [create]\n", Err(Truncated)),
         (format!("{members}{member}"), "  auditLogSize: 5\n", Err(Truncated)),

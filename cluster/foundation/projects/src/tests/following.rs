@@ -103,8 +103,9 @@ async fn reads_wait_for_a_refresh_after_a_pause_but_not_in_an_outage() {
         .await;
     advance(Duration::from_secs(4)).await;
     assert!(!gateway.is_fresh() && gateway.usable().unwrap().robot("robot+team+ci").is_some());
-    assert_eq!(wait().await, 0);
-    assert!(gateway.usable().unwrap().robot("robot+team+ci").is_none());
+    // The follower resumes too: it was paused within a refresh, and holds the lock for it.
+    let read = async { (wait().await, gateway.usable().unwrap().robot("robot+team+ci").is_none()) };
+    assert_eq!(tokio::join!(read, follow_for(1)).0, (0, true));
 
     database.is_down.store(true, Relaxed);
     follow_for(10).await;

@@ -169,6 +169,7 @@ async fn a_stored_subject_without_an_owner_does_not_log_in_at_a_public_issuer() 
     ];
     let mut bearer = upstream(&token_service);
     bearer["realm"] = json!("https://registry/zot/auth/token");
+    bearer["oidc"] = json!([{"issuer": url, "audiences": ["users"]}]);
     let http = json!({"auth": {"bearer": bearer}, "accessControl": {"repositories": {"**": {}}}});
     let projects = json!({"enable": true, "robotIssuers": issuers});
     let sandbox = with_projects(&http, &projects, &changes).await;
