@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path, process::ExitCode};
 
 use anyhow::ensure;
 use zot_config::Config;
-use zot_node::control::check_owners;
+use zot_node::admin::check_owners;
 use zot_process::output;
 
 /// Pairs every bucket of a configuration with the metadata beside it.

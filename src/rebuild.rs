@@ -10,7 +10,7 @@ use std::{
 
 use indicatif::{ProgressBar, ProgressStyle};
 use zot_config::Config;
-use zot_node::{RebuildResult, RebuildStep, control::check_owners};
+use zot_node::{RebuildResult, RebuildStep, admin::check_owners};
 use zot_process::output;
 
 use crate::{progress::StepTime, readable};

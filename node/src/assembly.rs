@@ -30,22 +30,19 @@ use zot_sync::PullThrough;
 use crate::repositories::all_repositories;
 use crate::{
     OpenStoreError, RepositoryOwnership,
-    control::{self, ControlExecutor},
-    disks,
+    admin::{self, ControlExecutor},
     events::EventHub,
-    guarded_registry::GuardedRegistry,
-    immutable_tags::NodeTagRules,
+    gates::{
+        GuardedRegistry, PrivateCopies, PrivateReads, ReservedNames, RoutedRegistry, route_of,
+    },
     jobs,
-    private_copies::PrivateCopies,
-    private_reads::PrivateReads,
     project_markers::{MarkedRegistry, ProjectMarkers},
-    projects, quotas,
-    reserved_names::ReservedNames,
     retention::{ForecastCache, RetentionPreviews},
-    routed_registry::{RoutedRegistry, route_of},
     scans::ImageScanner,
-    stores::{self, OpenedStore, SharedStoreServices, StoreUser},
-    upstreams,
+    stores::{
+        self, OpenedStore, SharedStoreServices, StoreUser, disks, immutable_tags::NodeTagRules,
+        projects, quotas, upstreams,
+    },
 };
 
 /// How long a client may use a link to a blob (`redirectBlobURL`), as with zot. The blob store
@@ -213,7 +210,7 @@ impl StorageNode {
     ) {
         let all = Arc::clone(&roles);
         let node = Arc::clone(self);
-        control::start(
+        admin::start(
             ControlExecutor::new(
                 Arc::clone(self),
                 move || all.format(),
@@ -226,7 +223,7 @@ impl StorageNode {
     }
 
     /// Returns once this process has to end, because it turned out to run on a copy of the database
-    /// or the bucket of an upstream, or because it would not enforce the projects in its database.
+    /// or the bucket of another registry, or because it would not enforce its stored projects.
     #[boxed]
     pub async fn refused(&self) -> OpenStoreError {
         let refusals = self.stores.iter().filter_map(|store| {

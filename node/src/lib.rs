@@ -4,68 +4,39 @@
 //! | file | has |
 //! |---|---|
 //! | `assembly.rs` | builds a node from its configuration; start here |
-//! | `stores/`, `routed_registry/` | open the configured stores, and route `subPaths` to them |
-//! | `control/` | executes commands such as `zot gc` |
+//! | `stores/` | opens the configured stores, and gives them their quotas, rules and upstreams |
+//! | `gates/` | the registries around the stores: routing, ownership, signed claims |
+//! | `jobs/` | scheduled jobs; `reload.rs` applies a changed configuration |
+//! | `admin/` | executes commands such as `zot gc`, and reports background work |
 //! | `plane/` | cluster membership |
-//! | `owned_registry/` | rejects calls for the repositories of other members |
-//! | `guarded_registry.rs` | rejects calls during a rebuild or for a disputed route |
 //! | `project_markers/` | keeps the repositories of lost projects closed |
-//! | `reload.rs` | applies a changed configuration |
-//! | `immutable_tags.rs`, `retention/combined.rs`, `quotas.rs` | merge file and project policies |
+//! | `retention/` | retention policies and garbage collection |
 //! | `events/` | routes, formats and orders stored events |
 //! | `scans/` | schedules vulnerability scans |
-//! | `activity.rs` | reports background work to administrators |
 
-mod activity;
-mod adoption;
+pub mod admin;
 mod assembly;
-mod authorized_registry;
-mod check;
-pub mod control;
-mod cooldown;
-mod copying;
-mod disks;
-mod downgrade;
+mod errors;
 mod events;
-mod guarded_registry;
-mod immutable_tags;
+mod gates;
 mod jobs;
 mod metrics;
-mod open_store_error;
-mod owned_registry;
 mod plane;
-mod plane_revoker;
-mod private_copies;
-mod private_reads;
 mod program;
 mod project_markers;
-mod projects;
-mod quotas;
-mod rebuild;
-mod reload;
 mod repositories;
-mod reserved_names;
 mod retention;
-mod routed_registry;
 mod scans;
-mod scrub;
-mod sizes;
 mod stores;
-mod traced_registry;
-mod unenforced_projects;
-mod upstreams;
 
+pub use admin::{check::check, downgrade::downgrade, rebuild::rebuild};
 pub use assembly::{StorageNode, pair};
-pub use authorized_registry::AuthorizedRegistry;
-pub use check::check;
-pub use downgrade::downgrade;
-pub use open_store_error::OpenStoreError;
-pub use owned_registry::OwnedRegistry;
+pub use errors::OpenStoreError;
+pub use gates::{AuthorizedRegistry, OwnedRegistry};
 pub use plane::{
     ClusteredNode, ConsensusPlane, RepositoryOwnership, StartingPlane, UnknownPlace, check_nodes,
 };
 pub use program::run_program;
-pub use rebuild::rebuild;
 pub use stores::{RebuildProgress, RebuildStep, check_stores};
 pub use zot_storage::RebuildResult;
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use zot_node::control::{CollectedRepository, ControlRequest, PlannedContent};
+use zot_node::admin::{CollectedRepository, ControlRequest, PlannedContent};
 use zot_process::table::align;
 
 use super::ControlArguments;

@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &ImportArguments) -> ExitCode {
     let options = ImportOptions { replaces_tags: *replace_tags, is_dry_run: *dry_run };
     let finished = open(archive, key.as_deref()).and_then(|archive| {
         if config.cluster.is_none() && !dry_run {
-            for root in zot_node::control::create_stores(&config)? {
+            for root in zot_node::admin::create_stores(&config)? {
                 output::print_stderr(format!("created the directory `{}`", root.display()));
             }
         }

@@ -16,7 +16,7 @@ use zot_config::{
 };
 use zot_graph::{FindingKind, MigrationReport};
 use zot_migration::{MigrationSelection, MigrationSource};
-use zot_node::control::{
+use zot_node::admin::{
     ControlRequest, ReleaseRequest, ReleaseSubject, ReleasedContent, create_stores,
     survey_distribution,
 };

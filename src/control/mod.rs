@@ -25,7 +25,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zot_config::Config;
-use zot_node::control::{ControlProgress, ControlRequest, ControlResponse, check_owners};
+use zot_node::admin::{ControlProgress, ControlRequest, ControlResponse, check_owners};
 use zot_process::{escape, output};
 use zot_runtime::telemetry::{AuditLog, LogGuard};
 
@@ -137,7 +137,7 @@ fn run_request(
     let _audit = logs.filter(|_| is_change(request)).map(|logs| audit(config, logs)).transpose()?;
     let mut items = Vec::new();
     watch(
-        async |take| zot_node::control::send_request(config, request, take).await,
+        async |take| zot_node::admin::send_request(config, request, take).await,
         |item| items.push(item),
     )??;
     Ok(items)

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use zot_archive::{ArchiveProgress, RegistryAccess};
 use zot_config::Config;
 use zot_contract::Registry;
-use zot_node::control::{ControlProgress, ControlResponse};
+use zot_node::admin::{ControlProgress, ControlResponse};
 use zot_runtime::tasks::BackgroundTasks;
 
 /// Lets `work` use the registry of a configuration: that of the cluster, or that of this host.
@@ -18,7 +18,7 @@ pub(super) async fn with_registry<T>(
         let tasks = BackgroundTasks::new();
         return work(zot_gateway::reach_cluster(cluster, &tasks).await?).await;
     }
-    zot_node::control::with_registry(config, take, work).await?
+    zot_node::admin::with_registry(config, take, work).await?
 }
 
 /// Runs an export or an import, and shows its progress.

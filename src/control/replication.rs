@@ -3,7 +3,7 @@
 use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
-use zot_node::control::{ControlRequest, ReplicationLine};
+use zot_node::admin::{ControlRequest, ReplicationLine};
 use zot_process::table::align;
 
 use super::ControlArguments;

@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use serde_json::Value;
-use zot_node::control::{
+use zot_node::admin::{
     ControlRequest, RegistryOrigin, RestoreRequest, RestoredRepository, TextValue,
 };
 use zot_oci::RepositoryName;

@@ -8,7 +8,7 @@ use std::{
 
 use clap::Subcommand;
 use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
-use zot_node::control::{ConfirmedRetention, ControlRequest, DecidedTag, TextValue};
+use zot_node::admin::{ConfirmedRetention, ControlRequest, DecidedTag, TextValue};
 use zot_oci::RepositoryName;
 use zot_process::table::align;
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::Value;
-use zot_node::control::{ControlRequest, FoundVulnerability, ImageName, TextValue};
+use zot_node::admin::{ControlRequest, FoundVulnerability, ImageName, TextValue};
 use zot_oci::{RepositoryName, Tag};
 use zot_process::table::align;
 

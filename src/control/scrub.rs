@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use zot_node::control::{CheckedImage, ControlRequest};
+use zot_node::admin::{CheckedImage, ControlRequest};
 use zot_process::table::align;
 
 use super::ControlArguments;

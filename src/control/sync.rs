@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use zot_node::control::{
+use zot_node::admin::{
     AcceptedName, ControlRequest, CopiedRepository, CopyResult, ImageName, TextValue, WaitingTag,
 };
 use zot_oci::{RepositoryName, Tag};

@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
 use serde_json::Value;
-use zot_node::control::{ControlRequest, EarlierTag, RestoredTag, RestoredTagCounts, TextValue};
+use zot_node::admin::{ControlRequest, EarlierTag, RestoredTag, RestoredTagCounts, TextValue};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_process::{output, table::align};
 use zot_timing::unix_ms;

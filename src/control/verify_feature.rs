@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 use zot_config::Config;
-use zot_node::control::{ControlRequest, ControlResponse, DecidedTag};
+use zot_node::admin::{ControlRequest, ControlResponse, DecidedTag};
 use zot_process::output;
 use zot_runtime::shutdown::ShutdownSignals;
 use zot_timing::printable_time;
@@ -76,7 +76,7 @@ async fn verify(config: &Config, interval: Duration, timeout: Duration) -> anyho
                 ControlResponse::Remark(remark) => tracing::info!("{remark}"),
                 ControlResponse::Progress(_) => {}
             };
-            zot_node::control::send_request(
+            zot_node::admin::send_request(
                 config,
                 &ControlRequest::PlanRetention { repository: None },
                 &mut take,

@@ -10,6 +10,7 @@ mod named_nodes;
 mod noted_members;
 mod ownership;
 mod project_keeper;
+mod revoker;
 mod segment_peers;
 mod starting;
 mod state_disk;
@@ -40,15 +41,18 @@ use zot_storage::metadata::MetadataCache;
 
 use self::{address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, state_disk::StateDisk};
 use crate::{
-    StorageNode, authorized_registry::AuthorizedRegistry, metrics, owned_registry::OwnedRegistry,
-    plane_revoker::PlaneRevoker, traced_registry::TracedRegistry,
+    StorageNode,
+    gates::{AuthorizedRegistry, OwnedRegistry, TracedRegistry},
+    metrics,
 };
 
 pub use self::{
     address::UnknownPlace, consensus_plane::ConsensusPlane, named_nodes::check_nodes,
     ownership::RepositoryOwnership, starting::StartingPlane,
 };
-pub(crate) use self::{check::check, named_nodes::dialer, storage_record::ClusterStorageRecord};
+pub(crate) use self::{
+    check::check, named_nodes::dialer, revoker::PlaneRevoker, storage_record::ClusterStorageRecord,
+};
 
 /// The pause before the leader is asked again whether this node's storage is that of the cluster.
 const CONFIRMED_EVERY: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use zot_rpc::{NodeDialer, RemoteRegistry};
 use zot_runtime::tasks::BackgroundTasks;
 
 use super::ownership::RepositoryOwnership;
-use crate::{StorageNode, unenforced_projects::UnenforcedProjects};
+use crate::{StorageNode, errors::UnenforcedProjects};
 
 /// The member that has the records of users, and with them the projects.
 pub(super) struct ProjectKeeper {

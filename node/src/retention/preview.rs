@@ -15,7 +15,7 @@ use zot_runtime::schedule::JobJournal;
 use zot_storage::{GarbageCollector, RetentionRules as _};
 
 use super::{GarbageSettings, held_until};
-use crate::routed_registry::route_of;
+use crate::gates::route_of;
 
 /// The most previews that run at a time. Each reads a whole repository.
 const PREVIEWS_AT_A_TIME: usize = 4;

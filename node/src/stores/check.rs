@@ -22,7 +22,7 @@ use super::{
     marker_store::MarkerStore,
     private_marks::check_private_marks,
 };
-use crate::unenforced_projects::UnenforcedProjects;
+use crate::errors::UnenforcedProjects;
 
 /// The longest wait for a bucket and its metadata. Amazon's services may be unreachable here.
 const BUCKET_WITHIN: Duration = Duration::from_secs(10);

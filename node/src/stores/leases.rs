@@ -10,7 +10,7 @@ use zot_storage::{
 };
 
 use super::writers::StoreUser;
-use crate::{plane::dialer, plane_revoker::PlaneRevoker};
+use crate::plane::{PlaneRevoker, dialer};
 
 /// Wraps the database of a store. Outside a cluster, nothing shows whether processes of an older
 /// release use it, so only the operator can turn leases on.

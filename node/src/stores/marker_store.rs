@@ -15,7 +15,7 @@ use zot_macros::boxed;
 use zot_projects::{ProjectMarker, StoredProjects};
 use zot_storage::drivers::{BucketNote, ImageBucket, PROJECT_MARKERS};
 
-use crate::unenforced_projects::UnenforcedProjects;
+use crate::errors::UnenforcedProjects;
 
 /// The content of the markers, for an operator who comes across them.
 const ANY_PROJECT: &str = "The metadata of this store has had projects.\n";

@@ -3,11 +3,13 @@
 mod bucket_lease;
 mod bytes;
 mod check;
+pub(crate) mod disks;
 mod distribution;
 mod drivers;
 mod handover;
 mod identity;
 mod identity_object;
+pub(crate) mod immutable_tags;
 mod leases;
 mod local;
 mod locked_directory;
@@ -17,10 +19,13 @@ mod opened;
 mod orphaned_bytes;
 mod others;
 mod peers;
-pub(crate) mod private_marks;
+mod private_marks;
+pub(crate) mod projects;
+pub(crate) mod quotas;
 mod rebuild_step;
 mod remote;
 mod services;
+pub(crate) mod upstreams;
 mod writers;
 
 use std::time::Duration;
@@ -32,10 +37,8 @@ use zot_contract::BoxError;
 use zot_runtime::telemetry::chain;
 use zot_storage::{Engine, GarbageCollector, Progress, RebuildResult, drivers::OpenBucketError};
 
-use crate::{
-    OpenStoreError, RepositoryOwnership,
-    quotas::{quotas, size_of_copies},
-};
+use self::quotas::{quotas, size_of_copies};
+use crate::{OpenStoreError, RepositoryOwnership};
 pub(crate) use bytes::open_bytes;
 pub use check::check_stores;
 pub(crate) use distribution::{find_tree, is_new_bucket};

@@ -1,31 +1,10 @@
-//! The refusal of a configuration that would expose cached private images, at startup and in
-//! `verify`.
+//! Finds the cached private images that a configuration would expose, for `verify`.
 
 use zot_config::{Config, ConfigProblem, KeyPath, extensions::PrivateUpstreams};
 use zot_contract::BoxError;
-use zot_oci::RepositoryName;
 use zot_storage::{has_content, metadata::MetadataStore, private_repositories};
 
-/// The most repositories that a refusal names.
-const NAMED_MAX: usize = 20;
-
-/// Returns the refusal for repositories, each with its upstream, unless there is none.
-pub(crate) fn refusal_to_expose(mut exposed: Vec<(RepositoryName, String)>) -> Option<String> {
-    // Routes may share a store.
-    exposed.sort();
-    exposed.dedup();
-    let count = exposed.len();
-    let named = exposed.iter().take(NAMED_MAX).map(|(name, host)| format!("`{name}` from {host}"));
-    let named = named.collect::<Vec<_>>().join(", ");
-    (count > 0).then(|| {
-        format!(
-            "cached private images would become readable without the upstream's permission, because \
-             no `clientCredentials` entry for their upstream covers their repositories ({count} in \
-             all): {named}. Restore the entry. Before you remove it again, delete the images, and \
-             wait until garbage collection has removed their blobs"
-        )
-    })
-}
+use crate::gates::refusal_to_expose;
 
 /// Returns the problem with which a node would refuse to start on `metadata`. Changes nothing.
 pub(super) async fn check_private_marks(

@@ -8,7 +8,7 @@ use zot_runtime::telemetry::chain;
 
 use super::restore_request::RestoreRequest;
 use crate::{
-    control::{
+    admin::{
         execute::{BoxError, ControlExecutor},
         response::ControlResponseSender,
     },

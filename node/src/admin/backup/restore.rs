@@ -19,7 +19,7 @@ use super::{
     choice::{ChosenBackup, choose},
     restore_request::RestoreRequest,
 };
-use crate::control::{
+use crate::admin::{
     ControlProgress,
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
@@ -73,7 +73,7 @@ impl RestoreRequest {
 }
 
 impl ControlExecutor {
-    pub(in crate::control) async fn restore(
+    pub(in crate::admin) async fn restore(
         &self,
         request: &RestoreRequest,
         answers: &ControlResponseSender,

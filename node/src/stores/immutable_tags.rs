@@ -12,7 +12,8 @@ use zot_oci::{RepositoryName, Tag};
 use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
 use zot_storage::{Error, FORMAT, ImmutableTagRules};
 
-use crate::{RepositoryOwnership, stores::OpenedStore};
+use super::OpenedStore;
+use crate::RepositoryOwnership;
 
 /// When a client may try again while the rules of projects are unknown.
 const RETRY_AFTER: Duration = Duration::from_secs(2);

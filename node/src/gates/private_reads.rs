@@ -9,7 +9,7 @@ use zot_contract::{
 };
 use zot_oci::{Digest, RepositoryName};
 
-use crate::private_copies::PrivateCopies;
+use super::private_copies::PrivateCopies;
 
 /// When a client may try again. A gateway applies a corrected file within seconds.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobT
 use zot_storage::TrimmedCopies;
 use zot_sync::{CopyCounts, DeletedImages, RegistryCopier};
 
-use crate::{StorageNode, routed_registry::RoutedRegistry};
+use crate::{StorageNode, gates::RoutedRegistry};
 
 /// The longest pause between two checks whether a repository is due. A node takes over those of a
 /// lost one within this time.

@@ -102,8 +102,7 @@ pub(crate) async fn hold_bucket(store: &OpenedStore) -> Infallible {
 
 /// Whether requests for a repository reach a store, by the configuration.
 pub(crate) fn is_routed_to(config: &Config, store: &StoreConfig, name: &RepositoryName) -> bool {
-    let routed =
-        crate::routed_registry::route_of(name).and_then(|it| config.storage.sub_paths.get(&it));
+    let routed = crate::gates::route_of(name).and_then(|it| config.storage.sub_paths.get(&it));
     routed.unwrap_or(&config.storage.default).place() == store.place()
 }
 

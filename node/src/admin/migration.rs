@@ -13,7 +13,7 @@ use super::{
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
-use crate::{adoption, stores};
+use crate::{jobs::adoption, stores};
 
 /// The most findings in one response, so that it fits into a line.
 const FINDINGS_AT_A_TIME: usize = 100;

@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 use zot_oci::RepositoryName;
 use zot_storage::{CollectionHold, backup::ContentPart};
 
-use crate::control::{
+use crate::admin::{
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
@@ -15,7 +15,7 @@ const WAITING_MAX: usize = 64;
 
 impl ControlExecutor {
     /// Sends all [`ContentPart`]s, and then keeps garbage collection back until the caller is gone.
-    pub(in crate::control) async fn list_content(
+    pub(in crate::admin) async fn list_content(
         &self,
         answers: &ControlResponseSender,
     ) -> Result<(), BoxError> {

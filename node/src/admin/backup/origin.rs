@@ -14,7 +14,7 @@ use zot_storage::{
     backup::{BackupName, BackupOwner, BackupRecord, group_by_owner},
 };
 
-use crate::{control::execute::BoxError, stores::bucket_driver};
+use crate::{admin::execute::BoxError, stores::bucket_driver};
 
 /// The hexadecimal digits of an origin.
 const ORIGIN_DIGITS: usize = 12;
@@ -27,7 +27,7 @@ type Backups = Vec<(BackupName, BackupRecord)>;
 pub struct RegistryOrigin {
     /// The locations of its stores, for people.
     pub(super) source: String,
-    /// Distinguishes it from upstreams, including copies of it.
+    /// Distinguishes it from other registries, including copies of it.
     pub(super) origin: String,
 }
 

@@ -19,7 +19,8 @@ use zot_runtime::tasks::BackgroundTasks;
 
 use super::{ControlError, ControlExecutor, ControlProgress, ControlRequest, ControlResponse};
 use crate::{
-    RepositoryOwnership, StorageNode, adoption,
+    RepositoryOwnership, StorageNode,
+    jobs::adoption,
     stores::{self, StoreUser},
 };
 

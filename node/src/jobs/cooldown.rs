@@ -10,7 +10,7 @@ use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobT
 use zot_storage::{CooldownRecord, NewWait};
 use zot_sync::{CooldownRecords, HeldTag, StoredCooldown};
 
-use crate::{StorageNode, routed_registry::RoutedRegistry};
+use crate::{StorageNode, gates::RoutedRegistry};
 
 /// The pause between two checks whether a tag has to be looked up. A node takes over those of a lost
 /// one within this time.

@@ -7,7 +7,7 @@ use zot_storage::backup::{
 };
 
 use super::BackupPlace;
-use crate::control::{ControlProgress, ControlResponse, execute::BoxError};
+use crate::admin::{ControlProgress, ControlResponse, execute::BoxError};
 
 /// A backup in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

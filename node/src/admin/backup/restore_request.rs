@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use zot_oci::RepositoryName;
 
 use super::RegistryOrigin;
-use crate::control::TextValue;
+use crate::admin::TextValue;
 
 /// The content to restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use zot_contract::{
 };
 use zot_storage::writers::WriterGuard;
 
-use crate::routed_registry::route_of;
+use super::routed::route_of;
 
 /// When a client may try again: after the next heartbeat.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

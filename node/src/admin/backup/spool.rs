@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use zot_storage::{Error, Result, backup::ContentPart};
 
-use crate::control::{ControlProgress, execute::BoxError};
+use crate::admin::{ControlProgress, execute::BoxError};
 
 /// Progress is reported after so many parts.
 const PROGRESS_EVERY: u64 = 500;

@@ -11,9 +11,11 @@ use zot_contract::{
 };
 use zot_oci::RepositoryName;
 
-use crate::{
-    OpenStoreError, routed_registry::RoutedRegistry, stores::private_marks::refusal_to_expose,
-};
+use super::routed::RoutedRegistry;
+use crate::OpenStoreError;
+
+/// The most repositories that a refusal names.
+const NAMED_MAX: usize = 20;
 
 /// A registry that marks a repository of a private upstream before it stores content there.
 #[derive(Debug)]
@@ -103,4 +105,22 @@ impl RegistryGate for PrivateCopies {
             work.await
         })
     }
+}
+
+/// Returns the refusal for repositories, each with its upstream, unless there is none.
+pub(crate) fn refusal_to_expose(mut exposed: Vec<(RepositoryName, String)>) -> Option<String> {
+    // Routes may share a store.
+    exposed.sort();
+    exposed.dedup();
+    let count = exposed.len();
+    let named = exposed.iter().take(NAMED_MAX).map(|(name, host)| format!("`{name}` from {host}"));
+    let named = named.collect::<Vec<_>>().join(", ");
+    (count > 0).then(|| {
+        format!(
+            "cached private images would become readable without the upstream's permission, because \
+             no `clientCredentials` entry for their upstream covers their repositories ({count} in \
+             all): {named}. Restore the entry. Before you remove it again, delete the images, and \
+             wait until garbage collection has removed their blobs"
+        )
+    })
 }

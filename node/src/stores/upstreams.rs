@@ -9,7 +9,7 @@ use zot_runtime::tasks::BackgroundTasks;
 use zot_sync::{HeldBackImages, PullThrough};
 use zot_trust::SignatureVerifier;
 
-use crate::{OpenStoreError, routed_registry::RoutedRegistry};
+use crate::{OpenStoreError, gates::RoutedRegistry};
 
 /// Wraps the registry so that it pulls missing images from upstreams.
 pub(crate) fn open(

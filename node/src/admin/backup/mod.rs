@@ -35,7 +35,7 @@ use super::{
     ControlError, ControlProgress, ControlRequest, ControlResponse, client::send_request_during,
     execute::BoxError,
 };
-use crate::{routed_registry::route_of, stores};
+use crate::{gates::route_of, stores};
 pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
 pub use origin::RegistryOrigin;
 pub use place::BackupPlace;

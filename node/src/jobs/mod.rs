@@ -1,5 +1,12 @@
 //! Scheduled jobs of the stores.
 
+pub(crate) mod adoption;
+mod cooldown;
+mod reload;
+mod scheduled_sync;
+mod scrub;
+mod sizes;
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
@@ -13,8 +20,8 @@ use zot_runtime::{
 };
 
 use crate::{
-    StorageNode, adoption, metrics, project_markers, projects, reload, retention, scans, scrub,
-    sizes, stores::OpenedStore,
+    StorageNode, metrics, project_markers, retention, scans,
+    stores::{OpenedStore, projects},
 };
 
 /// How often idle uploads are looked for within the time after which they expire.

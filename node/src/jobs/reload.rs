@@ -12,7 +12,11 @@ use zot_projects::ProjectSnapshot;
 use zot_runtime::{schedule::Scheduler, tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::ProjectQuota;
 
-use crate::{StorageNode, cooldown, copying, events, quotas, upstreams};
+use super::{cooldown, scheduled_sync};
+use crate::{
+    StorageNode, events,
+    stores::{quotas, upstreams},
+};
 
 /// How long the jobs of a part may take to stop. They are aborted then.
 const JOBS_STOP_WITHIN: Duration = Duration::from_secs(5);
@@ -190,12 +194,12 @@ impl ReloadedPart {
         let scheduler = scheduler.among(tasks.clone());
         match self {
             Self::Upstreams => {
-                copying::start(node, &scheduler);
+                scheduled_sync::start(node, &scheduler);
                 cooldown::start(node, &scheduler);
             }
             Self::Quotas => {
                 quotas::start(node, &scheduler, &tasks, is_reload);
-                copying::start_trimming(node, &scheduler);
+                scheduled_sync::start_trimming(node, &scheduler);
             }
             Self::Webhooks => events::start(node, &scheduler, &tasks),
             // Each run takes the policies of its time.

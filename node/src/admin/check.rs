@@ -4,7 +4,7 @@ use zot_config::{Config, ConfigProblem, KeyPath};
 use zot_process::ConfigFindings;
 use zot_runtime::telemetry::chain;
 
-use crate::{disks, events, plane};
+use crate::{events, plane, stores::disks};
 
 /// The problems and warnings of a configuration, for a node on this host.
 pub fn check(config: &Config) -> ConfigFindings {

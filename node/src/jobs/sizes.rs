@@ -11,7 +11,7 @@ use zot_runtime::{
     tasks::spawn_blocking,
 };
 
-use crate::{StorageNode, disks, metrics};
+use crate::{StorageNode, metrics, stores::disks};
 
 /// How often to measure.
 const MEASURE_EVERY: Duration = Duration::from_secs(30);

@@ -7,15 +7,19 @@
 //! A new command is a variant of [`ControlRequest`] and an arm of `ControlExecutor::execute`. Its
 //! responses can have any type that serializes.
 
+mod activity;
 mod backup;
+pub(crate) mod check;
 mod client;
 mod copies;
+pub(crate) mod downgrade;
 mod error;
 mod execute;
 mod garbage;
 mod here;
 mod listen;
 mod migration;
+pub(crate) mod rebuild;
 mod registry;
 mod replication;
 mod response;

@@ -10,11 +10,8 @@ use zot_projects::{ProjectDirectory, StoredProjects, stored_projects, wait_for_p
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{Engine, Error, ProjectWriteCheck, metadata::FORMAT};
 
-use crate::{
-    OpenStoreError, RepositoryOwnership,
-    stores::{MarkerStore, OpenedStore, StoreUser},
-    unenforced_projects::UnenforcedProjects,
-};
+use super::{MarkerStore, OpenedStore, StoreUser};
+use crate::{OpenStoreError, RepositoryOwnership, errors::UnenforcedProjects};
 
 /// The pause between two checks of the marker, which a lifecycle rule may delete.
 const MARK_AGAIN_AFTER: Duration = Duration::from_secs(15);

@@ -16,7 +16,7 @@ use zot_storage::{
 };
 
 use super::origin::addresses;
-use crate::{control::execute::BoxError, stores::bucket_driver};
+use crate::{admin::execute::BoxError, stores::bucket_driver};
 
 /// The place of backups: a directory, or a JSON file that names a bucket as `storage.storageDriver`
 /// does.
