@@ -31,7 +31,8 @@ pub(crate) fn answer(input: &[u8]) {
     let Ok(from) = Url::parse("https://registry.example/v2/app/manifests/latest") else { return };
     let digest = ManifestReference::Digest(Digest::sha256(body));
     for reference in ["latest".parse().ok(), Some(digest)].into_iter().flatten() {
-        let read = zot_sync::fuzzing::read_response(&from, status, &headers, body, &reference);
+        let read =
+            zot_registry_client::fuzzing::read_response(&from, status, &headers, body, &reference);
         // Everything has arrived, so nothing waits.
         if let Some(Some(target)) = read.now_or_never() {
             assert_eq!(target.scheme(), "https", "a redirect from https is followed to {target}");

@@ -25,7 +25,15 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("hyper", &["zot-bucket", "zot-gateway", "zot-process", "zot-tests"]),
     (
         "hyper-util",
-        &["zot-bucket", "zot-gateway", "zot-process", "zot-rpc", "zot-s3", "zot-sync", "zot-tests"],
+        &[
+            "zot-bucket",
+            "zot-gateway",
+            "zot-process",
+            "zot-registry-client",
+            "zot-rpc",
+            "zot-s3",
+            "zot-tests",
+        ],
     ),
     ("indicatif", &["zot", "zot-project-commands"]),
     ("opentelemetry", &["zot-process", "zot-traces"]),

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, stream};
 use zot_graph::{FindingKind, MigrationReport};
 use zot_oci::ManifestReference;
-use zot_sync::{PeerError, SourceManifest};
+use zot_registry_client::{PeerError, SourceManifest};
 
 use crate::repository::{IMAGES_AT_A_TIME, RepositoryMigration};
 

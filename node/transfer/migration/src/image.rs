@@ -11,7 +11,7 @@ use zot_contract::{OriginalPush, TagRule};
 use zot_graph::{DestinationState, GraphDestination, GraphManifest, GraphSource};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName};
-use zot_sync::{PeerError, SourceClient, SourceManifest};
+use zot_registry_client::{PeerError, SourceClient, SourceManifest};
 
 /// The most blobs of which a repository is remembered, at about 100 bytes each.
 const REMEMBERED_MAX: usize = 200_000;

@@ -20,7 +20,7 @@ use zot_config::extensions::SyncRegistry;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_sync::{InvalidUpstreamRegistry, PeerError, SourceClient};
+use zot_registry_client::{InvalidRegistry, PeerError, SourceClient};
 
 use image::MigrationEnds;
 use repository::{RepositoryMigration, RepositorySelection};
@@ -34,7 +34,7 @@ const REPOSITORIES_AT_A_TIME: usize = 2;
 pub enum MigrationError {
     /// The URL or the certificates cannot be used.
     #[error("cannot use the source registry")]
-    Client(#[from] InvalidUpstreamRegistry),
+    Client(#[from] InvalidRegistry),
     /// The source refuses its catalog, or it is empty.
     #[error(
         "{0} lists no repositories: check the entry `{0}` in the file of `--credentials`, whose account may have to be an administrator, or name them with `--repository`"
@@ -110,7 +110,9 @@ async fn list_repositories(
     let host = client.host().to_owned();
     let listed = match client.repositories().await {
         Ok(listed) if !listed.is_empty() => listed,
-        Ok(_) | Err(PeerError::Absent) => return Err(MigrationError::NoCatalog(host)),
+        Ok(_) | Err(PeerError::Absent | PeerError::Denied(_)) => {
+            return Err(MigrationError::NoCatalog(host));
+        }
         Err(error) => return Err(MigrationError::Catalog(host, error)),
     };
     let mut names = BTreeSet::new();

@@ -14,7 +14,7 @@ use zot_graph::{
     copy_graph,
 };
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
-use zot_sync::{PeerError, SourceManifest};
+use zot_registry_client::{PeerError, SourceManifest};
 
 use crate::image::{AddedContent, ImageTransfer, MigrationEnds};
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use tokio::{sync::Semaphore, time::timeout};
 use zot_contract::{CallSubject, RegistryError, Result};
 use zot_oci::{ManifestReference, RepositoryName, TextValue};
+use zot_registry_client::PeerError;
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
 use zot_storage::KnownChange;
-use zot_sync::PeerError;
 
 use super::{
     Replicator,

@@ -15,8 +15,8 @@ use zot_graph::GraphManifest;
 use zot_oci::{
     ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName, TextValue,
 };
+use zot_registry_client::PeerError;
 use zot_storage::KnownChange;
-use zot_sync::PeerError;
 
 use super::{Replicator, message::SiteRequest, peer::SelectionReason, site::OtherSite};
 

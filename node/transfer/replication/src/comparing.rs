@@ -8,7 +8,7 @@ use futures::{StreamExt as _, future::BoxFuture, stream};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use zot_contract::{CallContext, Registry, list_all};
 use zot_oci::RepositoryName;
-use zot_sync::PeerError;
+use zot_registry_client::PeerError;
 use zot_timing::ExponentialBackoff;
 
 use super::{

@@ -13,8 +13,8 @@ use zot_graph::{
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName};
+use zot_registry_client::PeerError;
 use zot_storage::KnownChange;
-use zot_sync::PeerError;
 
 use super::{Replicator, site::OtherSite};
 
@@ -108,7 +108,7 @@ impl<S: GraphSource<Error = PeerError>> GraphDestination<S> for ChangeFetch<'_> 
             Ok(()) => Ok(true),
             Err(PeerError::Absent) => Ok(false),
             Err(error) => {
-                Err(PeerError::Failed(format!("could not fetch the blob {digest}: {error}")))
+                Err(PeerError::failed(format!("could not fetch the blob {digest}: {error}")))
             }
         }
     }

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use zot_oci::{ManifestReference, RepositoryName};
+use zot_registry_client::PeerError;
 use zot_storage::{ComparedTag, KnownChange};
-use zot_sync::PeerError;
 
 use super::{Replicator, site::OtherSite};
 

@@ -41,10 +41,10 @@ use zot_config::{
 };
 use zot_contract::{BoxError, Registry};
 use zot_oci::RepositoryName;
+pub use zot_registry_client::{PeerError, SiteLink};
+use zot_registry_client::{SiteClient, SiteDownloads, TargetClient};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{ContentStore, Engine, OwnSite, SiteClock, WallClock};
-pub use zot_sync::{PeerError, SiteLink};
-use zot_sync::{SiteClient, SiteDownloads, TargetClient};
 
 #[cfg(any(test, fuzzing))]
 pub use self::message::read_any as read_site_message;

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_registry_client::PeerError;
 use zot_storage::{ComparedTag, StampedChange};
-use zot_sync::PeerError;
 
 use super::{message::FailedChange, metrics};
 

@@ -11,7 +11,7 @@ use zot_contract::{
 };
 use zot_graph::ManifestNeeds;
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName};
-use zot_sync::{PeerError, is_absence};
+use zot_registry_client::{PeerError, is_absence};
 
 use super::{Replicator, at_once::ManifestAtOnce};
 
@@ -30,7 +30,7 @@ impl ReplicatedRegistry {
     /// goes in a circle, and so do jobs.
     fn queries_sites(&self, cx: &CallContext, repository: &RepositoryName) -> bool {
         self.replicator.queries_sites(repository)
-            && !zot_sync::is_request_of_site(&cx.request)
+            && !zot_registry_client::is_request_of_site(&cx.request)
             && cx.request != CallContext::internal().request
     }
 
@@ -226,6 +226,6 @@ impl RegistryGate for ReplicatedRegistry {
             return Ok(here);
         }
         let there = self.replicator.referrers_at_once(repository, subject, &here.entries).await;
-        Ok(zot_sync::merged_referrers(here, there, page))
+        Ok(zot_registry_client::merge_referrers(here, there, page))
     }
 }

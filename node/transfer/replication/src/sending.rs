@@ -14,9 +14,9 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until};
 use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName};
+use zot_registry_client::PeerError;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::ContentStore;
-use zot_sync::PeerError;
 use zot_timing::ExponentialBackoff;
 
 use super::{Replicator, message::FailedChange, metrics, peer::ReplicationPeer, spawn};

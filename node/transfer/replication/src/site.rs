@@ -10,7 +10,7 @@ use zot_config::extensions::{PullAtOnce, ReplicationDirection, ReplicationSite};
 use zot_contract::BoxError;
 use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName, TextValue};
-use zot_sync::{PeerError, SiteLink};
+use zot_registry_client::{PeerError, SiteLink};
 
 use super::{
     Replicator,
@@ -114,7 +114,7 @@ impl Replicator {
         }
         match result? {
             SiteResult::Failed(reason) => {
-                Err(PeerError::Failed(format!("{name} reports: {reason}")))
+                Err(PeerError::failed(format!("{name} reports: {reason}")))
             }
             result => Ok(result),
         }
@@ -207,5 +207,5 @@ impl ChangeRecipient for OtherSite {
 }
 
 fn unexpected(site: &OtherSite) -> PeerError {
-    PeerError::Failed(format!("the response from {} does not match the request", site.peer.name))
+    PeerError::failed(format!("the response from {} does not match the request", site.peer.name))
 }

@@ -9,8 +9,8 @@ use futures::{FutureExt as _, StreamExt as _, stream::FuturesOrdered};
 use zot_config::extensions::ReplicationAction;
 use zot_contract::ManifestPush;
 use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue};
+use zot_registry_client::PeerError;
 use zot_storage::{ChangeCursor, KnownChange, ReceivedChange, ReceivedOutcome, StampedChange};
-use zot_sync::PeerError;
 
 use super::{
     Replicator,
@@ -121,7 +121,7 @@ impl RepositoryTaking<'_> {
             let Some(next) = next else { return Ok(()) };
             from = next;
         }
-        Err(PeerError::Failed(format!("its list of changes exceeds {PAGES_MAX} result pages")))
+        Err(PeerError::failed(format!("its list of changes exceeds {PAGES_MAX} result pages")))
     }
 
     /// Applies changes in their order, while the content of the next ones is fetched.

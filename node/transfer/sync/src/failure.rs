@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use zot_contract::{BoxError, RegistryError, UntrustedTokenService};
 use zot_oci::{ManifestReference, RepositoryName};
-use zot_runtime::progress::SlowTransfer;
-
-/// When clients are told to retry if the upstream registry names no time.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
+use zot_registry_client::{PeerError, RETRY_AFTER};
 
 /// Why an upstream registry gave nothing. All clients that waited for one request get a clone.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -39,25 +36,14 @@ pub(crate) enum UpstreamFailure {
 impl UpstreamFailure {
     /// A failure that a retry may overcome.
     pub(crate) fn unavailable(source: impl Into<BoxError>) -> Self {
-        Self::after(RETRY_AFTER, source)
-    }
-
-    /// The same, with the time to wait before a retry.
-    pub(crate) fn after(retry_after: Duration, source: impl Into<BoxError>) -> Self {
-        Self::Unavailable { retry_after, source: Arc::from(source.into()) }
-    }
-
-    /// Returns the token service that got no credentials, if that is the cause.
-    pub(crate) fn untrusted_service(&self) -> Option<&UntrustedTokenService> {
-        match self {
-            Self::Unavailable { source, .. } => source.downcast_ref(),
-            Self::Absent | Self::TooNew { .. } => None,
-        }
+        Self::Unavailable { retry_after: RETRY_AFTER, source: Arc::from(source.into()) }
     }
 
     /// The error for this registry's client; `absent` if the upstream registry does not have it.
     pub(crate) fn into_error(self, absent: impl FnOnce() -> RegistryError) -> RegistryError {
-        if let Some(untrusted) = self.untrusted_service() {
+        if let Self::Unavailable { source, .. } = &self
+            && let Some(untrusted) = source.downcast_ref::<UntrustedTokenService>()
+        {
             return untrusted.clone().into();
         }
         match self {
@@ -74,18 +60,16 @@ impl UpstreamFailure {
     }
 }
 
-/// Whether an error means "not found".
-pub fn is_absence(error: &RegistryError) -> bool {
-    matches!(
-        error,
-        RegistryError::NameUnknown { .. }
-            | RegistryError::BlobUnknown { .. }
-            | RegistryError::ManifestUnknown { .. }
-    )
-}
-
-impl From<SlowTransfer> for UpstreamFailure {
-    fn from(slow: SlowTransfer) -> Self {
-        Self::unavailable(slow)
+/// Many registries respond with 401 or 403 for repositories that do not exist, so the cache takes a
+/// refusal for absence.
+impl From<PeerError> for UpstreamFailure {
+    fn from(error: PeerError) -> Self {
+        match error {
+            PeerError::Absent | PeerError::Denied(_) => Self::Absent,
+            PeerError::Failed { cause, retry_after } => {
+                Self::Unavailable { retry_after, source: cause }
+            }
+            PeerError::Unreachable { .. } => Self::unavailable(error),
+        }
     }
 }

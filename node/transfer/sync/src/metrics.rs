@@ -2,41 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use http::StatusCode;
 use zot_metrics::{Counters, Gauges};
 
-use crate::upstream::RequestAllowance;
-
-static ANSWERS: Counters<2> = Counters::new(
-    "zot_upstream_requests_total",
-    "Requests to upstream registries, by host and status; the status is `none` if there was no response.",
-    ["registry", "code"],
-);
-pub(crate) static FETCHED_BYTES: Counters<1> = Counters::new(
-    "zot_upstream_bytes_total",
-    "Bytes of manifests and blobs downloaded from an upstream.",
-    ["registry"],
-);
-pub(crate) static SERVED_BYTES: Counters<1> = Counters::new(
-    "zot_upstream_served_bytes_total",
-    "Bytes of manifests and blobs sent to clients from the repositories of an upstream.",
-    ["registry"],
-);
-pub(crate) static SERVED_REQUESTS: Counters<1> = Counters::new(
-    "zot_upstream_served_requests_total",
-    "Client requests served from the repositories of an upstream.",
-    ["registry"],
-);
-static LEFT: Gauges<1> = Gauges::new(
-    "zot_upstream_requests_left",
-    "Remaining pulls under an upstream's rate limit, if it reports one.",
-    ["registry"],
-);
-static LIMIT: Gauges<1> = Gauges::new(
-    "zot_upstream_requests_limit",
-    "Total pulls per period under an upstream's rate limit, if it reports one.",
-    ["registry"],
-);
 static NOT_COPIED: Gauges<1> = Gauges::new(
     "zot_copies_failing",
     "Repositories whose last scheduled sync failed, by upstream.",
@@ -53,20 +20,9 @@ static WAITING: Gauges<1> = Gauges::new(
     ["registry"],
 );
 
-/// Counts a request, by the status of its response.
-pub(crate) fn count_response(registry: &str, status: Option<StatusCode>) {
-    ANSWERS.add([registry, status.as_ref().map_or("none", StatusCode::as_str)], 1);
-}
-
 /// Adds to the repositories whose copies fail, or subtracts from them.
 pub(crate) fn fails_to_copy(registry: &str, more: f64) {
     NOT_COPIED.add([registry], more);
-}
-
-/// Sets what a registry allows.
-pub(crate) fn allows(registry: &str, allowance: RequestAllowance) {
-    LEFT.set([registry], allowance.left as f64);
-    LIMIT.set([registry], allowance.limit as f64);
 }
 
 /// Counts an image that clients do not get at once.

@@ -21,7 +21,7 @@ use crate::{
 const LISTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
 const TAGS_MAX: usize = 500_000;
 /// How long a client waits for a list. The request goes on, and the next client gets its result.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// If there are tags here, an upstream counts as away once its list takes this many times as long as
 /// the last one, and at least this time.
 const SLOWER_MAX: u32 = 4;
@@ -143,7 +143,7 @@ impl UpstreamTagLists {
     ) -> Listed {
         let upstream = &source.upstream;
         let Some(ttl) = upstream.tag_list_ttl else { return Err(UpstreamFailure::Absent) };
-        let key = (repository.clone(), upstream.name.clone(), source.name().clone());
+        let key = (repository.clone(), upstream.client.name.clone(), source.name().clone());
         let last = self.cached.lock().lists.get(&key).cloned();
         if let Some(last) = last.as_ref().filter(|last| last.at.elapsed() < ttl) {
             return Ok(Arc::clone(&last.tags));
@@ -152,12 +152,12 @@ impl UpstreamTagLists {
             (Instant::now(), self.clone().fetch(Arc::clone(images), key, source.clone()))
         });
         let expected = match &last {
-            _ if upstream.is_doubtful() => PATIENCE_MIN,
+            _ if upstream.client.was_unreachable() => PATIENCE_MIN,
             Some(last) => (last.took * SLOWER_MAX).max(PATIENCE_MIN),
-            None => PATIENCE,
+            None => TIMEOUT,
         };
         // It counts from the start of the request, so that later clients do not wait again.
-        let (away_at, latest) = (listing.followed + expected, Instant::now() + PATIENCE);
+        let (away_at, latest) = (listing.followed + expected, Instant::now() + TIMEOUT);
         let is_away_then = has_copies && away_at <= latest;
         let until = if is_away_then { away_at } else { latest };
         let (failure, is_slow) = match timeout_at(until, listing.result()).await {
@@ -182,12 +182,12 @@ impl UpstreamTagLists {
         source: UpstreamRepository,
     ) -> Listed {
         let begun = Instant::now();
-        let Ok(turn) = timeout(PATIENCE, source.upstream.listings.acquire()).await else {
+        let Ok(turn) = timeout(TIMEOUT, source.upstream.listings.acquire()).await else {
             return Err(UpstreamFailure::unavailable(
                 "too many of its tag lists are being fetched",
             ));
         };
-        let mut tags = source.tags().await?;
+        let mut tags = source.remote.tags().await?;
         drop(turn);
         tags.sort_unstable();
         tags.dedup();

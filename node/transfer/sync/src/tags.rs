@@ -1,17 +1,12 @@
 //! Caches the manifests to which upstream tags pointed at their last lookup.
 
-use std::{
-    collections::HashMap,
-    num::NonZeroUsize,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, num::NonZeroUsize, sync::Arc, time::Instant};
 
 use lru::LruCache;
 use parking_lot::Mutex;
 use zot_oci::{Digest, RepositoryName, Tag};
 
-use crate::upstream::UpstreamRepository;
+use crate::upstream::{TagCacheTtl, UpstreamRepository};
 
 /// How many tags are remembered at most.
 const TAGS_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
@@ -32,15 +27,6 @@ pub(crate) struct LookedUp {
 /// The hosts of the registries that are asked for a repository, in this order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RegistryHosts(pub(crate) Arc<[String]>);
-
-/// How long results are believed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TagCacheTtl {
-    /// A tag that the registry has.
-    pub(crate) present: Duration,
-    /// One that it does not have.
-    pub(crate) absent: Duration,
-}
 
 /// The result of a lookup, and when it was made.
 #[derive(Debug, Clone, Copy)]
@@ -66,7 +52,7 @@ impl Default for UpstreamTagCache {
 impl LookedUp {
     /// A tag that was looked up in one registry.
     pub(crate) fn at(source: &UpstreamRepository, repository: &RepositoryName, tag: &Tag) -> Self {
-        let registries = RegistryHosts([source.upstream.name.clone()].into());
+        let registries = RegistryHosts([source.upstream.client.name.clone()].into());
         Self { repository: repository.clone(), tag: tag.clone(), registries }
     }
 }
@@ -162,6 +148,8 @@ impl UpstreamTagCache {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const MINUTE: Duration = Duration::from_secs(60);

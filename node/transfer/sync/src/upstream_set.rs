@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use psl::Type;
 use zot_config::extensions::{HostPattern, PrivateUpstreams, SyncConfig, SyncRegistry};
 use zot_oci::RepositoryName;
+use zot_registry_client::{TrafficTotals, UpstreamTraffic};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
 use crate::{
     copying::RegistryCopier,
     images::UpstreamImages,
-    traffic::{TrafficTotals, UpstreamTraffic},
     upstream::{InvalidUpstreamRegistry, UpstreamRegistry},
 };
 
@@ -210,7 +210,7 @@ impl UpstreamSet {
 
     /// The traffic of each upstream and each wildcard, by name.
     pub(crate) fn traffic(&self) -> Vec<TrafficTotals> {
-        let named = self.named.iter().map(|copier| copier.registry().traffic.totals());
+        let named = self.named.iter().map(|copier| copier.registry().client.traffic.totals());
         let wildcards = self
             .wildcards
             .iter()

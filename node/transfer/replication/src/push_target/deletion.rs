@@ -11,8 +11,8 @@ use zot_contract::BlobBody;
 use zot_graph::{GraphManifest, GraphOptions, GraphSource, OmissionReason, walk_graph};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestKind, ManifestReference, MediaType, Tag, media_types};
+use zot_registry_client::{OutgoingBlob, PeerError, TargetState, is_absence};
 use zot_storage::StampedChange;
-use zot_sync::{OutgoingBlob, PeerError, TargetState, is_absence};
 
 use super::{RepositoryPush, unknown_state};
 use crate::metrics;
@@ -58,7 +58,7 @@ impl RepositoryPush<'_> {
             if let Some(tag) = &in_use.barred
                 && state != TargetState::Present(*digest)
             {
-                return Err(PeerError::Failed(format!(
+                return Err(PeerError::failed(format!(
                     "the target bars this manifest and the tag {tag}, which may point to it; delete the manifest there"
                 )));
             }

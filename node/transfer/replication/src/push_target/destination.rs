@@ -7,7 +7,7 @@ use zot_graph::{
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, Manifest};
-use zot_sync::{OutgoingBlob, PeerError, TargetState, is_absence};
+use zot_registry_client::{OutgoingBlob, PeerError, TargetState, is_absence};
 
 use super::RepositoryPush;
 
@@ -32,7 +32,7 @@ impl<'a> TargetCopy<'a> {
     }
 
     fn defer_refusal(&self, result: Result<(), PeerError>) -> Result<(), PeerError> {
-        let Err(error @ PeerError::Failed(_)) = result else { return result };
+        let Err(error @ PeerError::Failed { .. }) = result else { return result };
         self.refusal.lock().get_or_insert(error);
         Ok(())
     }

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use zot_graph::{GraphManifest, GraphSource as _};
 use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, Tag, media_types::OCI_INDEX};
-use zot_sync::PeerError;
+use zot_registry_client::PeerError;
 
 use super::RepositoryPush;
 
@@ -49,7 +49,7 @@ impl RepositoryPush<'_> {
         let Some(tag) = self.fallback_tag(subject).await? else { return Ok(()) };
         let _writing = self.fallback_writer.lock().await;
         let Some(before) = self.listed_referrers(subject, &tag).await? else {
-            return entry.map_or(Ok(()), |_| Err(PeerError::Failed(format!(
+            return entry.map_or(Ok(()), |_| Err(PeerError::failed(format!(
                 "the target has an image under the tag {tag}, where clients look for referrers such as signatures; delete that tag there"
             ))));
         };

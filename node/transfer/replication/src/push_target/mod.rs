@@ -15,8 +15,8 @@ use zot_contract::BoxError;
 use zot_graph::{GraphOptions, RegistryRepository, RootWrite};
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue, natural_order};
+use zot_registry_client::{PeerError, TargetClient, TargetState};
 use zot_storage::{ChangeCursor, ContentStore, KnownChange, StampedChange};
-use zot_sync::{PeerError, TargetClient, TargetState};
 
 use self::{
     deletion::{IndexContents, ManifestsInUse},
@@ -267,7 +267,7 @@ impl RepositoryPush<'_> {
 
 /// The error for a decision that depends on a state that the target does not reveal.
 fn unknown_state(reference: &ManifestReference) -> PeerError {
-    PeerError::Failed(format!(
+    PeerError::failed(format!(
         "the target refuses to say whether it has {reference}; check its policies, and the account's permission to pull"
     ))
 }

@@ -2,7 +2,7 @@
 
 use zot_config::extensions::ReplicationTarget;
 use zot_oci::RepositoryName;
-use zot_sync::PeerError;
+use zot_registry_client::PeerError;
 
 use crate::peer::ImageSelection;
 
@@ -40,7 +40,7 @@ impl TargetNames {
             return format!("{prefix}{flat}").parse().map_err(PeerError::failed);
         }
         let owner = owner.map_or("another name".to_owned(), |owner| owner.to_string());
-        Err(PeerError::Failed(format!(
+        Err(PeerError::failed(format!(
             "{name} would be {prefix}{flat} at the target, which is reserved for {owner}; set `replaceSlashWith` to a separator that no name contains, or narrow `repositories`"
         )))
     }

@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use zot_contract::CallContext;
 use zot_oci::{Digest, RepositoryName};
+use zot_registry_client::RequestDeadlines;
 
 use super::{HeldBackImages, by_digest::too_new};
 use crate::{
     failure::UpstreamFailure,
     images::UpstreamImages,
-    upstream::{Sources, UpstreamDeadlines, UpstreamRepository},
+    upstream::{Sources, UpstreamRepository},
 };
 
 /// The most images of a repository that are searched for a blob, and the most manifests of each.
 const IMAGES_MAX: usize = 64;
 const MANIFESTS_MAX: usize = 64;
 /// How long the search may take. The next request continues with the manifests that it has read.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl UpstreamImages {
     /// Fails if a blob that is not here belongs to an image that waits, and to none that clients may
@@ -48,8 +49,8 @@ impl UpstreamImages {
         if self.passing.has_blob(repository, blob) {
             return Ok(());
         }
-        let (cooldowns, patience) = (&self.cooldowns, UpstreamDeadlines::new(PATIENCE, true));
-        let records = self.confirmed_records(source, rule, repository, patience).await;
+        let (cooldowns, deadlines) = (&self.cooldowns, RequestDeadlines::new(TIMEOUT, true));
+        let records = self.confirmed_records(source, rule, repository, deadlines).await;
         let mut records = records.map_err(UpstreamFailure::unavailable)?;
         // The other upstreams are asked for their own images.
         records.tags.retain(|_, state| {
@@ -60,7 +61,7 @@ impl UpstreamImages {
         waiting.retain(|(image, _)| !rule.excepts(source, repository, None, image));
         waiting.truncate(IMAGES_MAX);
         for (image, until) in waiting {
-            if cooldowns.has_blob(source, &image, blob, patience).await? {
+            if cooldowns.has_blob(source, &image, blob, deadlines).await? {
                 refused_until = Some(until);
                 break;
             }
@@ -79,7 +80,7 @@ impl UpstreamImages {
         for tag in tags {
             let cx = CallContext::internal();
             if let Ok(former) = self.registry.stat_manifest(&cx, repository, &tag.into()).await
-                && cooldowns.has_blob(source, &former.digest, blob, patience).await?
+                && cooldowns.has_blob(source, &former.digest, blob, deadlines).await?
             {
                 return Ok(());
             }
@@ -95,12 +96,12 @@ impl HeldBackImages {
         source: &UpstreamRepository,
         image: &Digest,
         blob: &Digest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<bool, UpstreamFailure> {
         let mut left = vec![*image];
         for _ in 0..MANIFESTS_MAX {
             let Some(manifest) = left.pop() else { break };
-            let parts = self.parts(source, &manifest, patience).await?;
+            let parts = self.parts(source, &manifest, deadlines).await?;
             if parts.blobs.contains(blob) {
                 return Ok(true);
             }

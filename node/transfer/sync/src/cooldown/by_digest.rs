@@ -6,16 +6,13 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout_at;
 use zot_contract::{RegistryError, StoredManifest};
 use zot_oci::{Descriptor, Digest, Manifest, RepositoryName, Tag};
+use zot_registry_client::RequestDeadlines;
 
 use super::{
     HeldBackImages, ManifestParts, RepositoryCooldowns,
     rule::{CooldownRule, ENDLESS_MS},
 };
-use crate::{
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
-};
+use crate::{failure::UpstreamFailure, images::UpstreamImages, upstream::UpstreamRepository};
 
 /// The most waiting indexes of a repository that are searched for a manifest.
 const SEARCHED_MAX: usize = 256;
@@ -31,12 +28,12 @@ impl UpstreamImages {
         source: &UpstreamRepository,
         repository: &RepositoryName,
         digest: &Digest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<(), UpstreamFailure> {
         let Some(rule) = source.cooldown(repository).filter(|rule| !rule.is_dry_run) else {
             return Ok(());
         };
-        let records = self.confirmed_records(source, rule, repository, patience).await;
+        let records = self.confirmed_records(source, rule, repository, deadlines).await;
         let records = records.map_err(UpstreamFailure::unavailable)?;
         let waiting = records.waiting(rule, self.cooldowns.records.now_unix_ms());
         if waiting.is_empty() || rule.excepts(source, repository, None, digest) {
@@ -54,7 +51,7 @@ impl UpstreamImages {
         }
         let until = match waiting.iter().find(|(image, _)| image == digest) {
             Some((_, until)) => Some(*until),
-            None => self.cooldowns.until_of_index(source, &waiting, digest, patience).await?,
+            None => self.cooldowns.until_of_index(source, &waiting, digest, deadlines).await?,
         };
         until.map_or(Ok(()), |until| Err(too_new(repository, digest, until)))
     }
@@ -66,7 +63,7 @@ impl UpstreamImages {
         source: &UpstreamRepository,
         rule: &CooldownRule,
         repository: &RepositoryName,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<RepositoryCooldowns, RegistryError> {
         let records = self.cooldowns.read_all(repository).await?;
         let run_out = records.run_out(source, rule, self.cooldowns.records.now_unix_ms());
@@ -76,7 +73,7 @@ impl UpstreamImages {
         for tag in run_out {
             let read = self.cooldowns.read(repository, &tag.clone().into()).await?;
             let looked_up = self.look_up_held(source, rule, repository, &tag, read);
-            let Ok(looked_up) = timeout_at(patience.until, looked_up).await else { break };
+            let Ok(looked_up) = timeout_at(deadlines.until, looked_up).await else { break };
             looked_up?;
         }
         self.cooldowns.read_all(repository).await
@@ -144,11 +141,11 @@ impl HeldBackImages {
         source: &UpstreamRepository,
         waiting: &[(Digest, u64)],
         digest: &Digest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<Option<u64>, UpstreamFailure> {
         let newest = waiting[..waiting.len().min(SEARCHED_MAX)].to_vec();
         let lists = newest.into_iter().map(|(index, until)| async move {
-            let parts = self.parts(source, &index, patience).await?;
+            let parts = self.parts(source, &index, deadlines).await?;
             Ok::<_, UpstreamFailure>(parts.children.contains(digest).then_some(until))
         });
         let mut found = stream::iter(lists).buffer_unordered(FETCHED_AT_ONCE);
@@ -165,14 +162,14 @@ impl HeldBackImages {
         &self,
         source: &UpstreamRepository,
         manifest: &Digest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<Arc<ManifestParts>, UpstreamFailure> {
         let key = (source.name().clone(), *manifest);
         if let Some(known) = self.parts.lock().get(&key) {
             return Ok(Arc::clone(known));
         }
         let digests = |parts: &[Descriptor]| parts.iter().map(|part| part.digest).collect();
-        let parts = match source.manifest(&(*manifest).into(), patience).await {
+        let parts = match source.manifest(&(*manifest).into(), deadlines).await {
             Ok(StoredManifest { info, bytes }) => Manifest::parse_served(&info.media_type, &bytes)
                 .map(|it| ManifestParts {
                     children: digests(&it.children),

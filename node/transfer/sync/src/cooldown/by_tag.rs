@@ -4,6 +4,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use zot_contract::{CallContext, RegistryError, StoredManifest};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+use zot_registry_client::RequestDeadlines;
 use zot_runtime::telemetry::chain;
 use zot_timing::milliseconds;
 
@@ -13,17 +14,14 @@ use super::{
     rule::CooldownRule,
 };
 use crate::{
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    metrics,
-    tags::LookedUp,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
+    failure::UpstreamFailure, images::UpstreamImages, metrics, tags::LookedUp,
+    upstream::UpstreamRepository,
 };
 
 /// A state is written again after this part of the longest step that counts.
 const WRITES_PER_STEP: u32 = 4;
 /// How long the manifest of a replaced image may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A tag with a cooldown, and the image to which it points there.
 #[derive(Clone, Copy)]
@@ -117,16 +115,16 @@ impl UpstreamImages {
         aged: Option<Digest>,
     ) -> Option<StoredManifest> {
         let (TagThere { source, rule, repository, tag, .. }, aged) = (there, aged?);
-        let patience = UpstreamDeadlines::new(PATIENCE, false);
+        let deadlines = RequestDeadlines::new(TIMEOUT, false);
         let fetched = match self.known(repository, &aged).await {
             Some(manifest) => Ok(manifest),
-            None => source.manifest(&aged.into(), patience).await,
+            None => source.manifest(&aged.into(), deadlines).await,
         };
         match fetched {
             Ok(manifest) if source.upstream.only_signed => {
                 let reference = tag.clone().into();
                 let is_signed =
-                    self.covered.permit(source, repository, &reference, &manifest, patience);
+                    self.covered.permit(source, repository, &reference, &manifest, deadlines);
                 matches!(is_signed.await, Ok(true)).then_some(manifest)
             }
             Ok(manifest) => Some(manifest),
@@ -307,7 +305,7 @@ impl HeldBackImages {
     fn log_dry_run(&self, TagThere { source, repository, tag, digest, .. }: TagThere<'_>) {
         let notice = TagNotice::DryRun { digest: *digest };
         if self.notices.lock().put((repository.clone(), tag.clone()), notice) != Some(notice) {
-            metrics::held_back(source.upstream.label(), true);
+            metrics::held_back(source.upstream.client.label(), true);
             tracing::info!(%repository, %tag, %digest, "without `cooldownDryRun`, {digest} would wait before {repository}:{tag} follows the upstream to it");
         }
     }

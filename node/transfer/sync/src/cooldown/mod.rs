@@ -254,8 +254,8 @@ impl HeldBackImages {
 
 fn log_held_back(source: &UpstreamRepository, held: &HeldTag, has_former: bool) {
     let HeldTag { repository, tag, digest, until_unix_ms, is_frozen } = held;
-    metrics::held_back(source.upstream.label(), false);
-    let upstream = &source.upstream.name;
+    metrics::held_back(source.upstream.client.label(), false);
+    let upstream = &source.upstream.client.name;
     let until = end_of_wait(*until_unix_ms);
     let meanwhile = if has_former { "the former image" } else { "an error" };
     tracing::info!(%repository, %tag, %digest, upstream, "{repository}:{tag} has a new image at {upstream}, {digest}, which is in cooldown until {until}: clients get {meanwhile}");

@@ -4,14 +4,12 @@ use std::sync::Arc;
 
 use zot_contract::{CallContext, RegistryError, UserName};
 use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_registry_client::RequestDeadlines;
 use zot_trust::{SignedRepository, TrustedSigner, WantedSigner, is_attestation};
 
 use super::verifier::{NewImageVerifier, TrustVerdict};
 use crate::{
-    PullThrough,
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
+    PullThrough, failure::UpstreamFailure, images::UpstreamImages, upstream::UpstreamRepository,
 };
 
 /// How long a verdict holds, in milliseconds. Each new one may take requests to the upstream, and
@@ -72,7 +70,7 @@ impl UpstreamImages {
         wanted: &WantedSigner,
     ) -> Result<bool, RegistryError> {
         let fetch = async |digest: Digest| match source
-            .manifest(&digest.into(), UpstreamDeadlines::scheduled())
+            .manifest(&digest.into(), RequestDeadlines::scheduled())
             .await
         {
             Err(UpstreamFailure::Absent) => Ok(None),

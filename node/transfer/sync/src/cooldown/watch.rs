@@ -7,16 +7,14 @@ use futures::{StreamExt as _, future::join_all, stream};
 use zot_contract::{CallContext, RegistryError};
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+use zot_registry_client::RequestDeadlines;
 use zot_runtime::telemetry::AUDITED;
 use zot_timing::milliseconds;
 
 use super::{ReadState, date, decode, log_held_back, rule::CooldownRule};
 use crate::{
-    Owns, PullThrough,
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    metrics,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
+    Owns, PullThrough, failure::UpstreamFailure, images::UpstreamImages, metrics,
+    upstream::UpstreamRepository,
 };
 
 /// How long a tag is remembered that nobody wants.
@@ -81,7 +79,7 @@ impl PullThrough {
         let watched = join_all(copies.iter().map(|copying| copying.watch_held_tags(owns))).await;
         let mut waiting = BTreeMap::<&str, usize>::new();
         for (copying, tags) in copies.iter().zip(watched) {
-            *waiting.entry(copying.registry().label()).or_default() += tags?;
+            *waiting.entry(copying.registry().client.label()).or_default() += tags?;
         }
         metrics::waiting(&waiting);
         Ok(())
@@ -235,12 +233,12 @@ impl UpstreamImages {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<Option<Digest>, RegistryError> {
-        let patience = UpstreamDeadlines::scheduled();
-        let found = match source.digest(reference, patience).await {
+        let deadlines = RequestDeadlines::scheduled();
+        let found = match source.remote.digest(reference, deadlines).await {
             Ok(None) => {
-                source.manifest(reference, patience).await.map(|found| Some(found.info.digest))
+                source.manifest(reference, deadlines).await.map(|found| Some(found.info.digest))
             }
-            found => found,
+            found => found.map_err(Into::into),
         };
         match found {
             Err(UpstreamFailure::Absent) => Ok(None),

@@ -18,7 +18,7 @@ impl RegistryCopier {
 
     /// Whether new images of this repository wait.
     pub(crate) fn has_cooldown_for(&self, repository: &RepositoryName) -> bool {
-        let source = self.upstream.source(repository, &self.trail);
+        let source = self.upstream.source(repository, &self.cache_chain);
         source.is_some_and(|source| source.cooldown(repository).is_some())
     }
 
@@ -56,11 +56,11 @@ impl RegistryCopier {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Option<Result<AcceptedImage, RegistryError>> {
-        let source = self.upstream.source(repository, &self.trail)?;
+        let source = self.upstream.source(repository, &self.cache_chain)?;
         Some(self.images.accept(&source, repository, reference).await)
     }
 
     fn owned_source(&self, owns: Owns<'_>, name: &RepositoryName) -> Option<UpstreamRepository> {
-        self.upstream.source(name, &self.trail).filter(|_| owns(name))
+        self.upstream.source(name, &self.cache_chain).filter(|_| owns(name))
     }
 }

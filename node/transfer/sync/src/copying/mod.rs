@@ -33,6 +33,7 @@ use zot_config::extensions::SyncRegistry;
 use zot_contract::RegistryError;
 use zot_macros::boxed;
 use zot_oci::{RepositoryName, Tag};
+use zot_registry_client::{CacheChain, RequestAllowance};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
 
 pub use self::schedule::CopyState;
@@ -45,10 +46,7 @@ use self::{
     unfinished_copies::UnfinishedCopies,
 };
 use crate::{
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    metrics,
-    upstream::{CacheChain, RequestAllowance, UpstreamRegistry},
+    failure::UpstreamFailure, images::UpstreamImages, metrics, upstream::UpstreamRegistry,
 };
 
 /// The most images that are copied from a registry at a time. Clients need connections too.
@@ -74,7 +72,7 @@ pub struct RegistryCopier {
     /// Whether signatures under cosign's tags are copied.
     copies_attached_tags: bool,
     interval: Option<Duration>,
-    trail: CacheChain,
+    cache_chain: CacheChain,
     turns: Semaphore,
     plan: Mutex<CopySchedule>,
     /// The failing repositories that the metrics know of.
@@ -175,7 +173,7 @@ impl RegistryCopier {
             interval: config
                 .poll_interval
                 .filter(|interval| !interval.is_zero() && !config.content.is_empty()),
-            trail: CacheChain::of_copies(),
+            cache_chain: CacheChain::for_copies(),
             turns: Semaphore::new(turns as usize),
             plan: Mutex::default(),
             failing: AtomicUsize::default(),
@@ -189,7 +187,7 @@ impl RegistryCopier {
 
     /// The host of the registry.
     pub fn upstream(&self) -> &str {
-        &self.upstream.name
+        &self.upstream.client.name
     }
 
     /// Whether the registry serves a repository under this name here.
@@ -207,7 +205,7 @@ impl RegistryCopier {
         self.retired.cancel();
         let failing = self.failing.swap(0, Ordering::Relaxed);
         if failing > 0 {
-            metrics::fails_to_copy(&self.upstream.name, -(failing as f64));
+            metrics::fails_to_copy(&self.upstream.client.name, -(failing as f64));
         }
     }
 
@@ -218,7 +216,7 @@ impl RegistryCopier {
 
     /// The requests that the registry still allows, if it says so.
     pub fn allowance(&self) -> Option<RequestAllowance> {
-        self.upstream.allowance()
+        self.upstream.client.allowance()
     }
 
     /// How the copies went, by repository. The first entry may be about the list of repositories
@@ -241,7 +239,7 @@ impl RegistryCopier {
         let due = self.find_due(&*owns, interval).await;
         let failing = self.plan.lock().failing(&*owns);
         let before = self.failing.swap(failing, Ordering::Relaxed);
-        metrics::fails_to_copy(&self.upstream.name, failing as f64 - before as f64);
+        metrics::fails_to_copy(&self.upstream.client.name, failing as f64 - before as f64);
         if due.is_empty() {
             return;
         }
@@ -300,7 +298,7 @@ impl RegistryCopier {
 
     async fn renew_list(&self, interval: Duration) {
         let (listed, failure) = self.list().await;
-        self.plan.lock().take_list(listed, failure, &self.upstream.name, interval);
+        self.plan.lock().take_list(listed, failure, &self.upstream.client.name, interval);
     }
 
     /// Makes all repositories of the schedule due.
@@ -318,12 +316,12 @@ impl RegistryCopier {
             names.exact().filter_map(|name| name.parse().ok()).collect();
         let mut failure = None;
         if names.has_patterns() {
-            match self.upstream.repositories(&self.trail).await {
+            match self.upstream.client.repositories(&self.cache_chain).await.map_err(Into::into) {
                 Ok(listed) => all.extend(listed),
                 Err(UpstreamFailure::Absent) => {
                     failure = Some(UpstreamFailure::unavailable(format!(
                         "{} lists no repositories: name each in a `prefix` without `*`, which needs no list",
-                        self.upstream.name
+                        self.upstream.client.name
                     )));
                 }
                 Err(unavailable) => failure = Some(unavailable),
@@ -366,7 +364,7 @@ impl RegistryCopier {
                 "another node of the cluster has it now",
             );
         }
-        let Some(source) = self.upstream.source_of(there.clone(), &self.trail) else {
+        let Some(source) = self.upstream.source_of(there.clone(), &self.cache_chain) else {
             return CopyOutcome::failed(RegistryError::NameUnknown { repository: here.clone() });
         };
         let checked_at = turn.checked_at.unwrap_or_else(|| SystemTime::now() - interval);
@@ -382,7 +380,7 @@ impl RegistryCopier {
                 "a sync run ends after a day, and the next one continues",
             );
         };
-        turn.end(&self.upstream.name, &outcome, interval);
+        turn.end(&self.upstream.client.name, &outcome, interval);
         outcome
     }
 
@@ -395,7 +393,7 @@ impl RegistryCopier {
         tag: Option<&Tag>,
         on_progress: OnCopyProgress<'_>,
     ) -> Option<CopyOutcome> {
-        let source = self.upstream.source(repository, &self.trail);
+        let source = self.upstream.source(repository, &self.cache_chain);
         let source = source.filter(|source| !self.images.would_expose(source, repository))?;
         Some(
             self.copy_repository(repository, source, TagSelection::Requested(tag), on_progress)
@@ -423,7 +421,7 @@ impl std::ops::Add for CopyCounts {
 impl fmt::Debug for RegistryCopier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RegistryCopier")
-            .field("upstream", &self.upstream.name)
+            .field("upstream", &self.upstream.client.name)
             .field("interval", &self.interval)
             .finish_non_exhaustive()
     }

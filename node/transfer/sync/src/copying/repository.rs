@@ -49,14 +49,16 @@ impl RegistryCopier {
                     "its images would not be private below the `destination` of another upstream: give this one a `destination` too",
                 ))
             }
-            _ if !self.images.flights.room.is_there() => {
+            _ if !self.images.downloads.room.is_there() => {
                 Err(UpstreamFailure::unavailable("images cannot be stored at the moment"))
             }
             TagSelection::Requested(Some(tag)) if self.copies_attached_tags => {
                 attached_tags(&source, tag).await
             }
             TagSelection::Requested(Some(_)) => Ok(Vec::new()),
-            TagSelection::Requested(None) | TagSelection::Scheduled { .. } => source.tags().await,
+            TagSelection::Requested(None) | TagSelection::Scheduled { .. } => {
+                source.remote.tags().await.map_err(Into::into)
+            }
         };
         let tags =
             match listed {

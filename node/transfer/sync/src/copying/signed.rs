@@ -7,11 +7,9 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::StoredManifest;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
+use zot_registry_client::RequestDeadlines;
 
-use crate::{
-    failure::UpstreamFailure,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
-};
+use crate::{failure::UpstreamFailure, upstream::UpstreamRepository};
 
 /// The endings of the tags under which older releases of cosign store signatures, attestations and
 /// SBOMs.
@@ -49,7 +47,7 @@ impl SignedIndexManifests {
         repository: &RepositoryName,
         reference: &ManifestReference,
         manifest: &StoredManifest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<bool, UpstreamFailure> {
         let digest = &manifest.info.digest;
         let tag = if let ManifestReference::Tag(tag) = reference { Some(tag) } else { None };
@@ -61,8 +59,8 @@ impl SignedIndexManifests {
         if belongs_to_another || self.0.lock().contains(&(repository.clone(), *digest)) {
             return Ok(true);
         }
-        Ok(has_signature_tag(source, digest, patience).await?
-            || source.lists_signature(digest, patience).await?)
+        Ok(has_signature_tag(source, digest, deadlines).await?
+            || source.remote.lists_signature(digest, deadlines).await?)
     }
 }
 
@@ -70,10 +68,10 @@ impl SignedIndexManifests {
 pub(super) async fn has_signature_tag(
     source: &UpstreamRepository,
     digest: &Digest,
-    patience: UpstreamDeadlines,
+    deadlines: RequestDeadlines,
 ) -> Result<bool, UpstreamFailure> {
     let Some(tag) = signature_tag(digest) else { return Ok(false) };
-    match source.manifest(&tag.clone().into(), patience).await {
+    match source.manifest(&tag.clone().into(), deadlines).await {
         Ok(StoredManifest { info, bytes }) => {
             let found = Manifest::parse_served(&info.media_type, &bytes);
             Ok(found.is_ok_and(|signature| signature.attached_to(&info.digest, &tag).is_some()))
@@ -95,9 +93,9 @@ pub(super) async fn attached_tags(
     tag: &Tag,
 ) -> Result<Vec<Tag>, UpstreamFailure> {
     let image = ManifestReference::Tag(tag.clone());
-    let digest = match source.digest(&image, UpstreamDeadlines::scheduled()).await? {
+    let digest = match source.remote.digest(&image, RequestDeadlines::scheduled()).await? {
         Some(digest) => digest,
-        None => source.manifest(&image, UpstreamDeadlines::scheduled()).await?.info.digest,
+        None => source.manifest(&image, RequestDeadlines::scheduled()).await?.info.digest,
     };
     let mut attached = Vec::new();
     for ending in ATTACHED {
@@ -106,7 +104,7 @@ pub(super) async fn attached_tags(
             continue;
         };
         match source
-            .manifest(&ManifestReference::Tag(tag.clone()), UpstreamDeadlines::scheduled())
+            .manifest(&ManifestReference::Tag(tag.clone()), RequestDeadlines::scheduled())
             .await
         {
             Ok(_) => attached.push(tag),

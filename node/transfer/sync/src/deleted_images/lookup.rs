@@ -1,12 +1,9 @@
 //! Keeps deleted images from returning from an upstream.
 
 use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName};
+use zot_registry_client::RequestDeadlines;
 
-use crate::{
-    failure::UpstreamFailure,
-    images::UpstreamImages,
-    upstream::{UpstreamDeadlines, UpstreamRepository},
-};
+use crate::{failure::UpstreamFailure, images::UpstreamImages, upstream::UpstreamRepository};
 
 impl UpstreamImages {
     /// Whether `source` has a tag or a manifest only as a copy of one that a client deleted here.
@@ -17,11 +14,11 @@ impl UpstreamImages {
         repository: &RepositoryName,
         reference: &ManifestReference,
         digest: &Digest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<bool, UpstreamFailure> {
         let deleted = self.deleted.was_deleted(repository, reference, digest).await;
         let is_copy = deleted.map_err(UpstreamFailure::unavailable)?
-            && source.has_copied(reference, patience).await?;
+            && source.remote.has_copied(reference, deadlines).await?;
         if is_copy {
             tracing::debug!(%repository, %reference, "skipped, because a client deleted it here and the upstream only copied it");
         }
@@ -35,12 +32,12 @@ impl UpstreamImages {
         source: &UpstreamRepository,
         repository: &RepositoryName,
         subject: &Digest,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<Vec<Descriptor>, UpstreamFailure> {
         let mut left = Vec::new();
-        for referrer in source.referrers(subject, patience).await? {
+        for referrer in source.remote.referrers(subject, deadlines).await? {
             let (digest, reference) = (referrer.digest, referrer.digest.into());
-            if !self.is_copy_of_deleted(source, repository, &reference, &digest, patience).await? {
+            if !self.is_copy_of_deleted(source, repository, &reference, &digest, deadlines).await? {
                 left.push(referrer);
             }
         }

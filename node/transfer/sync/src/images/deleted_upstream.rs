@@ -7,12 +7,12 @@ use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::CallContext;
 use zot_oci::{RepositoryName, Tag};
+use zot_registry_client::is_absence;
 
 use super::{UpstreamImages, registries};
 use crate::{
-    failure::is_absence,
-    tags::{LookedUp, TagCacheTtl},
-    upstream::Sources,
+    tags::LookedUp,
+    upstream::{Sources, TagCacheTtl},
 };
 
 /// The most such tags that are remembered for administrators.

@@ -5,17 +5,18 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zot_contract::{CallContext, StoredManifest};
 use zot_oci::{ManifestReference, RepositoryName, Tag};
+use zot_registry_client::{CLIENT_TIMEOUT, RequestDeadlines};
 
 use super::{Question, UpstreamImages, registries};
 use crate::{
     failure::UpstreamFailure,
     tags::LookedUp,
-    upstream::{CLIENT_PATIENCE, Sources, UpstreamDeadlines, UpstreamRepository},
+    upstream::{Sources, UpstreamRepository},
 };
 
 /// How long each upstream may take to revalidate a stored image, and the least that it gets for a
 /// new one.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl UpstreamImages {
     /// Asks the upstream registries for a manifest, once for all clients that want it. `is_needed`
@@ -57,11 +58,11 @@ impl UpstreamImages {
         };
         let mut failure = UpstreamFailure::Absent;
         for (number, source) in sources.iter().enumerate() {
-            let left = CLIENT_PATIENCE.saturating_sub(begun.elapsed());
+            let left = CLIENT_TIMEOUT.saturating_sub(begun.elapsed());
             let is_last = number + 1 == sources.len();
-            let longest = if is_needed { share(left, is_last) } else { PATIENCE };
-            let patience = UpstreamDeadlines::new(longest, is_needed);
-            match self.query_upstream(source, repository, reference, has_seen, patience).await {
+            let longest = if is_needed { share(left, is_last) } else { TIMEOUT };
+            let deadlines = RequestDeadlines::new(longest, is_needed);
+            match self.query_upstream(source, repository, reference, has_seen, deadlines).await {
                 Err(UpstreamFailure::Absent) => {
                     if let ManifestReference::Tag(tag) = reference {
                         self.cooldowns.tag_deleted(source, repository, tag).await;
@@ -99,13 +100,13 @@ impl UpstreamImages {
         repository: &RepositoryName,
         reference: &ManifestReference,
         has_seen: bool,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<StoredManifest, UpstreamFailure> {
-        let manifest = self.fetch(source, repository, reference, has_seen, patience).await?;
+        let manifest = self.fetch(source, repository, reference, has_seen, deadlines).await?;
         let digest = &manifest.info.digest;
         // An index may list an image that was deleted by its digest.
         if let ManifestReference::Tag(_) = reference
-            && self.is_copy_of_deleted(source, repository, reference, digest, patience).await?
+            && self.is_copy_of_deleted(source, repository, reference, digest, deadlines).await?
         {
             return Err(UpstreamFailure::Absent);
         }
@@ -120,12 +121,12 @@ impl UpstreamImages {
         repository: &RepositoryName,
         reference: &ManifestReference,
         has_seen: bool,
-        patience: UpstreamDeadlines,
+        deadlines: RequestDeadlines,
     ) -> Result<StoredManifest, UpstreamFailure> {
         let mut admitted = None;
-        if has_seen && let Some(digest) = source.digest(reference, patience).await? {
+        if has_seen && let Some(digest) = source.remote.digest(reference, deadlines).await? {
             if let Some(former) =
-                self.admit(source, repository, reference, &digest, patience).await?
+                self.admit(source, repository, reference, &digest, deadlines).await?
             {
                 return Ok(former);
             }
@@ -134,16 +135,16 @@ impl UpstreamImages {
             }
             admitted = Some(digest);
         }
-        let manifest = source.manifest(reference, patience).await?;
+        let manifest = source.manifest(reference, deadlines).await?;
         let digest = &manifest.info.digest;
         if admitted != Some(*digest)
             && let Some(former) =
-                self.admit(source, repository, reference, digest, patience).await?
+                self.admit(source, repository, reference, digest, deadlines).await?
         {
             return Ok(former);
         }
         if source.upstream.only_signed
-            && !self.covered.permit(source, repository, reference, &manifest, patience).await?
+            && !self.covered.permit(source, repository, reference, &manifest, deadlines).await?
         {
             tracing::debug!(%repository, %reference, "not served, because it is not signed and `onlySigned` is set");
             return Err(UpstreamFailure::Absent);
@@ -191,6 +192,6 @@ impl UpstreamImages {
 /// Returns how much of the time that is `left` goes to an upstream. The next ones share one reserve:
 /// those that lack the image respond at once, so their number must not shorten the wait.
 fn share(left: Duration, is_last: bool) -> Duration {
-    let reserve = if is_last { Duration::ZERO } else { PATIENCE };
-    left.saturating_sub(reserve).max(PATIENCE)
+    let reserve = if is_last { Duration::ZERO } else { TIMEOUT };
+    left.saturating_sub(reserve).max(TIMEOUT)
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use zot_config::extensions::PrivateUpstreams;
 use zot_contract::{CallContext, Registry, StoredManifest};
 use zot_oci::{Digest, ManifestKind, ManifestReference, RepositoryName, Tag};
+use zot_registry_client::RunningDownloads;
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
 
 use self::deleted_upstream::TagsDeletedUpstream;
@@ -18,16 +19,15 @@ use crate::{
     cooldown::HeldBackImages,
     copying::SignedIndexManifests,
     deleted_images::DeletedImages,
-    download::RunningDownloads,
     failure::UpstreamFailure,
     manifest_cache::UpstreamManifestCache,
-    tags::{LookedUp, RegistryHosts, TagCacheTtl, UpstreamTagCache},
-    upstream::{Sources, UpstreamRepository},
+    tags::{LookedUp, RegistryHosts, UpstreamTagCache},
+    upstream::{Sources, TagCacheTtl, UpstreamRepository},
 };
 
 /// How long a client waits for an upstream if there is a stored image to serve. The request goes on
 /// in the background, and the next client gets its result.
-const PATIENCE_WITH_COPY: Duration = Duration::from_secs(2);
+const TIMEOUT_WITH_COPY: Duration = Duration::from_secs(2);
 /// A manifest, by its repository and reference.
 type Key = (RepositoryName, ManifestReference);
 /// A lookup of a manifest, with the registries that are asked.
@@ -38,7 +38,7 @@ pub(crate) struct UpstreamImages {
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) deleted: Arc<dyn DeletedImages>,
     pub(crate) cooldowns: HeldBackImages,
-    pub(crate) flights: RunningDownloads,
+    pub(crate) downloads: RunningDownloads,
     pub(crate) tags: UpstreamTagCache,
     deleted_upstream: TagsDeletedUpstream,
     pub(crate) passing: UpstreamManifestCache,
@@ -56,14 +56,14 @@ impl UpstreamImages {
         registry: Arc<dyn Registry>,
         deleted: Arc<dyn DeletedImages>,
         cooldowns: HeldBackImages,
-        flights: RunningDownloads,
+        downloads: RunningDownloads,
         tasks: &BackgroundTasks,
     ) -> Self {
         Self {
             registry,
             deleted,
             cooldowns,
-            flights,
+            downloads,
             tags: UpstreamTagCache::default(),
             deleted_upstream: TagsDeletedUpstream::default(),
             passing: UpstreamManifestCache::default(),
@@ -158,13 +158,13 @@ impl UpstreamImages {
         let Some(here) = here else {
             return self.resolve_upstream(repository, &reference, sources, true).await;
         };
-        if sources.iter().all(|source| source.upstream.rests()) {
+        if sources.iter().all(|source| source.upstream.client.is_paused()) {
             return Ok(here);
         }
-        let is_doubtful = sources.iter().all(|source| source.upstream.is_doubtful());
-        let patience = if is_doubtful { Duration::ZERO } else { PATIENCE_WITH_COPY };
+        let was_unreachable = sources.iter().all(|source| source.upstream.client.was_unreachable());
+        let deadlines = if was_unreachable { Duration::ZERO } else { TIMEOUT_WITH_COPY };
         let newest =
-            match timeout(patience, self.resolve_upstream(repository, &reference, sources, false))
+            match timeout(deadlines, self.resolve_upstream(repository, &reference, sources, false))
                 .await
             {
                 Ok(Err(UpstreamFailure::Absent)) if is_shared => {
@@ -172,7 +172,7 @@ impl UpstreamImages {
                 }
                 Ok(response) => response.ok(),
                 // An unreachable upstream cannot send the blobs of a newer image either.
-                Err(_) if is_doubtful => None,
+                Err(_) if was_unreachable => None,
                 // If each lookup takes too long, clients would get the stored image forever.
                 Err(_) => self.last_manifest(&looked_up),
             };
@@ -265,5 +265,5 @@ impl UpstreamImages {
 }
 
 fn registries(sources: &[UpstreamRepository]) -> RegistryHosts {
-    RegistryHosts(sources.iter().map(|source| source.upstream.name.clone()).collect())
+    RegistryHosts(sources.iter().map(|source| source.upstream.client.name.clone()).collect())
 }

@@ -7,7 +7,7 @@ use zot_oci::{Digest, Manifest, RepositoryName};
 use zot_runtime::{tasks::SharedTask, telemetry::chain};
 
 use super::UpstreamImages;
-use crate::upstream::Sources;
+use crate::{failure::UpstreamFailure, upstream::Sources};
 
 impl UpstreamImages {
     /// Stores an image that a client gets, in the background. If the client `is_using` it, that
@@ -19,7 +19,7 @@ impl UpstreamImages {
         sources: &Sources,
         is_using: bool,
     ) {
-        if !self.flights.room.is_there() {
+        if !self.downloads.room.is_there() {
             return;
         }
         let (images, name, sources, manifest) =
@@ -34,7 +34,7 @@ impl UpstreamImages {
                     tracing::info!(repository = %name, %digest, "copied {digest} of {name} from an upstream");
                 }
                 // The log has the reason already, once for all images.
-                Err(_) if !images.flights.room.is_there() => {}
+                Err(_) if !images.downloads.room.is_there() => {}
                 Err(error) => {
                     tracing::warn!(repository = %name, %digest, error = %chain(&error), "could not store {digest} of {name}; the next pull tries again");
                 }
@@ -79,7 +79,7 @@ impl UpstreamImages {
                 stored => break stored,
             }
         };
-        stored.inspect_err(|error| self.flights.room.note_refusal(error))?;
+        stored.inspect_err(|error| self.downloads.room.note_refusal(error))?;
         self.passing.remove(repository, &info.digest);
         Ok(())
     }
@@ -107,9 +107,9 @@ impl UpstreamImages {
         digest: &Digest,
         sources: &Sources,
     ) -> Result<(), RegistryError> {
-        let flight = self.flights.begin(repository, digest, sources);
-        flight.land().await.map_err(|failure| {
-            failure.into_error(|| RegistryError::BlobUnknown {
+        let download = self.downloads.begin(repository, digest, sources);
+        download.wait_until_stored().await.map_err(|failure| {
+            UpstreamFailure::from(failure).into_error(|| RegistryError::BlobUnknown {
                 repository: repository.clone(),
                 digest: *digest,
             })

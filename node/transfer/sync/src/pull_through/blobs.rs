@@ -5,12 +5,13 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zot_contract::{BlobBody, BlobInfo, CallContext, RegistryError, Result};
 use zot_oci::{ByteRange, Digest, RepositoryName};
+use zot_registry_client::is_absence;
 
 use super::PullThrough;
-use crate::failure::is_absence;
+use crate::failure::UpstreamFailure;
 
 /// How long to wait for the size of an upstream blob.
-const SIZE_PATIENCE: Duration = Duration::from_secs(10);
+const SIZE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PullThrough {
     /// Starts to fetch a blob that is upstream: the client reads it next, or refers to it in a
@@ -32,8 +33,8 @@ impl PullThrough {
         if self.images.admit_blob(&sources, repository, digest).await.is_err() {
             return Err(refusal);
         }
-        let flight = self.images.flights.begin(repository, digest, &sources);
-        match timeout(SIZE_PATIENCE, flight.size()).await {
+        let download = self.images.downloads.begin(repository, digest, &sources);
+        match timeout(SIZE_TIMEOUT, download.size()).await {
             Ok(Ok(Some(size))) => Ok(BlobInfo { size }),
             Ok(Ok(None)) => self.registry.stat_blob(cx, repository, digest).await,
             Ok(Err(_)) | Err(_) => Err(refusal),
@@ -79,19 +80,19 @@ impl PullThrough {
         refusal: RegistryError,
     ) -> Result<BlobBody> {
         let Some(sources) = self.sources(cx, repository) else { return Err(refusal) };
-        let flights = &self.images.flights;
-        let flight = if is_absence(&refusal) {
+        let downloads = &self.images.downloads;
+        let download = if is_absence(&refusal) {
             if let Err(failure) = self.images.admit_blob(&sources, repository, digest).await {
                 return Err(failure.into_error(|| refusal));
             }
-            flights.begin(repository, digest, &sources)
+            downloads.begin(repository, digest, &sources)
         } else {
-            flights.begin_again(repository, digest, &sources)
+            downloads.begin_again(repository, digest, &sources)
         };
-        match flight.read(range).await {
+        match download.read(range).await {
             Ok(Some(body)) => Ok(body),
             Ok(None) => self.registry.read_blob(cx, repository, digest, range).await,
-            Err(failure) => Err(failure.into_error(|| refusal)),
+            Err(error) => Err(UpstreamFailure::from(error).into_error(|| refusal)),
         }
     }
 }

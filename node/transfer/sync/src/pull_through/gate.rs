@@ -9,16 +9,13 @@ use zot_contract::{
     UpstreamProbe,
 };
 use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, RepositoryName, Tag};
+use zot_registry_client::{RequestDeadlines, merge_referrers};
 
 use super::PullThrough;
-use crate::{
-    failure::UpstreamFailure,
-    referrers::merged,
-    upstream::{UpstreamDeadlines, check_access},
-};
+use crate::{failure::UpstreamFailure, upstream::check_access};
 
 /// How long to wait for an upstream registry's list of referrers.
-const REFERRERS_PATIENCE: Duration = Duration::from_secs(10);
+const REFERRERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RegistryGate for PullThrough {
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
@@ -187,7 +184,7 @@ impl RegistryGate for PullThrough {
                     source,
                     repository,
                     subject,
-                    UpstreamDeadlines::new(REFERRERS_PATIENCE, here.entries.is_empty()),
+                    RequestDeadlines::new(REFERRERS_TIMEOUT, here.entries.is_empty()),
                 )
                 .await
             {
@@ -200,6 +197,6 @@ impl RegistryGate for PullThrough {
             return Err(failure.into_error(|| RegistryError::internal("never")));
         }
         self.count_served(cx, repository, 0);
-        Ok(merged(here, there, page))
+        Ok(merge_referrers(here, there, page))
     }
 }

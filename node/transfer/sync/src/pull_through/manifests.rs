@@ -3,9 +3,10 @@
 use zot_contract::{CallContext, ManifestPush, RegistryError, Result, StoredManifest};
 use zot_metrics::MeasuredCache;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_registry_client::is_absence;
 
 use super::PullThrough;
-use crate::{failure::is_absence, upstream::Sources};
+use crate::upstream::Sources;
 
 impl PullThrough {
     /// Whether a repository here may also have images of registries that the client does not want.

@@ -16,17 +16,18 @@ use arc_swap::ArcSwap;
 use zot_config::extensions::SyncConfig as Section;
 use zot_contract::{CallContext, Registry};
 use zot_oci::RepositoryName;
+use zot_registry_client::{
+    CacheChain, RunningDownloads, TrafficTotals, UpstreamTraffic, prepare_directory,
+};
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
     cooldown::HeldBackImages,
     copying::RegistryCopier,
     deleted_images::DeletedImages,
-    download::{RunningDownloads, prepare_directory},
     images::UpstreamImages,
     tag_lists::UpstreamTagLists,
-    traffic::{TrafficTotals, UpstreamTraffic},
-    upstream::{CacheChain, Sources, UpstreamRegistry},
+    upstream::{Sources, UpstreamRegistry},
     upstream_set::{OpenPullThroughError, UpstreamSet},
 };
 
@@ -58,9 +59,9 @@ impl PullThrough {
         directory: &Path,
         tasks: &BackgroundTasks,
     ) -> std::result::Result<Self, OpenPullThroughError> {
-        let flights =
+        let downloads =
             RunningDownloads::new(Arc::clone(&registry), directory.to_owned(), tasks.clone());
-        let images = UpstreamImages::new(registry, deleted, cooldowns, flights, tasks);
+        let images = UpstreamImages::new(registry, deleted, cooldowns, downloads, tasks);
         let cache = Self::of(&Arc::new(images), UpstreamSet::default(), tasks);
         cache.reconfigure(section, directory)?;
         Ok(cache)
@@ -99,7 +100,7 @@ impl PullThrough {
             })?;
         }
         let next = Arc::new(self.upstreams.load().next(section, &self.images, &self.tasks)?);
-        self.images.flights.move_to(directory);
+        self.images.downloads.move_to(directory);
         self.upstreams.swap(Arc::clone(&next)).retire(&next, &self.images);
         self.tag_lists.clear();
         Ok(())
@@ -144,14 +145,14 @@ impl PullThrough {
             .filter(|upstream| upstream.is_wanted(cx.origin.as_deref()))
             .min_by_key(|upstream| upstream.names.there(repository.as_str()).map(|name| name.len()))
             .filter(|_| cx.request != CallContext::internal().request)?;
-        upstream.traffic.count_served(bytes);
-        Some(Arc::clone(&upstream.traffic))
+        upstream.client.traffic.count_served(bytes);
+        Some(Arc::clone(&upstream.client.traffic))
     }
 
     /// Notices that a request comes from this process itself: one of the hosts in `urls` is this one.
     fn note_own_request(&self, cx: &CallContext) {
         if self.has_upstreams() {
-            // The trail itself is for requests to upstreams.
+            // The chain itself is for requests to upstreams.
             drop(CacheChain::after(&cx.request));
         }
     }
@@ -163,12 +164,12 @@ impl PullThrough {
         if upstreams.is_empty() {
             return None;
         }
-        let trail = CacheChain::after(&cx.request)?.with_use(cx.is_use);
+        let cache_chain = CacheChain::after(&cx.request)?.with_use(cx.is_use);
         let wanted = upstreams
             .on_demand(repository)
             .filter(|upstream| upstream.is_wanted(cx.origin.as_deref()));
         let sources: Sources = wanted
-            .filter_map(|upstream| upstream.source(repository, &trail)?.for_call(cx))
+            .filter_map(|upstream| upstream.source(repository, &cache_chain)?.for_call(cx))
             .filter(|source| !self.images.would_expose(source, repository))
             .collect();
         (!sources.is_empty()).then_some(sources)

@@ -118,7 +118,7 @@ async fn an_untrusted_token_service_is_named_and_public_images_are_served() {
         assert!(reason.contains(&format!("add `{service}` to `trustedTokenHosts`")), "{reason}");
     }
     pull("app", "v1").await.unwrap();
-    assert!(crate::is_absence(&pull("app", "absent").await.unwrap_err()));
+    assert!(zot_registry_client::is_absence(&pull("app", "absent").await.unwrap_err()));
     assert!(tokens.received_requests().iter().all(|it| it.header("authorization").is_empty()));
 }
 

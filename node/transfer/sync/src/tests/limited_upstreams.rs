@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use serde_json::json;
 use zot_contract::RegistryError;
 use zot_oci::Digest;
 
@@ -39,10 +38,11 @@ async fn repositories_with_an_exact_name_are_copied_also_if_the_registry_lists_n
 async fn a_list_without_end_is_given_up() {
     let registry = Scripted::start(|asked| {
         let page = asked.path.len();
-        let name = |number| format!("{page}/{number}/{}", "a".repeat(200));
+        let name = |number| format!("{page}/{number}/{}", "a".repeat(30_000));
         let names: Vec<String> = (0..1000).map(name).collect();
         let next = format!("</v2/_catalog?{}>; rel=\"next\"", "a".repeat(page));
-        Answer::new(200).header("link", next).body(json!({"repositories": names}).to_string())
+        let list = format!(r#"{{"repositories": ["{}"]}}"#, names.join(r#"", ""#));
+        Answer::new(200).header("link", next).body(list)
     })
     .await;
     let here = schedule(&registry, vec![content("**")], |_| ());

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 use zot_oci::Digest;
+use zot_registry_client::{PeerError, SourceClient, SourceManifest};
 
 use super::{
     Answer, Scripted, app,
     there::{INDEX, entry},
 };
-use crate::{SourceClient, SourceManifest};
 
 fn client(registry: &Scripted) -> SourceClient {
     SourceClient::new(&registry.section().registries[0], None).unwrap()
@@ -28,6 +28,23 @@ async fn only_404_means_that_a_manifest_is_absent() {
             Ok(SourceManifest::Absent) if status == 404 => {}
             Err(error) if status != 404 && error.to_string().contains(&format!("({status}")) => {}
             other => panic!("{status}: {other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_404_for_its_first_page_means_that_a_tag_list_is_absent() {
+    for (refused_page, status) in [(0, 404), (0, 403), (1, 404), (1, 403)] {
+        let registry = Scripted::start(move |asked| match paging(&asked.path) {
+            (page, _) if page == refused_page => Answer::new(status),
+            (_, next) => Answer::new(200).header("link", next).body(r#"{"tags": ["v1"]}"#),
+        })
+        .await;
+        match (client(&registry).tags(&app()).await, refused_page, status) {
+            (Err(PeerError::Absent), 0, 404)
+            | (Err(PeerError::Denied(_)), 0, 403)
+            | (Err(PeerError::Failed { .. }), 1, _) => {}
+            other => panic!("{other:?}"),
         }
     }
 }

@@ -8,9 +8,9 @@ use zot_config::{
 };
 use zot_contract::{Manifests as _, RequestId};
 use zot_oci::{ManifestReference, Tag};
+use zot_registry_client::CacheChain;
 
 use super::{there::There, *};
-use crate::upstream::CacheChain;
 
 /// Starts a server at which requests arrive at this process again. It has nothing.
 async fn start_ourselves() -> Scripted {

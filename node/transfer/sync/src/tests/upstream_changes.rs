@@ -25,7 +25,7 @@ async fn a_wildcard_leads_only_to_its_hosts_and_a_reload_keeps_those_that_stay()
     let sources =
         here.through.sources(&cx(), &"eu.registry.test/team/app".parse().unwrap()).unwrap();
     assert_eq!(
-        (sources[0].name().as_str(), sources[0].upstream.label()),
+        (sources[0].name().as_str(), sources[0].upstream.client.label()),
         ("team/app", "*.registry.test")
     );
 

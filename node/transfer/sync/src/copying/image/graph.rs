@@ -7,9 +7,10 @@ use zot_contract::{CallContext, RegistryError, Result};
 use zot_graph::{DestinationState, GraphDestination, GraphManifest, GraphSource};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest};
+use zot_registry_client::RequestDeadlines;
 
 use super::{ImageCopies, TagComparison, TagCopyOutcome};
-use crate::{failure::UpstreamFailure, upstream::UpstreamDeadlines};
+use crate::failure::UpstreamFailure;
 
 /// One image at the upstream. Manifests that are stored here cost no request.
 pub(super) struct UpstreamGraph<'a> {
@@ -32,7 +33,7 @@ impl<'a> UpstreamGraph<'a> {
 
     fn should_list_referrers(&self, subject: &Digest) -> bool {
         let (copies, mut interruption) = (self.copies, self.interruption.lock());
-        let is_low = || copies.source.upstream.allowance().is_some_and(|left| left.is_low());
+        let is_low = || copies.source.upstream.client.allowance().is_some_and(|left| left.is_low());
         match self.polled.get(subject) {
             _ if interruption.is_some() => false,
             None => true,
@@ -65,11 +66,11 @@ impl GraphSource for UpstreamGraph<'_> {
         if !self.should_list_referrers(subject) {
             return Ok(Vec::new());
         }
-        let (copies, patience) = (self.copies, UpstreamDeadlines::scheduled());
+        let (copies, deadlines) = (self.copies, RequestDeadlines::scheduled());
         let listed = if copies.is_scheduled {
-            copies.images.referrers(copies.source, copies.repository, subject, patience).await
+            copies.images.referrers(copies.source, copies.repository, subject, deadlines).await
         } else {
-            copies.source.referrers(subject, patience).await
+            copies.source.remote.referrers(subject, deadlines).await.map_err(Into::into)
         };
         match listed {
             Ok(listed) => return Ok(listed),
@@ -125,9 +126,9 @@ impl<S: GraphSource<Error = RegistryError>> GraphDestination<S> for ImageCopies<
     async fn put_manifest(&self, manifest: &GraphManifest) -> Result<()> {
         let (images, cx) = (self.images, CallContext::internal());
         for tag in &manifest.tags {
-            images.moves(self.repository, tag, &self.source.upstream.name, manifest.digest);
+            images.moves(self.repository, tag, &self.source.upstream.client.name, manifest.digest);
         }
         let stored = images.registry.put_manifest(&cx, self.repository, manifest.to_push()).await;
-        stored.inspect_err(|error| images.flights.room.note_refusal(error)).map(drop)
+        stored.inspect_err(|error| images.downloads.room.note_refusal(error)).map(drop)
     }
 }

@@ -15,6 +15,7 @@ use zot_graph::{
     copy_attachments, copy_graph, walk_graph,
 };
 use zot_oci::{Descriptor, Digest, Manifest, ManifestKind, ManifestReference, RepositoryName, Tag};
+use zot_registry_client::RequestDeadlines;
 
 use self::graph::UpstreamGraph;
 use super::{
@@ -24,7 +25,7 @@ use super::{
 use crate::{
     failure::UpstreamFailure,
     images::UpstreamImages,
-    upstream::{Sources, UpstreamDeadlines, UpstreamRepository},
+    upstream::{Sources, UpstreamRepository},
 };
 
 /// The parts of one image that are fetched at a time. Several images are copied at once, and clients
@@ -182,7 +183,7 @@ impl ImageCopies<'_> {
     }
 
     fn log_omitted(&self, report: &CopyReport) {
-        report.log_omitted(self.repository, &self.source.upstream.name);
+        report.log_omitted(self.repository, &self.source.upstream.client.name);
     }
 
     fn platforms(&self) -> impl Fn(&GraphManifest) -> Vec<Descriptor> + Send + Sync {
@@ -213,9 +214,10 @@ impl ImageCopies<'_> {
         let to_error = |failure: UpstreamFailure| failure.into_error(|| self.unknown(&reference));
         let (digest, fetched) = match self
             .source
-            .digest(&reference, UpstreamDeadlines::scheduled())
+            .remote
+            .digest(&reference, RequestDeadlines::scheduled())
             .await
-            .map_err(to_error)?
+            .map_err(|error| to_error(error.into()))?
         {
             Some(digest) => (digest, None),
             None => {
@@ -224,13 +226,13 @@ impl ImageCopies<'_> {
             }
         };
         if here.is_none() && self.is_scheduled {
-            let patience = UpstreamDeadlines::scheduled();
+            let deadlines = RequestDeadlines::scheduled();
             let is_deleted = self.images.is_copy_of_deleted(
                 self.source,
                 self.repository,
                 &reference,
                 &digest,
-                patience,
+                deadlines,
             );
             if is_deleted.await.map_err(to_error)? {
                 return Ok(TagComparison::Pushed);
@@ -292,15 +294,15 @@ impl ImageCopies<'_> {
     async fn fetch(&self, reference: &ManifestReference) -> Result<StoredManifest> {
         let upstream = &self.source.upstream;
         if let Some(allowance) =
-            upstream.allowance().filter(|allowance| self.is_scheduled && allowance.is_low())
+            upstream.client.allowance().filter(|allowance| self.is_scheduled && allowance.is_low())
         {
             let reason = format!(
                 "{} allows {} more requests, which are left to clients",
-                upstream.name, allowance.left
+                upstream.client.name, allowance.left
             );
             return Err(UpstreamFailure::unavailable(reason).into_error(|| self.unknown(reference)));
         }
-        let fetched = self.source.manifest(reference, UpstreamDeadlines::scheduled()).await;
+        let fetched = self.source.manifest(reference, RequestDeadlines::scheduled()).await;
         fetched.map_err(|failure| failure.into_error(|| self.unknown(reference)))
     }
 
@@ -324,13 +326,17 @@ impl ImageCopies<'_> {
             |failure: UpstreamFailure| failure.into_error(|| self.unknown(&(*digest).into()));
         // The list of tags shows whether to check.
         if self.attached.contains_key(digest)
-            && has_signature_tag(self.source, digest, UpstreamDeadlines::scheduled())
+            && has_signature_tag(self.source, digest, RequestDeadlines::scheduled())
                 .await
                 .map_err(unknown)?
         {
             return Ok(true);
         }
-        self.source.lists_signature(digest, UpstreamDeadlines::scheduled()).await.map_err(unknown)
+        self.source
+            .remote
+            .lists_signature(digest, RequestDeadlines::scheduled())
+            .await
+            .map_err(|error| unknown(error.into()))
     }
 
     /// Whether a manifest under a tag of cosign may be copied: if only signed images are wanted, it
