@@ -6,8 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_nothing, is_product, sources};
 
 /// The folders whose modules are in layers.
-const LAYERED: [&str; 4] =
-    ["gateway/auth/src", "gateway/src/http", "node/src", "node/transfer/replication/src"];
+const LAYERED: [&str; 7] = [
+    "cluster/foundation/config/src",
+    "gateway/auth/src",
+    "gateway/src/http",
+    "node/src",
+    "node/transfer/client/src",
+    "node/transfer/replication/src",
+    "node/transfer/sync/src",
+];
 
 /// The path of a module in its crate, such as `["http", "route"]`.
 type ModulePath = Vec<String>;

@@ -19,8 +19,8 @@ const INDEX_READERS: [&str; 9] = [
     "node/storage/src/rebuild/merged_rows.rs",
     // They decide which images are scanned, or which a client may pull.
     "node/src/scans/",
-    "node/transfer/sync/src/cooldown/",
-    "node/transfer/sync/src/copying/signed.rs",
+    "node/transfer/sync/src/images/held_back/",
+    "node/transfer/sync/src/images/signed.rs",
     "node/transfer/sync/src/manifest_cache.rs",
 ];
 

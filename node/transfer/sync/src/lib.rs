@@ -7,7 +7,7 @@
 //! an image are here, it stores the manifest. Stored images are served also while the upstream
 //! registries fail.
 //!
-//! Tags follow new upstream images only after a delay, if that is configured (`cooldown/`).
+//! Tags follow new upstream images only after a delay, if that is configured (`cooldown`).
 //!
 //! [`RegistryCopier`] copies whole repositories, with the referrers of their images.
 //!
@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `pull_through/` | fetches on demand |
 //! | `upstream.rs`, `upstream_set.rs` | the rules of one upstream, and the current upstreams |
+//! | `images/` | resolves and stores upstream images; `held_back/` applies the rules of `cooldown/` |
 //! | `copying/` | scheduled sync |
 
 mod cooldown;
@@ -34,11 +35,13 @@ mod tests;
 mod upstream;
 mod upstream_set;
 
-pub use cooldown::{AcceptedImage, CooldownRecords, HeldBackImages, HeldTag, StoredCooldown, date};
 pub use copying::{
     CopyCounts, CopyOutcome, CopyProgress, CopyState, OnCopyProgress, Owns, RegistryCopier,
 };
 pub use deleted_images::DeletedImages;
+pub use images::held_back::{
+    AcceptedImage, CooldownRecords, HeldBackImages, HeldTag, StoredCooldown, date,
+};
 pub use pull_through::PullThrough;
 pub use upstream::InvalidUpstreamRegistry;
 pub use upstream_set::{OpenPullThroughError, unusable};

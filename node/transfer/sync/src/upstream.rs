@@ -14,7 +14,7 @@ use zot_registry_client::{
 };
 
 use crate::{
-    cooldown::{CooldownRule, CooldownRules},
+    cooldown::rule::{CooldownRule, CooldownRules},
     failure::UpstreamFailure,
 };
 

@@ -3,7 +3,6 @@
 //! Projects and roles have one syntax in the file, in the HTTP API and in storage, so their types
 //! are declared here.
 
-mod immutable_tags;
 mod name;
 mod pattern_cost;
 mod project;
@@ -13,7 +12,7 @@ mod webhook;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub use immutable_tags::ImmutableTagRule;
+pub use crate::storage::immutable_tags::ImmutableTagRule;
 pub use name::{
     DESCRIPTION_BYTES_MAX, PROJECT_COMPONENTS_MAX, SHORT_NAME_BYTES_MAX, below_project,
     is_project_name, is_short_name,

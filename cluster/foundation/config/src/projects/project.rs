@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::immutable_tags::ImmutableTagRule;
+use super::ImmutableTagRule;
 use super::name::{check_description, check_project_name, check_short_name};
 use super::pattern_cost::{are_cheap, bytes_added_by_braces, check_regexes};
 use super::webhook::ProjectWebhook;

@@ -2,6 +2,7 @@
 
 pub(crate) mod collection;
 pub(crate) mod duration;
+pub(crate) mod file;
 pub(crate) mod json_form;
 pub(crate) mod restriction;
 pub(crate) mod scalar;

@@ -17,9 +17,7 @@ pub use document::read_document;
 pub use format::ConfigFormat;
 use format::SyntaxError;
 
-use crate::key_path::KeyPath;
-use crate::report::{ConfigProblem, ConfigReport};
-use crate::setting::{ConfigValue, Setting};
+use crate::report::ConfigProblem;
 use crate::text::{NotUtf8, decode};
 
 /// The largest file read as a configuration, in bytes; thousands of access rules fit.
@@ -96,25 +94,6 @@ impl fmt::Display for ProblemList<'_> {
         let plural = if self.problems.len() == 1 { "" } else { "s" };
         write!(f, "{}: {} problem{plural}", self.path.display(), self.problems.len())?;
         self.problems.iter().try_for_each(|problem| write!(f, "\n  {problem}"))
-    }
-}
-
-/// Reads a file beside the configuration that holds one section, and nothing else; its format is
-/// found as the configuration's is.
-pub(crate) fn read_section<T: Setting + Default>(
-    path: &Path,
-    check: impl FnOnce(&T, &ConfigReport),
-) -> Result<T, ConfigError> {
-    let tree = parse(path, &read(path)?)?;
-    let (root, report) = (KeyPath::root(), ConfigReport::default());
-    let section =
-        T::read(&ConfigValue { value: &tree, path: &root, report: &report }).unwrap_or_default();
-    check(&section, &report);
-    let (problems, _) = report.into_parts();
-    if problems.is_empty() {
-        Ok(section)
-    } else {
-        Err(ConfigError::Invalid { path: path.to_owned(), problems })
     }
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod driver;
 pub(crate) mod driver_section;
 pub(crate) mod dynamodb;
 pub(crate) mod gcs;
+pub(crate) mod immutable_tags;
 mod metadata_cache;
 pub(crate) mod places;
 mod postgresql;
@@ -41,10 +42,10 @@ pub use store::StoreConfig;
 pub use window::TimeWindow;
 
 use crate::key_path::KeyPath;
-use crate::projects::ImmutableTagRule;
 use crate::report::ConfigReport;
 use crate::setting::section::{ConfigSection, SectionKeys, section, show};
 use crate::setting::{ConfigValue, Setting, schema};
+use immutable_tags::ImmutableTagRule;
 use store::SubStore;
 
 /// `storage`: the default store, further stores, and the settings of all stores.

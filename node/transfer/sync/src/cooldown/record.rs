@@ -218,7 +218,7 @@ impl CooldownState {
     }
 
     /// Adds the time since the last check to all images, and returns it.
-    pub(super) fn pass(&mut self, now_unix_ms: u64, cooldown: Duration) -> u64 {
+    pub(crate) fn pass(&mut self, now_unix_ms: u64, cooldown: Duration) -> u64 {
         let step = self.step(now_unix_ms, cooldown);
         self.images.iter_mut().for_each(|image| image.known_ms += step);
         self.held_ms += step;
@@ -232,7 +232,7 @@ impl CooldownState {
 }
 
 /// The most time that counts from one check of a tag to the next.
-pub(super) fn step_max(cooldown: Duration) -> Duration {
+pub(crate) fn step_max(cooldown: Duration) -> Duration {
     (cooldown / STEPS_MIN).max(STEP_MIN)
 }
 

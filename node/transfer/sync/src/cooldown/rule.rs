@@ -18,7 +18,7 @@ const LOOKUPS: u32 = 24;
 const PAUSE_MIN: Duration = Duration::from_secs(300);
 
 /// The time that is left for an image that comes only if it is accepted or trusted.
-pub(super) const ENDLESS_MS: u64 = u64::MAX;
+pub(crate) const ENDLESS_MS: u64 = u64::MAX;
 
 /// The cooldown of each entry of `content`.
 #[derive(Debug)]
@@ -29,17 +29,17 @@ pub(crate) struct CooldownRules(Vec<Option<CooldownRule>>);
 pub(crate) struct CooldownRule {
     pub(crate) cooldown: Duration,
     pub(crate) new_tags: CooldownNewTags,
-    pub(super) exceptions: Vec<CooldownException>,
+    pub(crate) exceptions: Vec<CooldownException>,
     pub(crate) is_dry_run: bool,
     /// Whether a tag moves to the newest image that is old enough, though others have replaced it.
-    pub(super) serves_replaced: bool,
-    pub(super) trusted: Option<TrustedImageRule>,
+    pub(crate) serves_replaced: bool,
+    pub(crate) trusted: Option<TrustedImageRule>,
 }
 
 /// The images that come sooner than others, or alone (`cooldownTrusted`).
 #[derive(Debug)]
-pub(super) struct TrustedImageRule {
-    pub(super) signer: WantedSigner,
+pub(crate) struct TrustedImageRule {
+    pub(crate) signer: WantedSigner,
     cooldown: Duration,
     is_only: bool,
 }
@@ -81,17 +81,17 @@ impl CooldownRule {
     }
 
     /// Whether only trusted images come by themselves.
-    pub(super) fn needs_trust(&self) -> bool {
+    pub(crate) fn needs_trust(&self) -> bool {
         self.trusted.as_ref().is_some_and(|trusted| trusted.is_only)
     }
 
     /// Whether clients get an image at once under a tag that was never here.
-    pub(super) fn serves_new_tag(&self, is_trusted: bool) -> bool {
+    pub(crate) fn serves_new_tag(&self, is_trusted: bool) -> bool {
         self.new_tags == CooldownNewTags::Serve && (is_trusted || !self.needs_trust())
     }
 
     /// Returns how long an image waits, in milliseconds.
-    pub(super) fn wait_ms(&self, is_trusted: bool) -> u64 {
+    pub(crate) fn wait_ms(&self, is_trusted: bool) -> u64 {
         match &self.trusted {
             Some(trusted) if is_trusted => milliseconds(trusted.cooldown),
             Some(trusted) if trusted.is_only => ENDLESS_MS,
@@ -100,13 +100,13 @@ impl CooldownRule {
     }
 
     /// Whether a tag moves so often that it never gets a new image.
-    pub(super) fn is_frozen(&self, state: &CooldownState) -> bool {
+    pub(crate) fn is_frozen(&self, state: &CooldownState) -> bool {
         !self.serves_replaced && state.is_frozen(self.cooldown)
     }
 
     /// Returns the newest image that is old enough although the tag has moved on, if the rule serves
     /// such images. `withdrawn` has the withdrawn images of all tags of the repository.
-    pub(super) fn newest_aged(
+    pub(crate) fn newest_aged(
         &self,
         state: &CooldownState,
         has_former: bool,
@@ -124,7 +124,7 @@ impl CooldownRule {
     }
 
     /// Whether an image that a newer one has replaced is still refused by its digest.
-    pub(super) fn holds_replaced(&self, state: &CooldownState) -> bool {
+    pub(crate) fn holds_replaced(&self, state: &CooldownState) -> bool {
         let mut replaced = state.images.iter().rev().skip(1);
         replaced.any(|image| !image.is_withdrawn && self.left_ms(image, image.known_ms) > 0)
     }
@@ -149,7 +149,7 @@ impl CooldownRule {
         (waits_by_time && left != ENDLESS_MS).then(|| now_unix_ms.saturating_add(left))
     }
 
-    pub(super) fn left_ms(&self, image: &WaitingImage, waited_ms: u64) -> u64 {
+    pub(crate) fn left_ms(&self, image: &WaitingImage, waited_ms: u64) -> u64 {
         match self.wait_ms(image.is_trusted) {
             ENDLESS_MS => ENDLESS_MS,
             wait_ms => wait_ms.saturating_sub(waited_ms),

@@ -6,7 +6,7 @@ use zot_oci::{ManifestReference, RepositoryName};
 
 use super::{Owns, RegistryCopier};
 use crate::{
-    cooldown::{AcceptedImage, HeldTag},
+    images::held_back::{AcceptedImage, HeldTag},
     upstream::UpstreamRepository,
 };
 

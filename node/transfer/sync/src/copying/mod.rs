@@ -12,7 +12,6 @@ mod platforms;
 mod referrer_polling;
 mod repository;
 mod schedule;
-mod signed;
 mod unfinished_copies;
 
 use std::{
@@ -37,7 +36,6 @@ use zot_registry_client::{CacheChain, RequestAllowance};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
 
 pub use self::schedule::CopyState;
-pub(crate) use self::signed::SignedIndexManifests;
 use self::{
     filter::TagFilter,
     platforms::PlatformFilter,

@@ -18,9 +18,10 @@ use super::{
     CopyCounts, CopyOutcome, CopyProgress, IMAGES_AT_ONCE, OnCopyProgress, RegistryCopier,
     image::{ImageCopies, TagCopyOutcome},
     platforms::PlatformFilter,
-    signed::attached_tags,
 };
-use crate::{failure::UpstreamFailure, upstream::UpstreamRepository};
+use crate::{
+    failure::UpstreamFailure, images::signed::attached_tags, upstream::UpstreamRepository,
+};
 
 /// The tags here that are read at a time.
 const TAGS_AT_ONCE: usize = 1000;

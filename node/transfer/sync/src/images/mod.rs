@@ -1,7 +1,10 @@
 //! Resolves images at upstream registries, and stores them locally.
 
+mod deleted_here;
 mod deleted_upstream;
+pub(crate) mod held_back;
 mod lookup;
+pub(crate) mod signed;
 mod storing;
 
 use std::{sync::Arc, time::Duration};
@@ -14,10 +17,10 @@ use zot_oci::{Digest, ManifestKind, ManifestReference, RepositoryName, Tag};
 use zot_registry_client::RunningDownloads;
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
 
-use self::deleted_upstream::TagsDeletedUpstream;
+use self::{
+    deleted_upstream::TagsDeletedUpstream, held_back::HeldBackImages, signed::SignedIndexManifests,
+};
 use crate::{
-    cooldown::HeldBackImages,
-    copying::SignedIndexManifests,
     deleted_images::DeletedImages,
     failure::UpstreamFailure,
     manifest_cache::UpstreamManifestCache,

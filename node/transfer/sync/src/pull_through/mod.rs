@@ -22,10 +22,9 @@ use zot_registry_client::{
 use zot_runtime::tasks::BackgroundTasks;
 
 use crate::{
-    cooldown::HeldBackImages,
     copying::RegistryCopier,
     deleted_images::DeletedImages,
-    images::UpstreamImages,
+    images::{UpstreamImages, held_back::HeldBackImages},
     tag_lists::UpstreamTagLists,
     upstream::{Sources, UpstreamRegistry},
     upstream_set::{OpenPullThroughError, UpstreamSet},

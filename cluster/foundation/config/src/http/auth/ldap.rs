@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use crate::ConfigError;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
+use crate::setting::file::read_section;
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
-use crate::source;
 
 section! {
     /// LDAP authentication.
@@ -61,7 +61,7 @@ impl BindCredentials {
     /// # Errors
     /// The file cannot be read, lacks a key, or has others.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        source::read_section(path, |credentials: &Self, report| {
+        read_section(path, |credentials: &Self, report| {
             let password = credentials.bind_password.as_ref().map(Secret::reveal);
             for (key, value) in
                 [("bindDN", credentials.bind_dn.as_deref()), ("bindPassword", password)]

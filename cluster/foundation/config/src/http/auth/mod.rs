@@ -23,8 +23,9 @@ pub use session::{SessionDriver, SessionKeys, SessionPlace};
 use super::HttpTls;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
+use crate::setting::file::read_section;
 use crate::setting::section::section;
-use crate::source::{ConfigError, read_section};
+use crate::source::ConfigError;
 
 /// The longest time for which a password may be cached: an old one works that long after a change.
 const CREDENTIAL_CACHE_MAX: Duration = Duration::from_secs(60 * 60);

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 
 use crate::key_path::{KeyPath, fold};
 use crate::report::ConfigReport;
+use crate::setting::file::read_section;
 use crate::setting::secret::Secret;
 use crate::setting::section::section;
-use crate::source::{ConfigError, read_section};
+use crate::source::ConfigError;
 
 /// Providers at which anyone can have an account.
 const PUBLIC_ISSUERS: [&str; 2] = ["https://accounts.google.com", "https://gitlab.com"];

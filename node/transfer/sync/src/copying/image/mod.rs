@@ -19,12 +19,11 @@ use zot_registry_client::RequestDeadlines;
 
 use self::graph::UpstreamGraph;
 use super::{
-    platforms::PlatformFilter, referrer_polling::is_lookup_due, signed::has_signature_tag,
-    unfinished_copies::UnfinishedCopies,
+    platforms::PlatformFilter, referrer_polling::is_lookup_due, unfinished_copies::UnfinishedCopies,
 };
 use crate::{
     failure::UpstreamFailure,
-    images::UpstreamImages,
+    images::{UpstreamImages, signed::has_signature_tag},
     upstream::{Sources, UpstreamRepository},
 };
 

@@ -65,7 +65,7 @@ impl SignedIndexManifests {
 }
 
 /// Whether a manifest has a signature under cosign's tag. Another image may have that tag.
-pub(super) async fn has_signature_tag(
+pub(crate) async fn has_signature_tag(
     source: &UpstreamRepository,
     digest: &Digest,
     deadlines: RequestDeadlines,
@@ -88,7 +88,7 @@ fn signature_tag(digest: &Digest) -> Option<Tag> {
 
 /// Returns the tags of cosign that belong to the image of `tag`. Asks for each of them, because
 /// some registries refuse to list their tags.
-pub(super) async fn attached_tags(
+pub(crate) async fn attached_tags(
     source: &UpstreamRepository,
     tag: &Tag,
 ) -> Result<Vec<Tag>, UpstreamFailure> {

@@ -11,10 +11,10 @@ use zot_registry_client::RequestDeadlines;
 use zot_runtime::telemetry::AUDITED;
 use zot_timing::milliseconds;
 
-use super::{ReadState, date, decode, log_held_back, rule::CooldownRule};
+use super::{ReadState, date, decode, log_held_back};
 use crate::{
-    Owns, PullThrough, failure::UpstreamFailure, images::UpstreamImages, metrics,
-    upstream::UpstreamRepository,
+    Owns, PullThrough, cooldown::rule::CooldownRule, failure::UpstreamFailure,
+    images::UpstreamImages, metrics, upstream::UpstreamRepository,
 };
 
 /// How long a tag is remembered that nobody wants.

@@ -8,11 +8,13 @@ use zot_contract::{RegistryError, StoredManifest};
 use zot_oci::{Descriptor, Digest, Manifest, RepositoryName, Tag};
 use zot_registry_client::RequestDeadlines;
 
-use super::{
-    HeldBackImages, ManifestParts, RepositoryCooldowns,
-    rule::{CooldownRule, ENDLESS_MS},
+use super::{HeldBackImages, ManifestParts, RepositoryCooldowns};
+use crate::{
+    cooldown::rule::{CooldownRule, ENDLESS_MS},
+    failure::UpstreamFailure,
+    images::UpstreamImages,
+    upstream::UpstreamRepository,
 };
-use crate::{failure::UpstreamFailure, images::UpstreamImages, upstream::UpstreamRepository};
 
 /// The most waiting indexes of a repository that are searched for a manifest.
 const SEARCHED_MAX: usize = 256;

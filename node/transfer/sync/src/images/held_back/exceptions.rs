@@ -2,8 +2,7 @@
 
 use zot_oci::{Digest, RepositoryName, Tag};
 
-use super::rule::CooldownRule;
-use crate::upstream::UpstreamRepository;
+use crate::{cooldown::rule::CooldownRule, upstream::UpstreamRepository};
 
 /// Stands for an unknown digest. No exception is this text.
 const ANY_DIGEST: &str = "@";

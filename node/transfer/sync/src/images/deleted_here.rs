@@ -3,7 +3,8 @@
 use zot_oci::{Descriptor, Digest, ManifestReference, RepositoryName};
 use zot_registry_client::RequestDeadlines;
 
-use crate::{failure::UpstreamFailure, images::UpstreamImages, upstream::UpstreamRepository};
+use super::UpstreamImages;
+use crate::{failure::UpstreamFailure, upstream::UpstreamRepository};
 
 impl UpstreamImages {
     /// Whether `source` has a tag or a manifest only as a copy of one that a client deleted here.

@@ -6,8 +6,11 @@ use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 use zot_contract::{CallContext, RegistryError};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
-use super::{RepositoryCooldowns, rule::CooldownRule};
-use crate::{images::UpstreamImages, tags::LookedUp, upstream::UpstreamRepository};
+use super::RepositoryCooldowns;
+use crate::{
+    cooldown::rule::CooldownRule, images::UpstreamImages, tags::LookedUp,
+    upstream::UpstreamRepository,
+};
 
 /// How many of the highest versions of a list begin to wait, and how many of the tags that the list
 /// before did not have. Each costs a request now, and some more during its cooldown.

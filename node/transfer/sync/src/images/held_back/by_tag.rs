@@ -8,13 +8,16 @@ use zot_registry_client::RequestDeadlines;
 use zot_runtime::telemetry::chain;
 use zot_timing::milliseconds;
 
-use super::{
-    HeldBackImages, HeldTag, TagNotice, log_held_back,
-    record::{CooldownState, step_max},
-    rule::CooldownRule,
-};
+use super::{HeldBackImages, HeldTag, TagNotice, log_held_back};
 use crate::{
-    failure::UpstreamFailure, images::UpstreamImages, metrics, tags::LookedUp,
+    cooldown::{
+        record::{CooldownState, step_max},
+        rule::CooldownRule,
+    },
+    failure::UpstreamFailure,
+    images::UpstreamImages,
+    metrics,
+    tags::LookedUp,
     upstream::UpstreamRepository,
 };
 

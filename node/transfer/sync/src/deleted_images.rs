@@ -1,8 +1,6 @@
 //! Images that clients deleted here and an upstream still has, because it copied them from here.
 //! Two registries that mirror each other would otherwise restore them.
 
-mod lookup;
-
 use zot_contract::RegistryError;
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
