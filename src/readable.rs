@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use zot_timing::printable_time;
+use zot_timing::rfc3339;
 
 const UNITS: [&str; 4] = ["KB", "MB", "GB", "TB"];
 
@@ -37,7 +37,7 @@ pub(crate) fn ago(unix_ms: u64, now: SystemTime) -> String {
 
 /// A time to the minute, like `2026-12-25 17:00 UTC`.
 pub(crate) fn date(unix_ms: u64) -> String {
-    let text = humantime::format_rfc3339_seconds(printable_time(unix_ms)).to_string();
+    let text = rfc3339(unix_ms).to_string();
     text.get(..16).unwrap_or_default().replace('T', " ") + " UTC"
 }
 

@@ -3,12 +3,13 @@
 use std::{
     collections::BTreeMap,
     process::ExitCode,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use clap::Subcommand;
 use zot_node::admin::{CollectedRepository, ControlRequest, PlannedContent};
 use zot_process::table::align;
+use zot_timing::since_epoch;
 
 use super::ControlArguments;
 use crate::readable::{count, duration, size};
@@ -68,7 +69,7 @@ fn draw_plan(planned: Vec<PlannedContent>, now: SystemTime) -> String {
     if planned.is_empty() {
         return "nothing to remove\n".to_owned();
     }
-    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = since_epoch(now);
     let (mut groups, mut frees) = (BTreeMap::<_, PlannedRow>::new(), [0, 0]);
     for PlannedContent { repository, kind, reason, due_unix_ms, bytes, .. } in planned {
         let due = Duration::from_millis(due_unix_ms).saturating_sub(now);
@@ -98,6 +99,8 @@ fn draw_plan(planned: Vec<PlannedContent>, now: SystemTime) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::UNIX_EPOCH;
+
     use super::*;
 
     #[test]

@@ -12,7 +12,7 @@ use zot_config::Config;
 use zot_node::admin::{ControlRequest, ControlResponse, DecidedTag};
 use zot_process::output;
 use zot_runtime::shutdown::ShutdownSignals;
-use zot_timing::printable_time;
+use zot_timing::rfc3339_millis;
 
 /// The features.
 #[derive(Debug, Subcommand)]
@@ -100,7 +100,7 @@ fn log(decided: &DecidedTag) {
     let DecidedTag {
         repository, tag, digest, keeps, reason, pushed_unix_ms, pulled_unix_ms, ..
     } = decided;
-    let time = |unix_ms: u64| humantime::format_rfc3339_millis(printable_time(unix_ms)).to_string();
+    let time = |unix_ms: u64| rfc3339_millis(unix_ms).to_string();
     let (pushed, pulled) = (time(*pushed_unix_ms), pulled_unix_ms.map(time));
     let decision = if *keeps { "keep" } else { "delete" };
     let message = if tag.is_some() { "applied policy" } else { "applied untagged policy" };

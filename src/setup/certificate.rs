@@ -6,13 +6,14 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, date_time_ymd,
 };
+use zot_timing::now_since_epoch;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -86,7 +87,7 @@ pub(super) struct IssuedCertificate {
 
 /// Issues a certificate for a host, for the address that the registry listens on, and for loopback.
 pub(super) fn issue(host: &CertificateHost, listen: IpAddr) -> anyhow::Result<IssuedCertificate> {
-    let now = date_time_ymd(1970, 1, 1) + SystemTime::now().duration_since(UNIX_EPOCH)?;
+    let now = date_time_ymd(1970, 1, 1) + now_since_epoch();
     // The clock of a client may be behind.
     let (not_before, not_after) = (now - DAY, now + VALIDITY);
 

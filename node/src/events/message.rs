@@ -6,7 +6,7 @@ use zot_contract::ClientRequest;
 use zot_events::CloudEvent;
 use zot_findings::Severity;
 use zot_storage::{Event, EventImage, EventKind, ScanSummary};
-use zot_sync::date;
+use zot_timing::rfc3339;
 
 /// The default start of event types, as zot's.
 const TYPE_PREFIX: &str = "zotregistry";
@@ -150,7 +150,7 @@ pub(super) fn message(
     let (kind, image) = (type_name(event), image(event));
     let (robot, expires_at) = match &event.kind {
         EventKind::RobotExpiring(robot, unix_ms) => {
-            (Some(robot.as_str()), Some(date(*unix_ms).to_string()))
+            (Some(robot.as_str()), Some(rfc3339(*unix_ms).to_string()))
         }
         _ => (None, None),
     };
@@ -163,7 +163,7 @@ pub(super) fn message(
         _ => None,
     };
     let until = match event.kind {
-        EventKind::ImageWaits(_, Some(until_unix_ms)) => Some(date(until_unix_ms).to_string()),
+        EventKind::ImageWaits(_, Some(until_unix_ms)) => Some(rfc3339(until_unix_ms).to_string()),
         _ => None,
     };
     let image = image.map(|EventImage { reference, digest, media_type }| EventImageReference {

@@ -5,8 +5,7 @@
 //! new or was upgraded, asks the leader.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -50,11 +49,7 @@ impl ClusterStorageRecord {
     /// Replaces what the node remembers.
     pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
         fs::create_dir_all(directory)?;
-        let (path, new) = (directory.join(FILE), directory.join("stores.new"));
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.sync_all()?;
-        fs::rename(new, path)
+        zot_os::replace_file(&directory.join(FILE), &serde_json::to_vec_pretty(self)?)
     }
 
     /// Returns the setting that keeps this node from the kind of storage of its cluster, if one

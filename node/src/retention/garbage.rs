@@ -2,7 +2,7 @@
 
 use std::{
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use zot_runtime::schedule::{
     BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobTiming, Scheduler,
 };
 use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, RetentionRules};
-use zot_timing::unix_ms;
+use zot_timing::{now_since_epoch, unix_ms};
 
 use super::{ClockWatch, CombinedRetention, RetentionPolicies};
 use crate::{StorageNode, metrics};
@@ -273,12 +273,14 @@ impl Job for SweepStores {
 
 /// The minute of the day (UTC).
 fn minute_of_day() -> u16 {
-    let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let seconds = now_since_epoch().as_secs();
     u16::try_from(seconds / 60 % (24 * 60)).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use zot_config::{Config, projects::ProjectsConfig};
     use zot_contract::{Registry, suite::SuiteClient};
     use zot_storage::{LocalEngine, LocalOptions, WallClock};

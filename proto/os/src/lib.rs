@@ -7,9 +7,11 @@
 //! | file | content |
 //! |---|---|
 //! | `interface.rs` | the [`Os`] trait: what callers can rely on |
+//! | `files.rs` | replaces files durably, on every system |
 //! | `linux/` | zero-copy I/O, `syncfs`, `/proc` and control groups |
 //! | `portable/` | the fallbacks, for macOS |
 
+mod files;
 mod interface;
 #[cfg(target_os = "linux")]
 mod linux;
@@ -19,7 +21,10 @@ mod tests;
 
 use std::{env, sync::LazyLock};
 
-pub use self::interface::{Os, ProcessLimits, ProcessUsage, ShortPath, SplicePipe};
+pub use self::{
+    files::{replace_file, sync_name},
+    interface::{Os, ProcessLimits, ProcessUsage, ShortPath, SplicePipe},
+};
 
 #[cfg(target_os = "linux")]
 const NATIVE: &dyn Os = &linux::Linux;

@@ -96,7 +96,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-timing",
         ],
     ),
-    ("zot-trust", &["zot-config", "zot-contract", "zot-macros", "zot-oci", "zot-runtime"]),
+    (
+        "zot-trust",
+        &["zot-config", "zot-contract", "zot-macros", "zot-oci", "zot-runtime", "zot-timing"],
+    ),
     ("zot-projects", &["zot-config", "zot-contract", "zot-macros", "zot-metrics", "zot-timing"]),
     (
         "zot-auth",
@@ -156,6 +159,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-macros",
             "zot-oci",
             "zot-registry-client",
+            "zot-timing",
         ],
     ),
     (
@@ -267,6 +271,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "zot-oci",
             "zot-os",
             "zot-runtime",
+            "zot-timing",
         ],
     ),
     ("zot-aws", &["zot-http-client"]),
@@ -353,7 +358,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("zot-runtime", &["zot-macros", "zot-metrics", "zot-os", "zot-timing"]),
     ("zot-traces", &[]),
     ("zot-timing", &[]),
-    ("zot-http-client", &[]),
+    ("zot-http-client", &["zot-timing"]),
     ("zot-oci", &["zot-sha256"]),
     ("zot-sha256", &[]),
     // These tests use the binary only from outside, like its users.

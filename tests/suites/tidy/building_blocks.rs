@@ -2,21 +2,47 @@
 
 use super::{assert_nothing, is_product, sources};
 
-/// Code that shows a building block of its own, the only file that may have it, and what to use.
-const SIGNS: [(&str, &str, &str); 5] = [
-    ("reqwest::Client::builder", "cluster/foundation/http_client/src/lib.rs", "client_builder"),
-    ("tls_backend_preconfigured", "cluster/foundation/http_client/src/lib.rs", "client_builder"),
-    ("pause * 2", "cluster/foundation/timing/src/backoff.rs", "ExponentialBackoff"),
-    ("delay * 2", "cluster/foundation/timing/src/backoff.rs", "ExponentialBackoff"),
-    ("saturating_mul(2u32.", "cluster/foundation/timing/src/backoff.rs", "ExponentialBackoff"),
+const BACKOFF: &[&str] = &["cluster/foundation/timing/src/backoff.rs"];
+const HTTP_CLIENT: &[&str] = &["cluster/foundation/http_client/src/lib.rs"];
+const UNIX_TIME: &str = "cluster/foundation/timing/src/unix_time.rs";
+
+/// Code that shows a building block of its own, the beginnings of the only paths that may have it,
+/// and what to use.
+const SIGNS: [(&str, &[&str], &str); 9] = [
+    ("reqwest::Client::builder", HTTP_CLIENT, "client_builder"),
+    ("tls_backend_preconfigured", HTTP_CLIENT, "client_builder"),
+    ("pause * 2", BACKOFF, "ExponentialBackoff"),
+    ("delay * 2", BACKOFF, "ExponentialBackoff"),
+    ("saturating_mul(2u32.", BACKOFF, "ExponentialBackoff"),
+    (
+        "duration_since(UNIX_EPOCH)",
+        // `proto/` depends on nothing outside it, and `zot-cluster` does without Tokio.
+        &[UNIX_TIME, "proto/", "cluster/src/", "node/storage/"],
+        "since_epoch",
+    ),
+    ("_seconds(printable_time(", &[UNIX_TIME, "node/storage/"], "rfc3339"),
+    ("_millis(printable_time(", &[UNIX_TIME, "node/storage/"], "rfc3339_millis"),
+    (
+        "fs::rename(",
+        &[
+            "proto/os/src/files.rs",
+            // They rename a database, an archive and sessions, which they write in their own ways.
+            "cluster/consensus/src/store/mod.rs",
+            "node/transfer/archive/src/destination.rs",
+            "gateway/auth/src/sessions/directory.rs",
+            "node/storage/",
+        ],
+        "replace_file",
+    ),
 ];
 
 #[test]
 fn each_building_block_exists_once() {
     let mut wrong = Vec::new();
     for (path, text) in sources().into_iter().filter(|(path, _)| is_product(path)) {
-        for (sign, home, block) in SIGNS {
-            if path != home && text.contains(sign) {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        for (sign, homes, block) in SIGNS {
+            if code.contains(sign) && !homes.iter().any(|home| path.starts_with(home)) {
                 wrong.push(format!("{path} has `{sign}`: use `{block}`"));
             }
         }

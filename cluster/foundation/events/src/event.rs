@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use zot_timing::printable_time;
+use zot_timing::rfc3339_millis;
 
 /// The version of the specification.
 pub(crate) const SPEC_VERSION: &str = "1.0";
@@ -46,7 +46,7 @@ impl CloudEvent {
 
     /// The time, as RFC 3339 writes it.
     pub fn time(&self) -> String {
-        humantime::format_rfc3339_millis(printable_time(self.unix_ms)).to_string()
+        rfc3339_millis(self.unix_ms).to_string()
     }
 
     /// The event with its attributes as one JSON document.

@@ -8,8 +8,10 @@ use std::{
         Arc,
         atomic::{AtomicI64, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
+
+use zot_timing::since_epoch;
 
 /// The smallest difference that is corrected, in seconds. A smaller one is not the reason of a
 /// refusal.
@@ -65,11 +67,13 @@ impl SigningClock {
 }
 
 fn unix_seconds(time: SystemTime) -> i64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed()
+    since_epoch(time).as_secs().cast_signed()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::UNIX_EPOCH;
+
     use super::*;
 
     fn date(seconds_ahead: i64) -> String {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use zot_timing::since_epoch;
 
 /// The last second of the year 9999, after which RFC 3339 has no form.
 const SECONDS_MAX: u64 = 253_402_300_799;
@@ -45,7 +46,7 @@ impl UtcTime {
 
 impl From<SystemTime> for UtcTime {
     fn from(time: SystemTime) -> Self {
-        Self::of_unix_seconds(time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
+        Self::of_unix_seconds(since_epoch(time).as_secs())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Exponential backoff, jitter, small caches, and a stopwatch for leases. All of them work with
-//! paused Tokio time, and repeat exactly in a seeded simulation. `unix_time.rs` converts times of
-//! the wall clock.
+//! paused Tokio time, and repeat exactly in a seeded simulation. `unix_time.rs` converts and formats
+//! times of the wall clock.
 
 mod backoff;
 mod cache;
@@ -12,4 +12,7 @@ pub use backoff::{ExponentialBackoff, jitter, jitter_by, random_fraction};
 pub use cache::ExpiringCache;
 pub use sized_cache::SizedCache;
 pub use stopwatch::LeaseStopwatch;
-pub use unix_time::{milliseconds, now_unix_ms, printable_time, unix_ms};
+pub use unix_time::{
+    milliseconds, now_since_epoch, now_unix_ms, printable_time, rfc3339, rfc3339_millis,
+    since_epoch, unix_ms,
+};

@@ -25,6 +25,11 @@ impl<K: Hash + Eq, V> SizedCache<K, V> {
         self.values.get_mut(key).map(|(value, _)| value)
     }
 
+    /// Returns all keys and values, the most recently used first.
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.values.iter().map(|(key, (value, _))| (key, value))
+    }
+
     /// Stores a value, unless it is larger than the cache. `heap_bytes` is the memory that it and its
     /// key point to.
     pub fn insert(&mut self, key: K, value: V, heap_bytes: usize) {
@@ -44,7 +49,7 @@ impl<K: Hash + Eq, V> SizedCache<K, V> {
     }
 
     /// Removes the value under a key.
-    fn remove(&mut self, key: &K) {
+    pub fn remove(&mut self, key: &K) {
         if let Some((_, bytes)) = self.values.pop(key) {
             self.bytes -= bytes;
         }

@@ -5,7 +5,7 @@ use std::{
     iter,
     num::NonZeroUsize,
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use lru::LruCache;
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use zot_contract::{CallContext, DescribedImage, Registry, RegistryError, Result, TrustedKey};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, Manifest, ReferrerKind, RepositoryName};
+use zot_timing::now_since_epoch;
 
 use crate::{
     SignatureRejection, SignerVerdict, SigningTool, TrustedSigner, WantedSigner,
@@ -470,5 +471,5 @@ impl SignatureVerifier {
 }
 
 fn now() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs().cast_signed())
+    now_since_epoch().as_secs().cast_signed()
 }

@@ -20,6 +20,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use zot_config::Secret;
 use zot_contract::BoxError;
+use zot_timing::since_epoch;
 
 use crate::aead_cipher::{AeadCipher, derive};
 
@@ -136,7 +137,7 @@ impl PasswordTokens {
         let content = serde_json::to_vec(&PasswordTokenContent {
             login: login.map(PasswordLogin::to_pair),
             foreign: foreign.map(PasswordLogin::to_pair),
-            issued_at_seconds: now.duration_since(UNIX_EPOCH)?.as_secs(),
+            issued_at_seconds: since_epoch(now).as_secs(),
         })?;
         let token = self.seal(&[], &content)?;
         Ok(IssuedToken { token, expires_in_seconds: LIFE.as_secs(), issued_at: now })

@@ -4,11 +4,12 @@
 use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde::{Deserialize, Serialize};
+use zot_timing::now_since_epoch;
 
 /// The life of an assertion.
 const LIFE: Duration = Duration::from_secs(5 * 60);
@@ -79,7 +80,7 @@ impl PrivateKey {
         client: &str,
         audience: &str,
     ) -> Result<String, jsonwebtoken::errors::Error> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = now_since_epoch().as_secs();
         let jti = uuid::Uuid::new_v4().to_string();
         let claims = ClientAssertionClaims {
             iss: client,

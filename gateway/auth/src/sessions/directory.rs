@@ -14,11 +14,12 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use zot_macros::boxed;
 use zot_runtime::tasks::{BackgroundTasks, spawn_blocking};
+use zot_timing::now_since_epoch;
 
 use super::{SessionStore, StoreError, StoreKey};
 
@@ -169,7 +170,7 @@ fn is_left_behind(path: &Path) -> io::Result<bool> {
 
 /// Writes without a sync to disk. After a power cut, users log in again.
 fn write_file(path: &Path, value: &[u8], life: Duration) -> io::Result<()> {
-    let over = now().saturating_add(life).as_millis();
+    let over = now_since_epoch().saturating_add(life).as_millis();
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     writeln!(file, "{over}")?;
     file.write_all(value)
@@ -184,11 +185,9 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     };
     let Some(end) = content.iter().position(|byte| *byte == b'\n') else { return Ok(None) };
     let over = std::str::from_utf8(&content[..end]).ok().and_then(|text| text.parse::<u128>().ok());
-    Ok(over.filter(|over| *over > now().as_millis()).map(|_| content.split_off(end + 1)))
-}
-
-fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    Ok(over
+        .filter(|over| *over > now_since_epoch().as_millis())
+        .map(|_| content.split_off(end + 1)))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use zot_contract::{RegistryError, UntrustedTokenService, UploadId};
 use zot_oci::{Digest, ErrorCode, ManifestReference};
 use zot_rpc::StartingNode;
 use zot_runtime::progress::{SlowTransfer, StalledTransfer};
-use zot_timing::printable_time;
+use zot_timing::rfc3339;
 
 use super::header::value;
 
@@ -255,8 +255,7 @@ fn too_new(reference: &ManifestReference, until_unix_ms: Option<u64>) -> HttpRef
     let accept = "an administrator can accept it with `zot sync now --accept`";
     match until_unix_ms {
         Some(until) => {
-            let until = printable_time(until);
-            let until = humantime::format_rfc3339_seconds(until);
+            let until = rfc3339(until);
             refusal
                 .detail(
                     "reason",

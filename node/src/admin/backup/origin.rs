@@ -4,7 +4,7 @@
 //! origin also covers what copying changes: the addresses of the services, or the directory's
 //! inode. A registry that moves gets a new origin too. That only keeps its older backups longer.
 
-use std::{fs, io, os::unix::fs::MetadataExt as _, time::UNIX_EPOCH};
+use std::{fs, io, os::unix::fs::MetadataExt as _};
 
 use serde::{Deserialize, Serialize};
 use zot_config::{Config, KeyPath, ServerProgram};
@@ -13,6 +13,7 @@ use zot_storage::{
     StoreIdentity,
     backup::{BackupName, BackupOwner, BackupRecord, group_by_owner},
 };
+use zot_timing::since_epoch;
 
 use crate::{admin::execute::BoxError, stores::bucket_driver};
 
@@ -47,8 +48,7 @@ impl RegistryOrigin {
         } else {
             match fs::metadata(&store.root_directory) {
                 Ok(root) => {
-                    let born =
-                        root.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+                    let born = root.created().map(since_epoch);
                     facts.push(format!("{} {}", root.ino(), born.unwrap_or_default().as_nanos()));
                 }
                 // Opening the store fails with a better message.

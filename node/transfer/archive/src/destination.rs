@@ -14,7 +14,7 @@ use rustix::fs::fstatvfs;
 use crate::{
     ArchiveError, Result,
     error::quoted,
-    parts::{PARTS_MAX, directory_of, part_path, parts_beside},
+    parts::{PARTS_MAX, part_path, parts_beside},
 };
 
 /// The kernel is asked to write to the medium after so many bytes. So the medium works while the
@@ -193,11 +193,7 @@ pub(crate) fn create(path: &Path) -> Result<File> {
 /// Gives the unfinished file for `path` its name.
 pub(crate) fn publish(path: &Path) -> Result<()> {
     fs::rename(unfinished(path), path).map_err(ArchiveError::file("create", path))?;
-    match File::open(directory_of(path)).and_then(|directory| directory.sync_all()) {
-        // Some file systems of networks do not sync directories.
-        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
-        synced => synced.map_err(ArchiveError::file("sync the directory of", path)),
-    }
+    zot_os::sync_name(path).map_err(ArchiveError::file("sync the directory of", path))
 }
 
 /// Removes the unfinished file for `path`, if there is one.

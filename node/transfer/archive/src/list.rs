@@ -4,11 +4,12 @@ use std::{
     collections::{BTreeMap, HashSet},
     fmt::{self, Display},
     str::FromStr,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::SystemTime,
 };
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use zot_oci::{Digest, MediaType, RepositoryName, Tag};
+use zot_timing::{rfc3339_millis, unix_ms};
 
 use crate::{ArchiveError, Result};
 
@@ -206,14 +207,13 @@ pub(crate) fn short(digest: &Digest) -> String {
 
 impl From<SystemTime> for ExportTime {
     fn from(time: SystemTime) -> Self {
-        let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { unix_ms: u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX) }
+        Self { unix_ms: unix_ms(time) }
     }
 }
 
 impl Display for ExportTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.unix_ms)).fmt(f)
+        rfc3339_millis(self.unix_ms).fmt(f)
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) fn part_path(archive: &Path, number: u64, count: u64) -> PathBuf {
 }
 
 /// Returns the directory of a file.
-pub(crate) fn directory_of(path: &Path) -> &Path {
+fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 

@@ -1,9 +1,6 @@
 //! The two registries as the source and the destination of one image's copy.
 
-use std::{
-    collections::{HashMap, HashSet},
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::collections::{HashMap, HashSet};
 
 use parking_lot::Mutex;
 use zot_archive::RegistryAccess;
@@ -12,6 +9,7 @@ use zot_graph::{DestinationState, GraphDestination, GraphManifest, GraphSource};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName};
 use zot_registry_client::{PeerError, SourceClient, SourceManifest};
+use zot_timing::now_unix_ms;
 
 /// The most blobs of which a repository is remembered, at about 100 bytes each.
 const REMEMBERED_MAX: usize = 200_000;
@@ -153,8 +151,7 @@ impl<S: GraphSource<Error = PeerError>> GraphDestination<S> for ImageTransfer<'_
             push.tags.iter_mut().for_each(|tag| tag.rule = self.rule);
             if self.pinned == Some(manifest.digest) {
                 // No registry API has the time of a push.
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                let unix_ms = now.as_millis() as u64;
+                let unix_ms = now_unix_ms();
                 push.original = Some(OriginalPush { unix_ms, is_exact: false, is_pinned: true });
             }
             destination.push(self.name, &push).await?;

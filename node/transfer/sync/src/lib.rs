@@ -40,7 +40,7 @@ pub use copying::{
 };
 pub use deleted_images::DeletedImages;
 pub use images::held_back::{
-    AcceptedImage, CooldownRecords, HeldBackImages, HeldTag, StoredCooldown, date,
+    AcceptedImage, CooldownRecords, HeldBackImages, HeldTag, StoredCooldown,
 };
 pub use pull_through::PullThrough;
 pub use upstream::InvalidUpstreamRegistry;

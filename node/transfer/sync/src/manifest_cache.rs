@@ -1,48 +1,35 @@
 //! Manifests in memory: those that were passed on and are not stored yet, because their blobs are
 //! still being fetched, and the last indexes.
 
-use std::num::NonZeroUsize;
-
-use lru::LruCache;
 use parking_lot::Mutex;
 use zot_contract::StoredManifest;
 use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_timing::SizedCache;
 
-/// How many manifests are remembered, and how many bytes. One that was forgotten is fetched again.
-const MANIFESTS_MAX: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
-const BYTES_MAX: u64 = 64 << 20;
+/// The memory for manifests: enough for 16 of the largest. One that was forgotten is fetched again.
+const BYTES_MAX: usize = 65 << 20;
+/// The least that a manifest counts for. It limits their number, because a search visits all.
+const MANIFEST_BYTES_MIN: usize = 16 << 10;
 /// The most manifests that are searched for one of their parts. A client pulls it right after them.
 const SEARCHED_MAX: usize = 16;
 
 /// The manifests by repository and digest.
 #[derive(Debug)]
-pub(crate) struct UpstreamManifestCache(Mutex<CachedManifests>);
-
-#[derive(Debug)]
-struct CachedManifests {
-    manifests: LruCache<(RepositoryName, Digest), StoredManifest>,
-    bytes: u64,
-}
+pub(crate) struct UpstreamManifestCache(
+    Mutex<SizedCache<(RepositoryName, Digest), StoredManifest>>,
+);
 
 impl Default for UpstreamManifestCache {
     fn default() -> Self {
-        Self(Mutex::new(CachedManifests { manifests: LruCache::sparse(MANIFESTS_MAX), bytes: 0 }))
+        Self(Mutex::new(SizedCache::new(BYTES_MAX)))
     }
 }
 
 impl UpstreamManifestCache {
     /// Remembers a manifest.
     pub(crate) fn add(&self, repository: &RepositoryName, manifest: &StoredManifest) {
-        let passed = &mut *self.0.lock();
-        passed.bytes += manifest.info.size;
-        let replaced =
-            passed.manifests.push((repository.clone(), manifest.info.digest), manifest.clone());
-        passed.bytes -= replaced.map_or(0, |(_, manifest)| manifest.info.size);
-        while passed.bytes > BYTES_MAX
-            && let Some((_, oldest)) = passed.manifests.pop_lru()
-        {
-            passed.bytes -= oldest.info.size;
-        }
+        let bytes = manifest.bytes.len().max(MANIFEST_BYTES_MIN);
+        self.0.lock().insert((repository.clone(), manifest.info.digest), manifest.clone(), bytes);
     }
 
     /// The manifest of this digest.
@@ -51,43 +38,43 @@ impl UpstreamManifestCache {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Option<StoredManifest> {
-        self.0.lock().manifests.get(&(repository.clone(), *digest)).cloned()
+        self.0.lock().get_mut(&(repository.clone(), *digest)).cloned()
     }
 
     /// Returns the last index of a repository that lists a manifest.
     pub(crate) fn index_of(&self, repository: &RepositoryName, digest: &Digest) -> Option<Digest> {
-        let of_repository = |((name, _), index): (&(RepositoryName, Digest), &StoredManifest)| {
-            (name == repository).then(|| index.clone())
-        };
-        let last: Vec<StoredManifest> =
-            self.0.lock().manifests.iter().filter_map(of_repository).take(SEARCHED_MAX).collect();
-        let lists = |index: &&StoredManifest| {
-            let parsed = Manifest::parse_served(&index.info.media_type, &index.bytes);
-            parsed.is_ok_and(|parsed| parsed.children.iter().any(|child| child.digest == *digest))
-        };
-        last.iter().find(lists).map(|index| index.info.digest)
+        self.find(repository, |index| index.children.iter().any(|child| child.digest == *digest))
     }
 
     /// Whether one of the last manifests of a repository has a blob.
     pub(crate) fn has_blob(&self, repository: &RepositoryName, digest: &Digest) -> bool {
-        let of_repository =
-            |((name, _), manifest): (&(RepositoryName, Digest), &StoredManifest)| {
-                (name == repository).then(|| manifest.clone())
-            };
-        let last: Vec<StoredManifest> =
-            self.0.lock().manifests.iter().filter_map(of_repository).take(SEARCHED_MAX).collect();
-        last.iter().any(|manifest| {
-            let parsed = Manifest::parse_served(&manifest.info.media_type, &manifest.bytes);
-            parsed.is_ok_and(|parsed| parsed.blobs.iter().any(|blob| blob.digest == *digest))
-        })
+        self.find(repository, |image| image.blobs.iter().any(|blob| blob.digest == *digest))
+            .is_some()
+    }
+
+    /// Searches the last manifests of a repository. Parses them without the lock.
+    fn find(
+        &self,
+        repository: &RepositoryName,
+        is_wanted: impl Fn(&Manifest) -> bool,
+    ) -> Option<Digest> {
+        let last: Vec<StoredManifest> = self
+            .0
+            .lock()
+            .iter()
+            .filter(|((name, _), _)| name == repository)
+            .take(SEARCHED_MAX)
+            .map(|(_, manifest)| manifest.clone())
+            .collect();
+        let found = last.iter().find(|StoredManifest { info, bytes }| {
+            Manifest::parse_served(&info.media_type, bytes).is_ok_and(|parsed| is_wanted(&parsed))
+        });
+        found.map(|manifest| manifest.info.digest)
     }
 
     /// Forgets a manifest that is stored.
     pub(crate) fn remove(&self, repository: &RepositoryName, digest: &Digest) {
-        let passed = &mut *self.0.lock();
-        if let Some(manifest) = passed.manifests.pop(&(repository.clone(), *digest)) {
-            passed.bytes -= manifest.info.size;
-        }
+        self.0.lock().remove(&(repository.clone(), *digest));
     }
 }
 
@@ -137,6 +124,6 @@ mod tests {
             .count();
         assert_eq!(known, 16);
         let bytes: u64 = manifests[4..].iter().map(|manifest| manifest.info.size).sum();
-        assert_eq!(passing.0.lock().bytes, bytes);
+        assert_eq!(passing.0.lock().iter().map(|(_, it)| it.info.size).sum::<u64>(), bytes);
     }
 }

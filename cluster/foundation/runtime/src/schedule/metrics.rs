@@ -1,9 +1,10 @@
 //! Metrics of jobs. Those that begin with `zot_scheduler` have the names of zot, where a job is a
 //! generator of tasks, and a run is a task.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use zot_metrics::{Counters, GaugeGuard, Gauges, Histograms, SECONDS};
+use zot_timing::now_since_epoch;
 
 use super::{BoxError, JobReport};
 
@@ -85,8 +86,5 @@ pub(super) fn ended(job: &str, result: &Result<JobReport, BoxError>, took: Durat
     // values.
     RUNS.add([job, "failed"], 0);
     DURATION.observe([job], took);
-    LAST.set(
-        [job, result],
-        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64(),
-    );
+    LAST.set([job, result], now_since_epoch().as_secs_f64());
 }

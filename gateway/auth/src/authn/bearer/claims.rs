@@ -1,15 +1,13 @@
 //! The claims of a token (RFC 7519 section 4).
 
-use std::{
-    fmt,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::fmt;
 
 use serde::{
     Deserialize,
     de::{Deserializer, Error as _, MapAccess, Visitor},
 };
 use serde_json::{Map, Value};
+use zot_timing::now_since_epoch;
 
 use super::{CLOCK_SKEW_SECONDS_MAX, invalid_token::InvalidToken};
 
@@ -110,7 +108,7 @@ impl TokenClaims {
 
 /// Seconds since 1970.
 pub(crate) fn now() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+    now_since_epoch().as_secs_f64()
 }
 
 impl<'de> Deserialize<'de> for TokenClaims {

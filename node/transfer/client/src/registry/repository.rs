@@ -1,10 +1,6 @@
 //! A repository of another registry: its manifests and blobs.
 
-use std::{
-    str::FromStr,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{str::FromStr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
@@ -20,6 +16,7 @@ use zot_oci::{
     RepositoryName, Tag, media_types::OCTET_STREAM,
 };
 use zot_runtime::progress::MinimumPace;
+use zot_timing::unix_ms;
 
 use super::RegistryClient;
 use crate::{
@@ -247,8 +244,7 @@ pub(crate) async fn read_manifest(
         ManifestReference::Tag(_) => header(response.headers(), &DIGEST),
     };
     let modified_unix_ms = header::<httpdate::HttpDate>(response.headers(), &LAST_MODIFIED)
-        .and_then(|date| SystemTime::from(date).duration_since(UNIX_EPOCH).ok())
-        .map(|since| since.as_secs() * 1000);
+        .map(|date| unix_ms(date.into()));
     let bytes = read_body(response, MANIFEST_BYTES_MAX).await?;
     let mut hasher =
         DigestHasher::new(promised.map_or(DigestAlgorithm::Sha256, |digest| digest.algorithm()));

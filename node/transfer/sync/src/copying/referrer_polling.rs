@@ -4,9 +4,10 @@
 //! Most images are signed right after they were pushed. So every sync polls their referrers at
 //! first, and then less and less often.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use zot_oci::Digest;
+use zot_timing::since_epoch;
 
 /// The longest pause between two checks, in seconds.
 const PAUSE_MAX: u64 = 24 * 60 * 60;
@@ -29,9 +30,7 @@ pub(super) fn is_lookup_due(
     let offset =
         digest.value().iter().take(4).fold(0, |number, byte| number << 8 | u64::from(*byte))
             % PAUSE_MAX;
-    let pauses = |at: SystemTime| {
-        (at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() + offset) / pause
-    };
+    let pauses = |at: SystemTime| (since_epoch(at).as_secs() + offset) / pause;
     pauses(checked_at) < pauses(now)
 }
 
@@ -48,6 +47,8 @@ fn pause_at(age: Option<Duration>) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::time::UNIX_EPOCH;
+
     use super::*;
 
     const MINUTE: u64 = 60;

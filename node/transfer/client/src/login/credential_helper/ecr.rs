@@ -1,6 +1,6 @@
 //! Passwords for Amazon ECR, which are valid for 12 hours.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
@@ -8,6 +8,7 @@ use tokio::sync::OnceCell;
 use url::Url;
 use zot_aws::{JsonRequests, JsonService, domain_of};
 use zot_config::Secret;
+use zot_timing::now_since_epoch;
 
 use super::{RegistryAccount, TemporaryPassword};
 use crate::{
@@ -95,7 +96,7 @@ impl EcrCredentialHelper {
             .and_then(|pair| String::from_utf8(pair).ok())
             .ok_or_else(strange)?;
         let (name, password) = pair.split_once(':').ok_or_else(strange)?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        let now = now_since_epoch().as_secs_f64();
         let valid_for = Duration::try_from_secs_f64(expires_at - now).unwrap_or_default();
         Ok(TemporaryPassword::new(
             RegistryAccount { name: name.to_owned(), password: Secret::new(password) },

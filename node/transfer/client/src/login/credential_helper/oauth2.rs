@@ -1,15 +1,13 @@
 //! Passwords from a token service (`oauth2CredentialHelper`), which exchanges a signed assertion
 //! for an access token.
 
-use std::{
-    path::Path,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{path::Path, time::Duration};
 
 use serde::Deserialize;
 use serde_json::json;
 use url::Url;
 use zot_config::{Secret, extensions::OAuth2CredentialHelper};
+use zot_timing::now_since_epoch;
 
 use super::{
     RegistryAccount, TemporaryPassword,
@@ -146,7 +144,7 @@ impl OAuth2 {
     /// Makes a statement that is valid once.
     async fn sign(&self, file: &Path) -> Result<String, PeerError> {
         let client = self.settings.client_id.as_deref().unwrap_or_default();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = now_since_epoch();
         let claims = json!({
             "iss": client,
             "sub": client,

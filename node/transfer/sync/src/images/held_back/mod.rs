@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use zot_contract::RegistryError;
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
-use zot_timing::{milliseconds, printable_time};
+use zot_timing::{milliseconds, rfc3339};
 use zot_trust::SignatureVerifier;
 
 use self::verifier::NewImageVerifier;
@@ -268,13 +268,8 @@ fn log_held_back(source: &UpstreamRepository, held: &HeldTag, has_former: bool) 
 fn end_of_wait(until_unix_ms: Option<u64>) -> String {
     until_unix_ms.map_or_else(
         || "an administrator accepts it (`zot sync now --accept`)".to_owned(),
-        |until| date(until).to_string(),
+        |until| rfc3339(until).to_string(),
     )
-}
-
-/// Formats a time as people read it.
-pub fn date(unix_ms: u64) -> humantime::Rfc3339Timestamp {
-    humantime::format_rfc3339_seconds(printable_time(unix_ms))
 }
 
 fn decode(record: &[u8]) -> Result<CooldownState, RegistryError> {

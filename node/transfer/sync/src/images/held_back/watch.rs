@@ -9,9 +9,9 @@ use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_registry_client::RequestDeadlines;
 use zot_runtime::telemetry::AUDITED;
-use zot_timing::milliseconds;
+use zot_timing::{milliseconds, rfc3339};
 
-use super::{ReadState, date, decode, log_held_back};
+use super::{ReadState, decode, log_held_back};
 use crate::{
     Owns, PullThrough, cooldown::rule::CooldownRule, failure::UpstreamFailure,
     images::UpstreamImages, metrics, upstream::UpstreamRepository,
@@ -335,7 +335,7 @@ impl UpstreamImages {
             state.set_upstream(source.name());
             let accepted = ReadState { state, version };
             if self.cooldowns.write(repository, &reference, &accepted, rule, None).await? {
-                let until = date(accepted.state.accepted_unix_ms + milliseconds(ACCEPTED_FOR));
+                let until = rfc3339(accepted.state.accepted_unix_ms + milliseconds(ACCEPTED_FOR));
                 tracing::info!(target: AUDITED, module = "sync", %repository, %digest, "an administrator accepted {digest} of {repository}: it is exempt from the cooldown until {until}");
                 return Ok(());
             }
