@@ -86,7 +86,7 @@ async fn serve_clients(
         registry: node.registry_for_others(),
         changes: Box::new(node.changes()),
         lacks: Box::new(|| None),
-        overlook: Arc::new(move || {
+        storage_overview: Arc::new(move || {
             Arc::clone(&described).activity().map(StorageOverview::from).boxed()
         }),
     };

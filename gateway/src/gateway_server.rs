@@ -167,7 +167,7 @@ impl GatewayServer {
         process: &ServerProcess,
         served: ServedRegistry,
     ) -> anyhow::Result<()> {
-        let ServedRegistry { registry, changes, lacks, overlook } = served;
+        let ServedRegistry { registry, changes, lacks, storage_overview } = served;
         self.is_doing("loading authentication and access control");
         let claims = sealer(process)?;
         let (logins, renew) = (Arc::new(MemoryStore::of_logins()), Arc::default());
@@ -203,7 +203,7 @@ impl GatewayServer {
             access,
             rate: rate_limits(process)?,
             claims,
-            overlook,
+            storage_overview,
         };
         self.gateway.health().needs(needing_projects(lacks, projects));
         let notified = self.gateway.notifications.start(process.configurations(), &process.tasks);

@@ -40,6 +40,6 @@ pub use gateway_server::{GatewayServer, cluster, served_cluster};
 pub use named_nodes::{check_nodes, reach_cluster, remembered_nodes};
 pub use program::run_program;
 pub use ready::ready;
-pub use served_registry::{Overlook, ServedRegistry};
+pub use served_registry::{ServedRegistry, StorageOverviewSource};
 pub use signature_verifier::ImageSignatureVerifier;
 pub use zot_pages::StorageOverview;

@@ -9,7 +9,7 @@ use zot_pages::StorageOverview;
 use crate::{cluster_registry::ClusterRegistry, http::Lacks};
 
 /// Describes the processes that store images, for administrators.
-pub type Overlook = Arc<dyn Fn() -> BoxFuture<'static, StorageOverview> + Send + Sync>;
+pub type StorageOverviewSource = Arc<dyn Fn() -> BoxFuture<'static, StorageOverview> + Send + Sync>;
 
 /// The registry that a gateway serves to clients.
 pub struct ServedRegistry {
@@ -20,7 +20,7 @@ pub struct ServedRegistry {
     /// Returns what the gateway waits for before it can serve requests.
     pub lacks: Lacks,
     /// Describes the processes that store its images.
-    pub overlook: Overlook,
+    pub storage_overview: StorageOverviewSource,
 }
 
 impl From<ClusterRegistry> for ServedRegistry {
@@ -30,7 +30,7 @@ impl From<ClusterRegistry> for ServedRegistry {
             registry: Arc::new(cluster),
             changes: Box::new(move || followed.changes()),
             lacks: Box::new(move || asked.lacks()),
-            overlook: Arc::new(move || {
+            storage_overview: Arc::new(move || {
                 let cluster = overseen.clone();
                 Box::pin(async move { cluster.overview().await })
             }),

@@ -6,16 +6,16 @@ use zot_contract::BoxError;
 
 /// A store, or a service of the stores, cannot be opened.
 #[derive(Debug, thiserror::Error)]
-#[error("open `{place}`")]
+#[error("open `{location}`")]
 pub struct OpenStoreError {
-    place: String,
+    location: String,
     #[source]
     source: BoxError,
 }
 
 impl OpenStoreError {
-    pub(crate) fn new(place: impl Into<String>, source: impl Into<BoxError>) -> Self {
-        Self { place: place.into(), source: source.into() }
+    pub(crate) fn new(location: impl Into<String>, source: impl Into<BoxError>) -> Self {
+        Self { location: location.into(), source: source.into() }
     }
 
     /// The directory that another process has locked, if that is the reason.
@@ -37,7 +37,7 @@ pub(crate) enum UnenforcedProjects {
          and their immutable tags would end: set `projects.enable`, or accept that with `projects.ignoreStored`"
     )]
     Off,
-    /// The marker at this place has outlasted them.
+    /// The marker at this location has outlasted them.
     #[error(
         "the projects were lost with the metadata, so `http.accessControl` alone would decide who may use their repositories: \
          run `zot restore` before you start the registry, or delete {0}, after which only the projects with a marker in \

@@ -254,7 +254,7 @@ impl Gateway {
             signatures: opened.signatures.as_ref(),
             pull_rules: &opened.pull_rules,
             outages: &self.outages,
-            overlook: &opened.overlook,
+            storage_overview: &opened.storage_overview,
             claims: opened.claims.as_ref(),
             options: &options,
             permit: &permit,

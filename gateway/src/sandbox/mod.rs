@@ -34,7 +34,7 @@ pub(crate) use self::{
     reply::SandboxResponse,
 };
 use crate::{
-    Overlook, StorageOverview,
+    StorageOverview, StorageOverviewSource,
     http::{Gateway, GatewayOptions, GatewayServices, Health, RequestLogs, SearchExtension},
     pull_rules::PullRuleJudge,
     server::{DrainResult, HttpServer, ServerOptions},
@@ -83,7 +83,8 @@ pub(crate) struct GatewaySandbox {
 /// A registry without search, signatures and rate limits.
 pub(crate) fn opened(registry: Arc<dyn Registry>, access: AuthService) -> GatewayServices {
     let access = ArcSwap::from_pointee(access);
-    let overlook: Overlook = Arc::new(|| Box::pin(async { StorageOverview::default() }));
+    let storage_overview: StorageOverviewSource =
+        Arc::new(|| Box::pin(async { StorageOverview::default() }));
     GatewayServices {
         registry,
         access,
@@ -92,7 +93,7 @@ pub(crate) fn opened(registry: Arc<dyn Registry>, access: AuthService) -> Gatewa
         pull_rules: PullRuleJudge::default(),
         rate: None,
         claims: None,
-        overlook,
+        storage_overview,
     }
 }
 

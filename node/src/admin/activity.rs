@@ -74,8 +74,10 @@ impl StorageNode {
 
     /// Returns the new upstream images that wait, and whether there may be more.
     async fn held_back(&self) -> (Vec<HeldBackTag>, bool) {
-        let (mut held, mut is_cut) = (Vec::new(), false);
-        let (owns, end) = (|name: &RepositoryName| self.owns(name), Instant::now() + LISTED_WITHIN);
+        let mut held = Vec::new();
+        let mut is_cut = false;
+        let owns = |name: &RepositoryName| self.owns(name);
+        let end = Instant::now() + LISTED_WITHIN;
         for copying in self.pull_through().copies() {
             if !copying.has_cooldown() {
                 continue;
@@ -98,7 +100,8 @@ impl StorageNode {
 
     /// Returns cached tags that clients got although their upstream no longer has them.
     async fn deleted_upstream(&self) -> Vec<String> {
-        let (owns, end) = (|name: &RepositoryName| self.owns(name), Instant::now() + LISTED_WITHIN);
+        let owns = |name: &RepositoryName| self.owns(name);
+        let end = Instant::now() + LISTED_WITHIN;
         let mut tags = Vec::new();
         for copying in self.pull_through().copies() {
             let listed = copying.deleted_upstream(&owns, HELD_BACK_MAX - tags.len());

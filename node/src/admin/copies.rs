@@ -199,7 +199,8 @@ impl ControlExecutor {
     ) -> Result<(), BoxError> {
         self.copies()?;
         for image in images {
-            let (repository, reference) = (&image.repository.0, &image.reference.0);
+            let repository = &image.repository.0;
+            let reference = &image.reference.0;
             let copies = &self.node.pull_through().copies_of(repository);
             let accepted = self.node.pull_through().accept(repository, reference).await?;
             let AcceptedImage { digest, mut tags } = accepted
@@ -236,7 +237,8 @@ impl ControlExecutor {
 }
 
 fn waiting(HeldTag { repository, tag, digest, until_unix_ms, is_frozen }: HeldTag) -> WaitingTag {
-    let (image, digest) = (format!("{repository}:{tag}"), digest.to_string());
+    let image = format!("{repository}:{tag}");
+    let digest = digest.to_string();
     WaitingTag { image, digest, until_unix_ms, is_frozen }
 }
 

@@ -30,7 +30,8 @@ pub(crate) fn start(executor: ControlExecutor, config: &Config, tasks: &Backgrou
     let Some(directory) = socket::directory(config) else { return };
     match ControlSocket::listen(&directory) {
         Ok(socket) => {
-            let (stop, connections) = (tasks.stop(), tasks.clone());
+            let stop = tasks.stop();
+            let connections = tasks.clone();
             let registry = RegistryConnections::serve(executor.node.registry_for_others(), tasks);
             let taking = take_commands(socket, executor, registry, connections);
             tasks.spawn("take-commands", async move {
@@ -58,7 +59,9 @@ async fn take_commands(
     while let Ok(permit) = Arc::clone(&requests).acquire_owned().await {
         match socket.accept().await {
             Ok(stream) => {
-                let (executor, registry, stop) = (executor.clone(), registry.clone(), tasks.stop());
+                let executor = executor.clone();
+                let registry = registry.clone();
+                let stop = tasks.stop();
                 tasks.spawn("command", async move {
                     let _permit = permit;
                     if let Some(Err(error)) =

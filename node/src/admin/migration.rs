@@ -59,7 +59,9 @@ pub async fn survey_distribution(
     config: &Config,
     take: &mut (dyn FnMut(ControlResponse) + Send),
 ) -> Result<MigrationReport, ControlError> {
-    let (take, mut report, mut places) = (Mutex::new(take), MigrationReport::default(), Vec::new());
+    let take = Mutex::new(take);
+    let mut report = MigrationReport::default();
+    let mut places = Vec::new();
     let progress = |doing: &'static str, done: u64, all: u64| {
         (*take.lock())(ControlResponse::Progress(progress_of(doing, done, all)));
     };

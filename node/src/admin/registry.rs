@@ -40,7 +40,8 @@ impl RegistryConnections {
             let connection: PlaneConnection = receiver.recv().await?;
             Some((Ok(connection), receiver))
         });
-        let (services, stop) = (PlaneServices { registry, cluster: None }, tasks.stop());
+        let services = PlaneServices { registry, cluster: None };
+        let stop = tasks.stop();
         tasks.spawn("serve-commands", async move {
             let served = serve_connections(connections, services, || Duration::ZERO, stop).await;
             if let Err(error) = served {

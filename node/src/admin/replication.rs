@@ -35,7 +35,8 @@ impl ControlExecutor {
             return Err("no registry runs with this configuration on this host: run this command beside the registry, or beside a node of its cluster".into());
         }
         for mut site in replicator.status_with_matches().await {
-            let (name, repositories) = (site.name.clone(), std::mem::take(&mut site.repositories));
+            let name = site.name.clone();
+            let repositories = std::mem::take(&mut site.repositories);
             responses.item(&ReplicationLine::Site(site)).await?;
             for status in repositories {
                 responses.item(&ReplicationLine::Repository { site: name.clone(), status }).await?;

@@ -70,7 +70,8 @@ impl RegistryGate for PrivateReads {
             return self.registry.list_repositories(cx, page).await;
         }
         let wanted = page.entries_max.min(PAGE_ENTRIES_MAX);
-        let (mut entries, mut next) = (Vec::new(), page.clone());
+        let mut entries = Vec::new();
+        let mut next = page.clone();
         next.entries_max = (wanted + 1).clamp(NAMES_AT_A_TIME_MIN, PAGE_ENTRIES_MAX);
         loop {
             let found = self.registry.list_repositories(cx, &next).await?;

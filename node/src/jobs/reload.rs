@@ -66,9 +66,12 @@ pub(crate) fn start(
             has_failed: false,
         }
     });
-    let (node, scheduler, all) = (Arc::clone(node), scheduler.clone(), tasks.clone());
+    let node = Arc::clone(node);
+    let scheduler = scheduler.clone();
+    let all = tasks.clone();
     tasks.spawn("reload-node", async move {
-        let (stop, mut projects) = (all.stop(), node.projects().changes());
+        let stop = all.stop();
+        let mut projects = node.projects().changes();
         projects.mark_changed();
         loop {
             let has_failed = parts.iter().any(|part| part.has_failed);
@@ -100,8 +103,10 @@ impl RunningPart {
         scheduler: &Scheduler,
         tasks: &BackgroundTasks,
     ) {
-        let (part, name) = (self.part, self.part.name());
-        let (snapshot, differs) = (node.projects().current(), part.differs(&self.config, config));
+        let part = self.part;
+        let name = self.part.name();
+        let snapshot = node.projects().current();
+        let differs = part.differs(&self.config, config);
         let is_quotas = matches!(part, ReloadedPart::Quotas);
         let projects = if is_quotas { quotas::project_quotas(&snapshot) } else { Vec::new() };
         if !differs && projects == self.projects {
@@ -205,7 +210,8 @@ impl ReloadedPart {
             // Each run takes the policies of its time.
             Self::Retention => {}
             Self::ImmutableTags => {
-                let (node, stop) = (Arc::clone(node), tasks.stop());
+                let node = Arc::clone(node);
+                let stop = tasks.stop();
                 tasks.spawn("check-member-releases", async move {
                     stop.run_until_cancelled(node.tag_rules().report_older_member()).await;
                 });

@@ -77,7 +77,8 @@ impl Job for CopyImages {
     const SCOPE: JobScope = JobScope::OwnedRepositories;
 
     async fn run(&self, cx: &JobContext) -> Result<JobReport, BoxError> {
-        let (cx, node) = (cx.clone(), Arc::clone(&self.node));
+        let cx = cx.clone();
+        let node = Arc::clone(&self.node);
         self.copying
             .begin_due(Arc::new(move |name: &RepositoryName| {
                 cx.owns(name.as_str()) && node.owns(name)

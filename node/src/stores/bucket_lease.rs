@@ -30,14 +30,14 @@ use zot_storage::{
 use super::locked_directory::LockedDirectory;
 
 /// The pause between two heartbeats.
-const SIGN_EVERY: Duration = Duration::from_secs(15);
+const HEARTBEAT_EVERY: Duration = Duration::from_secs(15);
 
-/// How long a process waits for the next sign of another one until that counts as ended. Two signs
-/// may fail in between.
+/// How long a process waits for the next heartbeat of another one until that counts as ended. Two
+/// heartbeats may fail in between.
 const SILENT_MAX: Duration = Duration::from_secs(45);
 
-/// The age of a sign whose process has certainly ended, whatever the clocks of the two hosts say:
-/// S3 refuses requests whose time is more than 15 minutes off.
+/// The age of a heartbeat whose process has certainly ended, whatever the clocks of the two hosts
+/// say: S3 refuses requests whose time is more than 15 minutes off.
 const OLD: Duration = Duration::from_secs(60 * 60);
 
 /// How often a process that waits polls for a new heartbeat.
@@ -48,12 +48,12 @@ const FILE: &str = "holder";
 
 /// A heartbeat in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct SignOfLife {
+struct HolderHeartbeat {
     /// Identifies a run of a process.
     process: String,
     /// The name of its host.
     host: String,
-    /// When it left the sign, by the clock of the service.
+    /// When it was written, by the clock of the service.
     at_unix_ms: u64,
     /// Whether the process has ended.
     has_ended: bool,
@@ -106,9 +106,9 @@ impl BucketLease {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let holder =
             Self { bucket: bucket.clone(), process, host, is_replaced: AtomicBool::new(false) };
-        // Before the sign: this process may end between the two.
+        // Before the heartbeat: this process may end between the two.
         fs::write(&file, &holder.process)?;
-        holder.sign(false).await?;
+        holder.write_heartbeat(false).await?;
         Ok(holder)
     }
 
@@ -116,7 +116,7 @@ impl BucketLease {
     /// the bucket.
     pub(crate) async fn keep(&self) {
         loop {
-            sleep(SIGN_EVERY).await;
+            sleep(HEARTBEAT_EVERY).await;
             match self.renew().await {
                 Ok(None) => {}
                 Ok(Some(host)) => tracing::error!(
@@ -131,15 +131,15 @@ impl BucketLease {
         }
     }
 
-    /// Leaves another sign. Returns the host of the process that has taken the bucket, if one has.
+    /// Writes another heartbeat. Returns the host of a process that has taken the bucket.
     async fn renew(&self) -> Result<Option<String>, BoxError> {
-        let other = sign_in(&*self.bucket)
+        let other = read_heartbeat(&*self.bucket)
             .await?
-            .filter(|sign| sign.process != self.process && !sign.has_ended);
+            .filter(|heartbeat| heartbeat.process != self.process && !heartbeat.has_ended);
         self.is_replaced.store(other.is_some(), Ordering::Relaxed);
         match other {
             Some(other) => Ok(Some(other.host)),
-            None => self.sign(false).await.map(|()| None),
+            None => self.write_heartbeat(false).await.map(|()| None),
         }
     }
 
@@ -151,21 +151,21 @@ impl BucketLease {
     /// Lets the next process start at once.
     pub(crate) async fn release(&self) {
         if !self.is_replaced()
-            && let Err(error) = self.sign(true).await
+            && let Err(error) = self.write_heartbeat(true).await
         {
             let seconds = SILENT_MAX.as_secs();
             tracing::warn!(error = %chain(&*error), "could not release the bucket: a registry with another disk has to wait for {seconds} s");
         }
     }
 
-    async fn sign(&self, has_ended: bool) -> Result<(), BoxError> {
-        let sign = SignOfLife {
+    async fn write_heartbeat(&self, has_ended: bool) -> Result<(), BoxError> {
+        let heartbeat = HolderHeartbeat {
             process: self.process.clone(),
             host: self.host.clone(),
             at_unix_ms: self.bucket.unix_ms(),
             has_ended,
         };
-        Ok(self.bucket.set_note(BucketNote::Holder, serde_json::to_vec(&sign)?.into()).await?)
+        Ok(self.bucket.set_note(BucketNote::Holder, serde_json::to_vec(&heartbeat)?.into()).await?)
     }
 }
 
@@ -176,37 +176,39 @@ impl BucketLease {
 /// Such a process runs, or the bucket cannot be read.
 async fn expect_free(bucket: &dyn ImageBucket, own: Option<&PathBuf>) -> Result<(), BoxError> {
     let before = own.and_then(|file| fs::read_to_string(file).ok());
-    let mut first: Option<(SignOfLife, Instant)> = None;
+    let mut first: Option<(HolderHeartbeat, Instant)> = None;
     loop {
-        let Some(sign) = sign_in(bucket).await? else { return Ok(()) };
-        let age_ms = bucket.unix_ms().saturating_sub(sign.at_unix_ms);
-        if sign.has_ended
-            || before.as_ref() == Some(&sign.process)
+        let Some(heartbeat) = read_heartbeat(bucket).await? else { return Ok(()) };
+        let age_ms = bucket.unix_ms().saturating_sub(heartbeat.at_unix_ms);
+        if heartbeat.has_ended
+            || before.as_ref() == Some(&heartbeat.process)
             || u128::from(age_ms) > OLD.as_millis()
         {
             return Ok(());
         }
         match &first {
-            Some((first, _)) if *first != sign => return Err(HeldBucket { host: sign.host }.into()),
+            Some((first, _)) if *first != heartbeat => {
+                return Err(HeldBucket { host: heartbeat.host }.into());
+            }
             Some((_, since)) if since.elapsed() > SILENT_MAX => return Ok(()),
             Some(_) => {}
             None => {
-                let host = &sign.host;
+                let host = &heartbeat.host;
                 tracing::info!(
                     host,
                     "waiting up to {} s to see whether the registry on the host `{host}`, which used this bucket, has stopped",
                     SILENT_MAX.as_secs()
                 );
-                first = Some((sign, Instant::now()));
+                first = Some((heartbeat, Instant::now()));
             }
         }
         sleep(POLL_EVERY).await;
     }
 }
 
-async fn sign_in(bucket: &dyn ImageBucket) -> Result<Option<SignOfLife>, BoxError> {
+async fn read_heartbeat(bucket: &dyn ImageBucket) -> Result<Option<HolderHeartbeat>, BoxError> {
     let Some(bytes) = bucket.note(BucketNote::Holder).await? else { return Ok(None) };
-    let sign = serde_json::from_slice(&bytes)
+    let heartbeat = serde_json::from_slice(&bytes)
         .map_err(|error| Error::damaged("heartbeat in the bucket", error))?;
-    Ok(Some(sign))
+    Ok(Some(heartbeat))
 }

@@ -67,8 +67,8 @@ impl HttpClient for AwsHttpClients {
         settings: &HttpConnectorSettings,
         components: &RuntimeComponents,
     ) -> SharedHttpConnector {
-        SharedHttpConnector::new(OnWays {
-            ways: self.clone(),
+        SharedHttpConnector::new(AwsHttpConnector {
+            clients: self.clone(),
             settings: settings.clone(),
             components: components.clone(),
         })
@@ -86,14 +86,17 @@ impl HttpClient for AwsHttpClients {
 
 /// Sends the requests of one client of the SDK.
 #[derive(Debug)]
-struct OnWays {
-    ways: AwsHttpClients,
+struct AwsHttpConnector {
+    clients: AwsHttpClients,
     settings: HttpConnectorSettings,
     components: RuntimeComponents,
 }
 
-impl HttpConnector for OnWays {
+impl HttpConnector for AwsHttpConnector {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
-        self.ways.to(request.uri()).http_connector(&self.settings, &self.components).call(request)
+        self.clients
+            .to(request.uri())
+            .http_connector(&self.settings, &self.components)
+            .call(request)
     }
 }

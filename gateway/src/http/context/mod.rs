@@ -22,7 +22,7 @@ use super::{
     uri::query::QueryParameters,
 };
 use crate::{
-    Overlook, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
+    StorageOverviewSource, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
     zero_copy_queue::ZeroCopyQueue,
 };
 
@@ -47,7 +47,7 @@ pub(crate) struct HandlerContext<'a> {
     /// The repositories whose database is unreachable.
     pub(crate) outages: &'a DatabaseOutages,
     /// Describes the processes that store images.
-    pub(crate) overlook: &'a Overlook,
+    pub(crate) storage_overview: &'a StorageOverviewSource,
     /// Signs the claims for nodes, if there are other processes.
     pub(crate) claims: Option<&'a Arc<ClaimSealer>>,
     /// The gateway's options.

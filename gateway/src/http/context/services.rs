@@ -8,7 +8,9 @@ use zot_cluster::ClaimSealer;
 use zot_contract::Registry;
 
 use super::search_extension::SearchExtension;
-use crate::{Overlook, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier};
+use crate::{
+    StorageOverviewSource, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
+};
 
 /// The parts of a gateway that it needs to serve requests, and that exist only after startup.
 pub struct GatewayServices {
@@ -27,5 +29,5 @@ pub struct GatewayServices {
     /// Signs the claims for nodes, if there are other processes.
     pub claims: Option<Arc<ClaimSealer>>,
     /// Describes the processes that store images.
-    pub overlook: Overlook,
+    pub storage_overview: StorageOverviewSource,
 }

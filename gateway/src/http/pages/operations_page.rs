@@ -13,7 +13,7 @@ use crate::{audit_reports::read_last_changes, http::error::HttpRefusal};
 
 impl BrowserRequest<'_> {
     pub(super) async fn operations(&self) -> Result<Response, HttpRefusal> {
-        let mut overview = (self.call.overlook)().await;
+        let mut overview = (self.call.storage_overview)().await;
         if overview.has_losses() {
             let names = self.with_index(|index| index.repository_names()).await;
             overview.note_lost(names.unwrap_or_default());

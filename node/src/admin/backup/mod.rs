@@ -167,14 +167,16 @@ async fn expire(
     let ExpiredBackups { removed, kept, foreign, .. } =
         ExpiredBackups::remove(files, origin, keep).await?;
     if let Some((name, backup)) = foreign.last() {
-        let (others, last) = (foreign.len(), origin::describe(name, backup));
+        let others = foreign.len();
+        let last = origin::describe(name, backup);
         remark(format!(
             "{others} backups of another registry stay, up to {last}: give each registry a directory of its own. \
              If they are from before this registry was moved, remove their files in `backups` when you no longer need them"
         ));
     }
     if let Some(name) = kept.last() {
-        let (others, tags) = (kept.len(), finished.tags);
+        let others = kept.len();
+        let tags = finished.tags;
         remark(format!(
             "{others} older backups stay, up to {name}, because they have more than twice as many tags as this one, which has {tags}; \
              if that is right, remove their files in `backups`"

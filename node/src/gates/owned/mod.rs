@@ -45,7 +45,7 @@ impl OwnedRegistry {
     }
 
     /// The registry, if this node may serve the repository.
-    fn of(
+    fn if_owner(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -108,7 +108,7 @@ impl RegistryGate for OwnedRegistry {
         match call.scope {
             // The repository only selects the quotas, of which every member has a part.
             _ if call.method == RegistryMethod::GetQuotas => Ok(&*self.registry),
-            CallScope::Repository(repository) => self.of(cx, repository, body),
+            CallScope::Repository(repository) => self.if_owner(cx, repository, body),
             CallScope::User(user) => self.of_user(cx, user),
             // With local storage the caller asks every member for what it has.
             CallScope::Registry => Ok(&*self.registry),

@@ -45,7 +45,8 @@ async fn is_equal(
     repository: &RepositoryMigration<'_>,
     reference: &ManifestReference,
 ) -> Result<bool, PeerError> {
-    let (source, name) = (&repository.ends.source, repository.name);
+    let source = &repository.ends.source;
+    let name = repository.name;
     let stated = match reference {
         ManifestReference::Digest(digest) => Some(*digest),
         ManifestReference::Tag(_) => source.digest(name, reference).await?,

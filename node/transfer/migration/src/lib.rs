@@ -74,8 +74,10 @@ pub async fn migrate(
     let listed = list_repositories(&client, source.selection, &mut report).await?;
     let names: BTreeSet<&RepositoryName> =
         listed.iter().chain(source.selection.digests.keys()).collect();
-    let (ends, done) = (MigrationEnds::new(client, destination, is_dry_run), AtomicU64::new(0));
-    let (mut copies, all) = (Vec::new(), names.len() as u64);
+    let ends = MigrationEnds::new(client, destination, is_dry_run);
+    let done = AtomicU64::new(0);
+    let mut copies = Vec::new();
+    let all = names.len() as u64;
     for name in names {
         let digests = source.selection.digests.get(name).cloned().unwrap_or_default();
         let reason = match listed.contains(name) {

@@ -115,7 +115,8 @@ impl<'a> RepositoryMigration<'a> {
     }
 
     async fn local_tags(&self) -> Result<LocalTags, PeerError> {
-        let (destination, user) = (&self.ends.destination, &self.ends.user);
+        let destination = &self.ends.destination;
+        let user = &self.ends.user;
         let Some(images) = destination.images(self.name, false).await? else {
             return Ok(LocalTags::default());
         };
@@ -158,10 +159,13 @@ impl<'a> RepositoryMigration<'a> {
         advance: &(dyn Fn(u64) + Sync),
         report: &mut MigrationReport,
     ) -> Result<HashSet<ManifestReference>, PeerError> {
-        let (references, local) = (self.references(report).await?, self.local_tags().await?);
+        let references = self.references(report).await?;
+        let local = self.local_tags().await?;
         report.untagged_manifests = self.digests.len() as u64;
         report.tags = (references.len() - self.digests.len()) as u64;
-        let (mut left, mut steps, mut reported) = (references.len() as u64, STEPS, HashSet::new());
+        let mut left = references.len() as u64;
+        let mut steps = STEPS;
+        let mut reported = HashSet::new();
         let copies =
             stream::iter(references).map(|reference| self.copy_patiently(reference, &local));
         let mut copies = copies.buffer_unordered(IMAGES_AT_A_TIME);
@@ -197,7 +201,8 @@ impl<'a> RepositoryMigration<'a> {
         reference: ManifestReference,
         local: &LocalTags,
     ) -> (ManifestReference, MigrationReport, Option<Finding>) {
-        let (mut report, mut attempts) = (MigrationReport::default(), 1);
+        let mut report = MigrationReport::default();
+        let mut attempts = 1;
         loop {
             match self.copy_image(&reference, local, &mut report).await {
                 Ok(finding) => return (reference, report, finding),
@@ -223,7 +228,9 @@ impl<'a> RepositoryMigration<'a> {
                 return Ok(Some((FindingKind::Schema1, advice.to_owned())));
             }
         };
-        let (mut options, mut rule, mut pinned) = (GraphOptions::default(), TagRule::Any, None);
+        let mut options = GraphOptions::default();
+        let mut rule = TagRule::Any;
+        let mut pinned = None;
         match reference {
             ManifestReference::Digest(digest) => pinned = Some(*digest),
             ManifestReference::Tag(tag) => {
@@ -246,7 +253,9 @@ impl<'a> RepositoryMigration<'a> {
                 root = root.tagged(tag.clone());
             }
         }
-        let (ends, name, added) = (self.ends, self.name, &local.added);
+        let ends = self.ends;
+        let name = self.name;
+        let added = &local.added;
         let transfer =
             ImageTransfer { ends, name, pinned, rule, required: Mutex::default(), added };
         transfer.require(&root);

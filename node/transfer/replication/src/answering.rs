@@ -32,13 +32,13 @@ type NoticeResult = std::result::Result<Vec<FailedChange>, PeerError>;
 /// The work on notices, which goes on when their requests have ended.
 pub(super) struct TakingJobs {
     running: DeduplicatedTasks<NoticeKey, NoticeResult>,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 impl TakingJobs {
     pub(super) fn new(tasks: &BackgroundTasks) -> Self {
         let running = DeduplicatedTasks::new("take-changes", tasks.clone());
-        Self { running, places: Semaphore::new(JOBS_MAX) }
+        Self { running, permits: Semaphore::new(JOBS_MAX) }
     }
 }
 
@@ -126,9 +126,11 @@ impl Replicator {
         number: u64,
     ) -> SharedTask<NoticeResult> {
         let key = (site.peer.name.clone(), repository.clone(), references.clone(), number);
-        let (this, site, repository) = (Arc::clone(self), Arc::clone(site), repository.clone());
+        let this = Arc::clone(self);
+        let site = Arc::clone(site);
+        let repository = repository.clone();
         self.jobs.running.begin(key, async move {
-            let _place = this.jobs.places.try_acquire().map_err(|_| {
+            let _permit = this.jobs.permits.try_acquire().map_err(|_| {
                 PeerError::unreachable(format!(
                     "{JOBS_MAX} change notifications are already in progress"
                 ))

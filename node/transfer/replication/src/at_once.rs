@@ -21,8 +21,8 @@ use zot_storage::KnownChange;
 use super::{Replicator, message::SiteRequest, peer::SelectionReason, site::OtherSite};
 
 /// How long a client waits for a site if an image is here under the tag, and if none is.
-const MOVED_PATIENCE: Duration = Duration::from_secs(2);
-const MISSING_PATIENCE: Duration = Duration::from_secs(5);
+const MOVED_TIMEOUT: Duration = Duration::from_secs(2);
+const MISSING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most blobs and manifests whose site is remembered.
 const LISTED_MAX: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 
@@ -140,7 +140,7 @@ impl Replicator {
         // Clients must not get an image that this site refuses.
         if self.engine(repository).requires_annotations() {
             if let Some(taking) = taking {
-                timeout(MISSING_PATIENCE, taking.result()).await.ok();
+                timeout(MISSING_TIMEOUT, taking.result()).await.ok();
             }
             return Ok(ManifestAtOnce::AsHere);
         }
@@ -317,6 +317,6 @@ async fn in_time<T>(
     is_here: bool,
     asking: impl Future<Output = Result<T, PeerError>>,
 ) -> Option<T> {
-    let response = timeout(if is_here { MOVED_PATIENCE } else { MISSING_PATIENCE }, asking).await;
+    let response = timeout(if is_here { MOVED_TIMEOUT } else { MISSING_TIMEOUT }, asking).await;
     response.inspect_err(|_| site.note_silence(repository)).ok()?.ok()
 }

@@ -155,7 +155,8 @@ impl ComparisonPass<'_> {
 
     /// Keeps comparing the repositories that failed, and those that this node gets. Never ends.
     async fn take_over(&mut self) {
-        let (mut tried, mut again_at) = (BTreeSet::new(), Instant::now());
+        let mut tried = BTreeSet::new();
+        let mut again_at = Instant::now();
         loop {
             if again_at <= Instant::now() {
                 tried.clear();
@@ -171,7 +172,8 @@ impl ComparisonPass<'_> {
     /// Compares what is left, except for what was `tried`. Ends early with the time to wait if the
     /// peer cannot be reached.
     async fn round(&mut self, tried: &mut BTreeSet<RepositoryName>) -> Option<Duration> {
-        let (replicator, compare) = (self.replicator, self.compare);
+        let replicator = self.replicator;
+        let compare = self.compare;
         let is_due = |name: &&RepositoryName| !tried.contains(*name) && replicator.owns(name);
         let mut due: Vec<RepositoryName> = self.left.iter().filter(is_due).cloned().collect();
         // One request finds out whether the peer is there.

@@ -24,7 +24,7 @@ use super::{Replicator, site::OtherSite};
 pub(super) struct BlobTurns(Mutex<HashMap<Digest, Weak<tokio::sync::Mutex<()>>>>);
 
 impl BlobTurns {
-    pub(super) fn of(&self, digest: &Digest) -> Arc<tokio::sync::Mutex<()>> {
+    pub(super) fn mutex_for(&self, digest: &Digest) -> Arc<tokio::sync::Mutex<()>> {
         let mut turns = self.0.lock();
         turns.retain(|_, turn| turn.strong_count() > 0);
         let turn = turns.get(digest).and_then(Weak::upgrade).unwrap_or_default();
@@ -157,7 +157,7 @@ impl Replicator {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<(), PeerError> {
-        let turn = self.turns.of(digest);
+        let turn = self.turns.mutex_for(digest);
         let _turn = turn.lock().await;
         let cx = CallContext::internal();
         if self.engine(repository).stat_blob(&cx, repository, digest).await.is_ok()
@@ -165,7 +165,7 @@ impl Replicator {
         {
             return Ok(());
         }
-        let _place = site.downloads.acquire().await.map_err(PeerError::failed)?;
+        let _permit = site.downloads.acquire().await.map_err(PeerError::failed)?;
         site.link.store_blob(repository, digest).await
     }
 

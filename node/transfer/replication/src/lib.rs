@@ -190,7 +190,8 @@ impl Replicator {
         connect: SiteConnector<'_>,
         tasks: &BackgroundTasks,
     ) -> Result<Arc<Self>, BoxError> {
-        let (mut sites, mut targets) = (Vec::new(), Vec::new());
+        let mut sites = Vec::new();
+        let mut targets = Vec::new();
         for site in &config.sites {
             sites.push(Arc::new(OtherSite::new(site, connect(site)?)?));
         }
@@ -220,9 +221,11 @@ impl Replicator {
                 self.start_sending(Arc::clone(site) as _, tasks);
             }
             if site.receives() {
-                let (this, other) = (Arc::clone(self), Arc::clone(site));
+                let this = Arc::clone(self);
+                let other = Arc::clone(site);
                 spawn(tasks, "compare-with-site", async move { this.keep_comparing(&other).await });
-                let (this, other) = (Arc::clone(self), Arc::clone(site));
+                let this = Arc::clone(self);
+                let other = Arc::clone(site);
                 spawn(tasks, "look-for-site", async move { this.keep_probing(&other).await });
             }
         }

@@ -77,7 +77,7 @@ pub(super) enum SiteResult {
 #[serde(rename_all = "camelCase")]
 pub(super) struct ChangePage {
     pub(super) changes: Vec<ChangeEntry>,
-    /// The place of the next result page, if there is one.
+    /// The cursor of the next result page, if there is one.
     pub(super) next: Option<TextValue<ChangeCursor>>,
     /// Whether the site shares only some tags.
     pub(super) is_partial: bool,
@@ -162,7 +162,8 @@ impl ChangeEntry {
                 reason: format!("the change is invalid: {fault}"),
             });
         }
-        let (reference, subject) = (reference.0, self.subject.map(|subject| subject.0));
+        let reference = reference.0;
+        let subject = self.subject.map(|subject| subject.0);
         Ok(KnownChange {
             change: StampedChange {
                 reference,
@@ -189,7 +190,8 @@ pub fn read_any(bytes: &[u8]) {
     {
         let changes: Vec<_> = page.changes.into_iter().flat_map(|entry| entry.checked(0)).collect();
         for pair in changes.windows(2) {
-            let (one, other) = (&pair[0].change, &pair[1].change);
+            let one = &pair[0].change;
+            let other = &pair[1].change;
             assert!(!(one.is_later_than(other) && other.is_later_than(one)));
         }
     }

@@ -73,7 +73,8 @@ impl PeerProgress {
 
     /// Notes whether the repositories of a site could be listed.
     pub(super) fn listed(&self, failure: Option<&PeerError>) {
-        let (site, error) = (&self.name, failure.map(ToString::to_string));
+        let site = &self.name;
+        let error = failure.map(ToString::to_string);
         let before = std::mem::replace(&mut self.noted.lock().unlisted, error.clone());
         if let (None, Some(error)) = (before, error) {
             tracing::warn!(
@@ -109,7 +110,8 @@ impl PeerProgress {
         let is_far = |ahead: i64| ahead.unsigned_abs() > CLOCK_DIFFERENCE_MAX_MS;
         let before = self.noted.lock().clock_ahead_ms.replace(ahead);
         if is_far(ahead) && !before.is_some_and(is_far) {
-            let (site, seconds) = (&self.name, ahead / 1000);
+            let site = &self.name;
+            let seconds = ahead / 1000;
             tracing::warn!(
                 site,
                 seconds,
@@ -127,7 +129,9 @@ impl PeerProgress {
     ) {
         let shown =
             |digest: Option<Digest>| digest.map_or("a deletion".to_owned(), |it| it.to_string());
-        let (tag, winner, loser) = (&won.reference, shown(won.digest), shown(lost.digest));
+        let tag = &won.reference;
+        let winner = shown(won.digest);
+        let loser = shown(lost.digest);
         let text = format!(
             "{repository}:{tag}: {winner} of site {} replaced {loser} of site {}",
             won.site, lost.site

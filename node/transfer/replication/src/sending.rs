@@ -155,7 +155,8 @@ impl QueueSender<'_> {
         for (repository, _) in plan.resting.extract_if(|name, _| !waiting.contains(name)) {
             peer.progress.forget_sending(&repository);
         }
-        let (now, due) = (Instant::now(), HashSet::<_>::from_iter(plan.due.clone()));
+        let now = Instant::now();
+        let due = HashSet::<_>::from_iter(plan.due.clone());
         for repository in waiting {
             if plan.running.contains(&repository) || due.contains(&repository) {
                 continue;

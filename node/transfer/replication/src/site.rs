@@ -22,8 +22,8 @@ use super::{
 };
 
 /// How long the response to a message may take, and a result page of all changes.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PAGE_PATIENCE: Duration = Duration::from_secs(60);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most blobs that replication fetches from a site at a time.
 const DOWNLOADS_MAX: usize = 24;
 /// The pause before a notice is repeated whose changes are being fetched.
@@ -46,7 +46,8 @@ pub(super) struct OtherSite {
 impl OtherSite {
     pub(super) fn new(config: &ReplicationSite, link: Arc<dyn SiteLink>) -> Result<Self, BoxError> {
         let selection = ImageSelection::new(&config.repositories, &config.tags)?;
-        let (direction, interval) = (config.direction.as_str(), config.compare_interval);
+        let direction = config.direction.as_str();
+        let interval = config.compare_interval;
         Ok(Self {
             peer: ReplicationPeer::new(
                 &config.name,
@@ -94,11 +95,11 @@ impl Replicator {
         request: SiteRequest,
     ) -> Result<SiteResult, PeerError> {
         let name = &site.peer.name;
-        let patience =
-            if matches!(request, SiteRequest::List(_)) { PAGE_PATIENCE } else { PATIENCE };
+        let limit =
+            if matches!(request, SiteRequest::List(_)) { PAGE_TIMEOUT } else { MESSAGE_TIMEOUT };
         let message = SiteMessage { site: self.name.clone(), request };
         let message = serde_json::to_vec(&message).map_err(PeerError::failed)?;
-        let response = timeout(patience, site.link.exchange(repository, message.into())).await;
+        let response = timeout(limit, site.link.exchange(repository, message.into())).await;
         let response = response
             .unwrap_or_else(|_| Err(PeerError::unreachable(format!("{name} does not respond"))));
         let result = response.and_then(|response| self.parse_response(site, &response));

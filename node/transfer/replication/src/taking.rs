@@ -140,8 +140,10 @@ impl RepositoryTaking<'_> {
                 .boxed(),
             );
         }
-        let (mut steps, mut broken) = (steps.into_iter(), HashMap::new());
-        let (mut fetching, mut fetched) = (FuturesOrdered::new(), VecDeque::new());
+        let mut steps = steps.into_iter();
+        let mut broken = HashMap::new();
+        let mut fetching = FuturesOrdered::new();
+        let mut fetched = VecDeque::new();
         loop {
             let room = IMAGES_AHEAD - fetching.len() - fetched.len();
             fetching.extend(steps.by_ref().take(room));
@@ -168,9 +170,11 @@ impl RepositoryTaking<'_> {
         (known, needs_image, image): FetchedChange,
         broken: &mut HashMap<Option<Digest>, PeerError>,
     ) {
-        let (replicator, site, repository) = (self.replicator, self.site, self.repository);
-        let (fetch, change) =
-            (ChangeFetch { replicator, site, repository, known: &known }, &known.change);
+        let replicator = self.replicator;
+        let site = self.site;
+        let repository = self.repository;
+        let fetch = ChangeFetch { replicator, site, repository, known: &known };
+        let change = &known.change;
         let image = match (image, broken.get(&change.digest).cloned()) {
             (Some(image), _) => image.map(Some),
             (None, _) if change.digest.is_none() => Ok(None),
@@ -190,8 +194,9 @@ impl RepositoryTaking<'_> {
     /// Returns the changes that are to be applied, and whether each needs its image.
     async fn news(&mut self, page: ChangePage) -> Result<Vec<(KnownChange, bool)>, PeerError> {
         self.is_partial |= page.is_partial;
-        let (now, mut changes, mut seen) =
-            (self.replicator.now_unix_ms(), Vec::new(), HashSet::new());
+        let now = self.replicator.now_unix_ms();
+        let mut changes = Vec::new();
+        let mut seen = HashSet::new();
         for entry in page.changes {
             match entry.checked(now) {
                 Ok(known) if seen.insert(known.change.reference.clone()) => changes.push(known),
@@ -295,8 +300,9 @@ impl RepositoryTaking<'_> {
     }
 
     fn refuse(&self, change: &StampedChange) {
-        let (site, repository, reference) =
-            (&self.site.peer.name, self.repository, &change.reference);
+        let site = &self.site.peer.name;
+        let repository = self.repository;
+        let reference = &change.reference;
         metrics::changed(site, "refused");
         tracing::debug!(site, %repository, %reference, "skipped a change that the site's `actions` do not allow");
     }

@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// If there are tags here, an upstream counts as away once its list takes this many times as long as
 /// the last one, and at least this time.
 const SLOWER_MAX: u32 = 4;
-const PATIENCE_MIN: Duration = Duration::from_secs(3);
+const TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// How long a list waits for the images that are being stored, if no upstream lists their tags.
 const STORED_WITHIN: Duration = Duration::from_secs(3);
 
@@ -114,7 +114,8 @@ impl UpstreamTagLists {
             timeout(STORED_WITHIN, join_all(copies.iter().map(SharedTask::result))).await.ok();
             (here, unknown) = stored_tags(cx, images, repository, page).await?;
         }
-        let (mut there, mut failed) = (Vec::new(), UpstreamFailure::Absent);
+        let mut there = Vec::new();
+        let mut failed = UpstreamFailure::Absent;
         for (source, listed) in sources.iter().zip(lists) {
             match listed {
                 Ok(tags) => {
@@ -152,12 +153,13 @@ impl UpstreamTagLists {
             (Instant::now(), self.clone().fetch(Arc::clone(images), key, source.clone()))
         });
         let expected = match &last {
-            _ if upstream.client.was_unreachable() => PATIENCE_MIN,
-            Some(last) => (last.took * SLOWER_MAX).max(PATIENCE_MIN),
+            _ if upstream.client.was_unreachable() => TIMEOUT_MIN,
+            Some(last) => (last.took * SLOWER_MAX).max(TIMEOUT_MIN),
             None => TIMEOUT,
         };
         // It counts from the start of the request, so that later clients do not wait again.
-        let (away_at, latest) = (listing.followed + expected, Instant::now() + TIMEOUT);
+        let away_at = listing.followed + expected;
+        let latest = Instant::now() + TIMEOUT;
         let is_away_then = has_copies && away_at <= latest;
         let until = if is_away_then { away_at } else { latest };
         let (failure, is_slow) = match timeout_at(until, listing.result()).await {
@@ -195,7 +197,8 @@ impl UpstreamTagLists {
         let list =
             FetchedTagList { tags: Arc::clone(&tags), at: Instant::now(), took: begun.elapsed() };
         let before = self.cached.lock().replace(key.clone(), list);
-        let (repository, listed) = (key.0.clone(), Arc::clone(&tags));
+        let repository = key.0.clone();
+        let listed = Arc::clone(&tags);
         if source.cooldown(&repository).is_some() {
             self.discoveries.begin(key, async move {
                 images.start_cooldowns(&source, &repository, &listed, before.as_deref()).await;
@@ -259,10 +262,10 @@ mod tests {
             let lists = [&here, &one, &other].map(|numbers| sorted(numbers));
             let (mut seen, mut page) = (Vec::new(), PageRequest::first(entries_max));
             loop {
-                let [mut entries, of_one, of_other] = lists.each_ref().map(|tags| page_of(tags, &page, |_| true));
+                let [mut entries, for_upstream, of_other] = lists.each_ref().map(|tags| page_of(tags, &page, |_| true));
                 let more = entries.len() > entries_max;
                 entries.truncate(entries_max);
-                let merged = merged(ListPage { entries, more }, [of_one, of_other].concat(), &page);
+                let merged = merged(ListPage { entries, more }, [for_upstream, of_other].concat(), &page);
                 prop_assert!(merged.entries.len() <= entries_max);
                 seen.extend(merged.entries);
                 if !merged.more {

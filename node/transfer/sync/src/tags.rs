@@ -69,7 +69,7 @@ impl UpstreamTagCache {
         self.0.lock().put(looked_up.clone(), CachedTagLookup::now(digest));
     }
 
-    /// Stops believing the lookups in a registry: other rules apply to it now. Images that are being
+    /// Invalidates the lookups in a registry: other rules apply to it now. Images that are being
     /// downloaded still get their tags.
     pub(crate) fn invalidate(&self, registry: &str) {
         for (looked_up, cached) in self.0.lock().iter_mut() {
@@ -96,7 +96,7 @@ impl UpstreamTagCache {
 
     /// Returns the last result for a tag, unless it is too old. A missing tag has its own time:
     /// clusters ask for the signatures of unsigned images again and again.
-    pub(crate) fn believed(
+    pub(crate) fn get(
         &self,
         looked_up: &LookedUp,
         TagCacheTtl { present, absent }: TagCacheTtl,
@@ -107,7 +107,7 @@ impl UpstreamTagCache {
     }
 
     /// Returns the tags that pointed to a manifest at their last lookup.
-    pub(crate) fn of(&self, repository: &RepositoryName, digest: &Digest) -> Vec<Tag> {
+    pub(crate) fn pointing_to(&self, repository: &RepositoryName, digest: &Digest) -> Vec<Tag> {
         let tags = self.0.lock();
         let mut last: HashMap<&Tag, &CachedTagLookup> = HashMap::new();
         for (looked_up, cached) in
@@ -163,20 +163,17 @@ mod tests {
     fn a_tag_belongs_to_what_it_pointed_to_last() {
         let (tags, tag) = (UpstreamTagCache::default(), looked_up(&["one"]));
         let (old, new) = (Digest::sha256(b"old"), Digest::sha256(b"new"));
-        let of = |digest| tags.of(&tag.repository, digest);
+        let of = |digest| tags.pointing_to(&tag.repository, digest);
         tags.note(&tag, Some(old));
         assert_eq!(of(&old), std::slice::from_ref(&tag.tag));
         tags.note(&tag, Some(new));
         assert_eq!((of(&old), of(&new)), (vec![], vec![tag.tag.clone()]));
         let zero = Duration::ZERO;
-        assert_eq!(
-            tags.believed(&tag, TagCacheTtl { present: MINUTE, absent: zero }),
-            Some(Some(new))
-        );
-        assert_eq!(tags.believed(&tag, TagCacheTtl { present: zero, absent: MINUTE }), None);
+        assert_eq!(tags.get(&tag, TagCacheTtl { present: MINUTE, absent: zero }), Some(Some(new)));
+        assert_eq!(tags.get(&tag, TagCacheTtl { present: zero, absent: MINUTE }), None);
         tags.note(&tag, None);
-        assert_eq!(tags.believed(&tag, TagCacheTtl { present: zero, absent: MINUTE }), Some(None));
-        assert_eq!(tags.believed(&tag, TagCacheTtl { present: MINUTE, absent: zero }), None);
+        assert_eq!(tags.get(&tag, TagCacheTtl { present: zero, absent: MINUTE }), Some(None));
+        assert_eq!(tags.get(&tag, TagCacheTtl { present: MINUTE, absent: zero }), None);
     }
 
     #[test]
@@ -185,9 +182,9 @@ mod tests {
         let [changed, other] = [["changed"], ["other"]].map(|hosts| looked_up(&hosts));
         tags.note(&changed, Some(image));
         tags.invalidate("changed");
-        assert_eq!(tags.believed(&changed, TagCacheTtl { present: MINUTE, absent: MINUTE }), None);
+        assert_eq!(tags.get(&changed, TagCacheTtl { present: MINUTE, absent: MINUTE }), None);
         assert!(!tags.is_of_others(&other, &image));
-        assert_eq!(tags.of(&changed.repository, &image), [changed.tag]);
+        assert_eq!(tags.pointing_to(&changed.repository, &image), [changed.tag]);
     }
 
     #[test]
@@ -198,7 +195,7 @@ mod tests {
         );
         let [of_one, of_other] = [b"one".as_slice(), b"other"].map(Digest::sha256);
         let believed = |tag: &LookedUp| {
-            tags.believed(tag, TagCacheTtl { present: MINUTE, absent: MINUTE }).flatten()
+            tags.get(tag, TagCacheTtl { present: MINUTE, absent: MINUTE }).flatten()
         };
         assert!(!tags.is_of_others(&one, &of_other), "nothing is known of it");
         tags.note(&one, Some(of_one));
@@ -206,7 +203,10 @@ mod tests {
         let is_of_others = [&one, &other, &both].map(|tag| tags.is_of_others(tag, &of_one));
         assert_eq!([&one, &other, &both].map(believed), [Some(of_one), Some(of_other), None]);
         assert_eq!(
-            (tags.of(&one.repository, &of_one), tags.of(&one.repository, &of_other)),
+            (
+                tags.pointing_to(&one.repository, &of_one),
+                tags.pointing_to(&one.repository, &of_other)
+            ),
             (vec![], vec![one.tag.clone()])
         );
         assert_eq!(is_of_others, [false, true, false]);

@@ -38,7 +38,7 @@ pub(crate) struct UpstreamRegistry {
     /// Whether only signed images are used.
     pub(crate) only_signed: bool,
     /// How long a tag is not looked up again.
-    pub(crate) believed: TagCacheTtl,
+    pub(crate) tag_ttl: TagCacheTtl,
     /// How long its tag lists are cached; nothing if clients get only the tags here.
     pub(crate) tag_list_ttl: Option<Duration>,
     /// Turns for copying whole images: what clients wait for goes first.
@@ -57,7 +57,7 @@ pub(crate) struct UpstreamRepository {
 /// All repositories behind one of ours, in the order of the configuration.
 pub(crate) type Sources = Arc<[UpstreamRepository]>;
 
-/// How long results are believed.
+/// How long the result of a lookup is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TagCacheTtl {
     /// A tag that the registry has.
@@ -99,7 +99,7 @@ impl UpstreamRegistry {
             only_signed: config.only_signed,
             names: RepositoryNames::new(&config.content)?,
             cooldowns: CooldownRules::new(&config.content)?,
-            believed: TagCacheTtl {
+            tag_ttl: TagCacheTtl {
                 present: config.manifest_check_interval.duration(),
                 absent: config.missing_check_interval,
             },
@@ -155,7 +155,7 @@ impl UpstreamRepository {
     /// How long new images wait before the repository here has them, if they do.
     pub(crate) fn cooldown(&self, here: &RepositoryName) -> Option<&CooldownRule> {
         let upstream = &self.upstream;
-        upstream.names.rule(here.as_str()).and_then(|entry| upstream.cooldowns.of(entry))
+        upstream.names.rule(here.as_str()).and_then(|entry| upstream.cooldowns.get(entry))
     }
 
     /// Returns the source with the credentials for a call, if the call may use it.

@@ -113,7 +113,7 @@ impl UpstreamFactory {
 
 impl UpstreamSet {
     /// A set with one registry that is asked on demand, whatever its entry says.
-    pub(crate) fn of_one(upstream: &Arc<UpstreamRegistry>) -> Self {
+    pub(crate) fn for_upstream(upstream: &Arc<UpstreamRegistry>) -> Self {
         Self { on_demand: vec![Arc::clone(upstream)], ..Self::default() }
     }
 
@@ -138,7 +138,7 @@ impl UpstreamSet {
         let mut next = Self::default();
         for (_, config) in used(section) {
             let copier = match old.iter().position(|old| old.config == config) {
-                Some(place) => old.swap_remove(place),
+                Some(index) => old.swap_remove(index),
                 None => factory
                     .make(&config)
                     .map_err(|source| invalid(config.namespace().unwrap_or_default(), source))?,
@@ -194,7 +194,7 @@ impl UpstreamSet {
     }
 
     /// The upstreams that have a repository.
-    pub(crate) fn of(&self, repository: &RepositoryName) -> Vec<Arc<RegistryCopier>> {
+    pub(crate) fn serving(&self, repository: &RepositoryName) -> Vec<Arc<RegistryCopier>> {
         let named = self.named.iter().filter(|copier| copier.serves(repository)).cloned();
         named.chain(self.matching(repository).filter(|copier| copier.serves(repository))).collect()
     }

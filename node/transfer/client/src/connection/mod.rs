@@ -103,8 +103,8 @@ pub enum ClientError {
 
 impl HttpClients {
     pub(crate) fn new(config: &SyncRegistry, url: &Url) -> Result<Self, ClientError> {
-        let (outwards, certificates) =
-            (PublicHostResolver::new(url), RegistryTlsConfigs::new(config, url)?);
+        let outwards = PublicHostResolver::new(url);
+        let certificates = RegistryTlsConfigs::new(config, url)?;
         let build = |builder: ClientBuilder| builder.build().map_err(ClientError::Client);
         let own = builder(config, certificates.for_registry, ProxyUse::towards(url));
         let others = |proxy| builder(config, certificates.for_others.clone(), proxy);

@@ -123,7 +123,8 @@ impl TemporaryFile {
         for piece in pieces {
             if let Err(error) = self.append(piece) {
                 if let Some(size) = self.file.size() {
-                    let (taken, hasher) = (self.file.written(), Box::new(self.hasher));
+                    let taken = self.file.written();
+                    let hasher = Box::new(self.hasher);
                     self.file.stop(DownloadStop::Full { size, taken, hasher });
                 }
                 return Err(error);

@@ -77,7 +77,8 @@ fn fetch(
     let (to_file, mut pieces) = queue::channel(PIECES_MAX);
     let taking = async move {
         // Nothing is stored, and the size is known.
-        let (to_store, file) = (mpsc::channel(0).0, GrowingFile::default());
+        let to_store = mpsc::channel(0).0;
+        let file = GrowingFile::default();
         UpstreamDownload {
             to_file,
             to_store,

@@ -42,7 +42,8 @@ impl RunningDownload {
         let Some(size) = self.size().await? else { return Ok(None) };
         let (at, end) = range
             .map_or((0, size), |range| (range.first(), range.last().saturating_add(1).min(size)));
-        let (sources, file) = (Arc::clone(&self.sources), self.task.followed.file.clone());
+        let sources = Arc::clone(&self.sources);
+        let file = self.task.followed.file.clone();
         let reader = DownloadReader { digest: self.digest, sources, file, at, end, direct: None };
         let pieces = stream::try_unfold(reader, DownloadReader::next);
         Ok(Some(BlobBody { size, stream: pieces.boxed() }))
@@ -71,8 +72,8 @@ impl DownloadReader {
             None => match self.file.piece(self.at, self.end).await {
                 Ok(piece) => return Ok(piece),
                 Err(GrowingFileError::Stopped(DownloadStop::Full { taken, hasher, .. })) => {
-                    let (sources, unwanted) =
-                        (Arc::clone(&self.sources), self.at.saturating_sub(taken));
+                    let sources = Arc::clone(&self.sources);
+                    let unwanted = self.at.saturating_sub(taken);
                     DirectDownload::new(sources, self.digest, taken, *hasher, unwanted)
                 }
                 Err(GrowingFileError::Stopped(DownloadStop::Failed(failure))) => {

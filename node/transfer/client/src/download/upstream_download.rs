@@ -66,7 +66,9 @@ impl UpstreamDownload<'_> {
         source: &'s RemoteRepository,
         digest: &Digest,
     ) -> Result<BlobSender<'s>, PeerError> {
-        let (begun_at, mut before, mut resumptions) = (self.taken, self.taken, 0);
+        let begun_at = self.taken;
+        let mut before = self.taken;
+        let mut resumptions = 0;
         loop {
             let failure = match self.take(source, digest).await {
                 Err(failure) => failure,

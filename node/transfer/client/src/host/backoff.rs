@@ -93,7 +93,8 @@ impl HostBackoff {
 
     /// Starts a pause. It has the length that the host requests, if it does.
     pub(crate) fn begin(&self, part: BackoffScope, asked_for: Option<Duration>) -> BackoffPause {
-        let (mut all, now) = (self.failed.lock(), Instant::now());
+        let mut all = self.failed.lock();
+        let now = Instant::now();
         let before = all.get(&part).copied();
         let times = match before {
             None => 1,

@@ -257,7 +257,8 @@ impl RegistryHost {
         request: &RegistryRequest<'_>,
         response: Response,
     ) -> Result<Response, HostFailure> {
-        let (status, headers) = (response.status(), response.headers());
+        let status = response.status();
+        let headers = response.headers();
         let is_elsewhere = response.url().origin() != self.url.origin();
         let unavailable = |extent| {
             HostFailure::from_response(extent, headers, format!("the response is {status}"))

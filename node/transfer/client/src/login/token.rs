@@ -72,7 +72,8 @@ impl HostLogin {
         let wish = [("service", service), ("scope", scope)]
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)));
-        let (account, client) = (self.account().await?, client.towards(realm).await?);
+        let account = self.account().await?;
+        let client = client.towards(realm).await?;
         let untrusted = account.as_ref().and_then(|_| self.check_service(realm).err());
         // Public images need no credentials.
         let account = account.filter(|_| untrusted.is_none());
@@ -102,7 +103,8 @@ impl HostLogin {
                 }
             }
         };
-        let (name, user) = (host_and_port(realm), account.map(|account| account.name));
+        let name = host_and_port(realm);
+        let user = account.map(|account| account.name);
         let response = request.send().await.map_err(|error| {
             let reason = chain(&error.without_url()).to_string();
             PeerError::failed(format!("the token service {name} does not respond: {reason}"))
@@ -185,7 +187,8 @@ impl HostLogin {
         if may_see_credentials(&self.host, realm, &self.trusted) {
             return Ok(());
         }
-        let (host, service) = (host_and_port(&self.host), host_and_port(realm));
+        let host = host_and_port(&self.host);
+        let service = host_and_port(realm);
         let reason = if may_see_credentials(&self.host, realm, std::slice::from_ref(&service)) {
             format!(
                 "the token service {service} of {host} is on another domain, so it does not get the credentials; to send them, add `{service}` to \

@@ -90,7 +90,8 @@ fn is_busy(status: StatusCode) -> bool {
 
 /// The failure of a check whose response neither grants nor denies access.
 fn failure(host: &RegistryHost, response: &Response) -> PeerError {
-    let (name, status) = (host.name(), response.status());
+    let name = host.name();
+    let status = response.status();
     let reason = format!("{name} responds to an access check with {status}, without the content");
     HostFailure::from_response(HostFailureScope::Kind, response.headers(), reason).for_one_client()
 }

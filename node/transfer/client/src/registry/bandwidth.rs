@@ -25,7 +25,8 @@ impl BandwidthLimit {
     pub(crate) async fn pace(&self, bytes: usize) {
         let time = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let until = {
-            let (mut used_until, now) = (self.used_until.lock(), Instant::now());
+            let mut used_until = self.used_until.lock();
+            let now = Instant::now();
             *used_until = (*used_until).max(now.checked_sub(BURST).unwrap_or(now)) + time;
             *used_until
         };

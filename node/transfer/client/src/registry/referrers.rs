@@ -99,7 +99,8 @@ impl RemoteRepository {
         subject: &Digest,
         deadlines: RequestDeadlines,
     ) -> Result<ExaminedReferrers, PeerError> {
-        let (mut examined, mut fetches) = (ExaminedReferrers::default(), Vec::new());
+        let mut examined = ExaminedReferrers::default();
+        let mut fetches = Vec::new();
         for entry in self.listed_referrers(subject, deadlines).await? {
             let key = (self.name.clone(), entry.digest);
             match self.registry.completed_referrers.0.lock().get(&key) {
@@ -161,7 +162,8 @@ impl RemoteRepository {
         subject: &Digest,
         deadlines: RequestDeadlines,
     ) -> Result<Vec<Descriptor>, PeerError> {
-        let (mut referrers, mut left) = (Vec::new(), LIST_BYTES_MAX);
+        let mut referrers = Vec::new();
+        let mut left = LIST_BYTES_MAX;
         let mut what = format!("referrers/{subject}");
         for page in 0..PAGES_MAX {
             let request = self.request(RequestKind::Referrers, what.clone(), deadlines);

@@ -115,7 +115,8 @@ impl TargetClient {
         chunked: &mut Option<TargetUploadSession>,
     ) -> Result<(), PeerError> {
         let mut length_max = self.uploads.request_bytes_max.load(Ordering::Relaxed);
-        let (mut failures, mut furthest) = (0, 0);
+        let mut failures = 0;
+        let mut furthest = 0;
         loop {
             let mut session = match self.resume(repository, blob, chunked.as_ref()).await? {
                 Some(session) => session,

@@ -40,7 +40,8 @@ pub(super) struct ManifestsInUse {
 
 impl RepositoryPush<'_> {
     pub(super) async fn delete(&self, change: &StampedChange) -> Result<(), PeerError> {
-        let (client, reference) = (&self.target.client, &change.reference);
+        let client = &self.target.client;
+        let reference = &change.reference;
         if !self.target.peer.allows(change, None) {
             return Ok(());
         }
@@ -63,7 +64,8 @@ impl RepositoryPush<'_> {
                 )));
             }
             if in_use.digests.contains(digest) {
-                let (site, repository) = (&self.target.peer.name, self.there);
+                let site = &self.target.peer.name;
+                let repository = self.there;
                 tracing::info!(site, %repository, %digest, "a deleted manifest stays at {site}, because a tag at {site} needs it");
                 metrics::changed(site, "refused");
                 return Ok(());
@@ -140,8 +142,10 @@ impl RepositoryPush<'_> {
     /// Deletes a tag at a registry that deletes only manifests, with all their tags: points it to a
     /// placeholder manifest, and deletes that one.
     async fn delete_by_placeholder(&self, tag: &Tag) -> Result<(), PeerError> {
-        let (client, config) = (&self.target.client, Bytes::from_static(b"{}"));
-        let (digest, size) = (Digest::sha256(&config), config.len() as u64);
+        let client = &self.target.client;
+        let config = Bytes::from_static(b"{}");
+        let digest = Digest::sha256(&config);
+        let size = config.len() as u64;
         let media_type = media_types::OCI_MANIFEST;
         let described = |media_type| json!({"mediaType": media_type, "digest": digest.to_string(), "size": size});
         let placeholder = json!({

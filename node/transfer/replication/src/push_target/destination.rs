@@ -52,7 +52,8 @@ impl<'s> GraphDestination<RegistryRepository<'s>> for TargetCopy<'_> {
     type Error = PeerError;
 
     async fn manifest_state(&self, digest: &Digest) -> Result<DestinationState, PeerError> {
-        let (push, reference) = (self.push, (*digest).into());
+        let push = self.push;
+        let reference = (*digest).into();
         match push.target.client.state(push.there, &reference).await? {
             TargetState::Absent => Ok(DestinationState::Absent),
             TargetState::Barred | TargetState::Unknown => Ok(DestinationState::Unknown),

@@ -53,7 +53,8 @@ impl RepositoryPush<'_> {
                 "the target has an image under the tag {tag}, where clients look for referrers such as signatures; delete that tag there"
             ))));
         };
-        let (mut entries, referrer) = (before.clone(), referrer.to_string());
+        let mut entries = before.clone();
+        let referrer = referrer.to_string();
         let entry = entry.map(|entry| json!(entry));
         entries.retain(|it| it["digest"] != referrer.as_str() || entry.as_ref() == Some(it));
         entries.extend(entry.filter(|entry| !before.contains(entry)));

@@ -77,7 +77,7 @@ impl PushTarget {
 
     /// Returns the lock for a repository or a blob at the target.
     fn turn(&self, name: &str) -> Arc<Mutex<()>> {
-        self.turns.of(&Digest::sha256(name.as_bytes()))
+        self.turns.mutex_for(&Digest::sha256(name.as_bytes()))
     }
 }
 
@@ -197,7 +197,8 @@ impl RepositoryPush<'_> {
         digest: Digest,
         is_queued: bool,
     ) -> Result<(), PeerError> {
-        let (client, reference) = (&self.target.client, &change.reference);
+        let client = &self.target.client;
+        let reference = &change.reference;
         // Without a filter, attachments are changes of their own. With one, they may be older than
         // the tag that selects their image.
         let follows_attachments = self.target.peer.selection.is_partial();

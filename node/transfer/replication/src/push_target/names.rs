@@ -32,7 +32,8 @@ impl TargetNames {
         name: &RepositoryName,
         selection: &ImageSelection,
     ) -> Result<RepositoryName, PeerError> {
-        let (prefix, separator) = (&self.prefix, self.separator.as_deref().unwrap_or("/"));
+        let prefix = &self.prefix;
+        let separator = self.separator.as_deref().unwrap_or("/");
         let flat = name.as_str().replace('/', separator);
         let mut spellings = spellings(&flat, separator).filter(|it| selection.has(it));
         let owner = if self.separator.is_some() { spellings.next() } else { Some(name.clone()) };

@@ -95,7 +95,7 @@ impl CooldownState {
             self.images.last_mut().into_iter().for_each(|image| image.stood_ms += step);
             return false;
         }
-        let known = self.place_of(digest);
+        let known = self.index_of(digest);
         if let Some(known) = known {
             self.withdraw(known + 1, now_unix_ms, cooldown);
         } else if self
@@ -128,28 +128,28 @@ impl CooldownState {
         true
     }
 
-    /// Returns the place of the image to forget: of two that are old enough the older, or else the
+    /// Returns the index of the image to forget: of two that are old enough the older, or else the
     /// one that is closest in time to its neighbours, so that some image always gets old enough.
     fn least_needed(&self, cooldown: Duration) -> usize {
         let images = &self.images;
         let is_aged = |it: &WaitingImage| !it.is_withdrawn && it.known_ms >= milliseconds(cooldown);
-        let place = if images.iter().filter(|it| it.is_withdrawn).count() > IMAGES_MAX / 2 {
+        let index = if images.iter().filter(|it| it.is_withdrawn).count() > IMAGES_MAX / 2 {
             images.iter().position(|it| it.is_withdrawn)
         } else if images.iter().filter(|it| is_aged(it)).count() > 1 {
             images.iter().position(is_aged)
         } else {
-            let inner = (1..images.len() - 1).filter(|place| !images[*place].is_withdrawn);
+            let inner = (1..images.len() - 1).filter(|index| !images[*index].is_withdrawn);
             inner
-                .min_by_key(|place| images[place - 1].known_ms.abs_diff(images[place + 1].known_ms))
+                .min_by_key(|index| images[index - 1].known_ms.abs_diff(images[index + 1].known_ms))
         };
-        place.unwrap_or_default()
+        index.unwrap_or_default()
     }
 
-    fn place_of(&self, digest: &Digest) -> Option<usize> {
+    fn index_of(&self, digest: &Digest) -> Option<usize> {
         self.images.iter().position(|image| image.digest == *digest)
     }
 
-    /// Notes that the publisher has taken back the images from a place on. The time since the last
+    /// Notes that the publisher has taken back the images from an index on. The time since the last
     /// check does not count: it may have happened right after that.
     fn withdraw(&mut self, first: usize, now_unix_ms: u64, cooldown: Duration) {
         for image in self.images.iter_mut().skip(first).filter(|image| !image.is_outdated) {
@@ -173,7 +173,7 @@ impl CooldownState {
             return false;
         }
         let unknown = if self.served.is_empty() { 0 } else { self.images.len() };
-        let older = self.place_of(digest).unwrap_or(unknown);
+        let older = self.index_of(digest).unwrap_or(unknown);
         self.images.iter_mut().take(older).for_each(|image| image.is_outdated = true);
         self.served.push(text);
         self.served.drain(..self.served.len().saturating_sub(SERVED_MAX));
@@ -201,7 +201,7 @@ impl CooldownState {
 
     /// Notes that no image waits `now`: the tag has moved `back_to` the image here, or was deleted.
     pub(crate) fn leave(&mut self, back_to: Option<&Digest>, now_unix_ms: u64, cooldown: Duration) {
-        let first = back_to.and_then(|digest| self.place_of(digest)).map_or(0, |place| place + 1);
+        let first = back_to.and_then(|digest| self.index_of(digest)).map_or(0, |index| index + 1);
         self.withdraw(first, now_unix_ms, cooldown);
         self.pass(now_unix_ms, cooldown);
         self.is_there = false;

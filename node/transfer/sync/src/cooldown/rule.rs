@@ -55,7 +55,7 @@ impl CooldownRules {
     }
 
     /// Returns the cooldown of an entry, if it has one.
-    pub(crate) fn of(&self, entry: usize) -> Option<&CooldownRule> {
+    pub(crate) fn get(&self, entry: usize) -> Option<&CooldownRule> {
         self.0.get(entry)?.as_ref()
     }
 }

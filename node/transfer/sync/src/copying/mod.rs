@@ -243,7 +243,8 @@ impl RegistryCopier {
         }
         *self.waiting.lock() = due.into();
         for number in 0..REPOSITORIES_AT_ONCE {
-            let (copying, owns) = (Arc::clone(self), Arc::clone(&owns));
+            let copying = Arc::clone(self);
+            let owns = Arc::clone(&owns);
             let copies = async move {
                 while let Some(planned) = copying.next_waiting() {
                     if let Some(turn) = CopyTurn::take(&copying.plan, &planned.here) {

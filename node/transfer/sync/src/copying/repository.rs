@@ -128,7 +128,8 @@ impl RegistryCopier {
         tags: &[Tag],
         on_progress: OnCopyProgress<'_>,
     ) -> (CopyCounts, Option<RegistryError>) {
-        let (mut copied, mut failure) = (CopyCounts::default(), None);
+        let mut copied = CopyCounts::default();
+        let mut failure = None;
         let progress = |done| CopyProgress {
             repository: copies.repository,
             done,

@@ -49,7 +49,8 @@ impl UnfinishedCopies {
         tag: &Tag,
         checked_at: SystemTime,
     ) -> SystemTime {
-        let (mut tags, key) = (self.tags.lock(), (repository.clone(), tag.clone()));
+        let mut tags = self.tags.lock();
+        let key = (repository.clone(), tag.clone());
         let since = tags.peek(&key).map_or(checked_at, |before| checked_at.min(*before));
         tags.put(key, since);
         since

@@ -37,7 +37,8 @@ impl UpstreamImages {
     ) -> Result<Vec<Descriptor>, UpstreamFailure> {
         let mut left = Vec::new();
         for referrer in source.remote.referrers(subject, deadlines).await? {
-            let (digest, reference) = (referrer.digest, referrer.digest.into());
+            let digest = referrer.digest;
+            let reference = referrer.digest.into();
             if !self.is_copy_of_deleted(source, repository, &reference, &digest, deadlines).await? {
                 left.push(referrer);
             }

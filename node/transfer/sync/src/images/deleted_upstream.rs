@@ -43,7 +43,7 @@ impl UpstreamImages {
             registries: registries(sources),
         };
         let last_result = TagCacheTtl { present: Duration::MAX, absent: Duration::MAX };
-        if self.tags.believed(&looked_up, last_result) != Some(None) {
+        if self.tags.get(&looked_up, last_result) != Some(None) {
             self.deleted_upstream.0.lock().pop(&key);
             return None;
         }
@@ -65,7 +65,8 @@ impl UpstreamImages {
     ) -> Vec<(RepositoryName, Tag)> {
         let noted: Vec<_> =
             self.deleted_upstream.0.lock().iter().map(|(key, ())| key.clone()).collect();
-        let (cx, mut tags) = (CallContext::internal(), Vec::new());
+        let cx = CallContext::internal();
+        let mut tags = Vec::new();
         for key in noted {
             if tags.len() == most || !is_wanted(&key.0) {
                 continue;

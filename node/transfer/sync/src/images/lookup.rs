@@ -7,7 +7,7 @@ use zot_contract::{CallContext, StoredManifest};
 use zot_oci::{ManifestReference, RepositoryName, Tag};
 use zot_registry_client::{CLIENT_TIMEOUT, RequestDeadlines};
 
-use super::{Question, UpstreamImages, registries};
+use super::{ManifestLookup, UpstreamImages, registries};
 use crate::{
     failure::UpstreamFailure,
     tags::LookedUp,
@@ -28,16 +28,16 @@ impl UpstreamImages {
         sources: &Sources,
         is_needed: bool,
     ) -> Result<StoredManifest, UpstreamFailure> {
-        let (images, sources) = (Arc::clone(self), Arc::clone(sources));
-        let question = (repository.clone(), reference.clone(), registries(&sources));
-        let key = question.clone();
+        let images = Arc::clone(self);
+        let sources = Arc::clone(sources);
+        let lookup = (repository.clone(), reference.clone(), registries(&sources));
+        let key = lookup.clone();
         let asked = async move {
-            let response =
-                images.query_upstreams(&question.0, &question.1, &sources, is_needed).await;
-            images.note(question, &response);
+            let response = images.query_upstreams(&lookup.0, &lookup.1, &sources, is_needed).await;
+            images.note(lookup, &response);
             response
         };
-        let response = self.questions.result(key, asked).await;
+        let response = self.lookups.result(key, asked).await;
         response
             .unwrap_or_else(|| Err(UpstreamFailure::unavailable("this process is shutting down")))
     }
@@ -173,7 +173,7 @@ impl UpstreamImages {
 
     fn note(
         &self,
-        (repository, reference, registries): Question,
+        (repository, reference, registries): ManifestLookup,
         response: &Result<StoredManifest, UpstreamFailure>,
     ) {
         if let Ok(manifest) = response {

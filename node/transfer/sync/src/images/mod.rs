@@ -34,7 +34,7 @@ const TIMEOUT_WITH_COPY: Duration = Duration::from_secs(2);
 /// A manifest, by its repository and reference.
 type Key = (RepositoryName, ManifestReference);
 /// A lookup of a manifest, with the registries that are asked.
-type Question = (RepositoryName, ManifestReference, RegistryHosts);
+type ManifestLookup = (RepositoryName, ManifestReference, RegistryHosts);
 
 /// The images of upstream registries.
 pub(crate) struct UpstreamImages {
@@ -47,7 +47,7 @@ pub(crate) struct UpstreamImages {
     pub(crate) passing: UpstreamManifestCache,
     /// The indexes that clients got last. Next, they pull an image that one of these lists.
     pub(crate) indexes: UpstreamManifestCache,
-    questions: DeduplicatedTasks<Question, Result<StoredManifest, UpstreamFailure>>,
+    lookups: DeduplicatedTasks<ManifestLookup, Result<StoredManifest, UpstreamFailure>>,
     copies: DeduplicatedTasks<Key, ()>,
     pub(crate) covered: SignedIndexManifests,
     pub(crate) private: ArcSwap<PrivateUpstreams>,
@@ -71,7 +71,7 @@ impl UpstreamImages {
             deleted_upstream: TagsDeletedUpstream::default(),
             passing: UpstreamManifestCache::default(),
             indexes: UpstreamManifestCache::default(),
-            questions: DeduplicatedTasks::new("ask-registry", tasks.clone()),
+            lookups: DeduplicatedTasks::new("ask-registry", tasks.clone()),
             copies: DeduplicatedTasks::new("copy-image", tasks.clone()),
             covered: SignedIndexManifests::default(),
             private: ArcSwap::default(),
@@ -135,20 +135,20 @@ impl UpstreamImages {
             }
             here => here,
         };
-        let times = || sources.iter().map(|source| source.upstream.believed);
-        let believed = TagCacheTtl {
-            present: times().map(|believed| believed.present).min().unwrap_or_default(),
-            absent: times().map(|believed| believed.absent).min().unwrap_or_default(),
+        let times = || sources.iter().map(|source| source.upstream.tag_ttl);
+        let ttl = TagCacheTtl {
+            present: times().map(|ttl| ttl.present).min().unwrap_or_default(),
+            absent: times().map(|ttl| ttl.absent).min().unwrap_or_default(),
         };
         // A negative `manifestCheckInterval`. It also holds for tags that were stored before this
         // process started, unless they may come from another upstream.
-        if believed.present == Duration::MAX
+        if ttl.present == Duration::MAX
             && !is_shared
             && let Some(here) = here
         {
             return Ok(here);
         }
-        match (self.tags.believed(&looked_up, believed), &here) {
+        match (self.tags.get(&looked_up, ttl), &here) {
             (Some(None), _) => return here.filter(|_| !is_shared).ok_or(UpstreamFailure::Absent),
             (Some(Some(digest)), _) => {
                 if let Some(manifest) = self.known(repository, &digest).await {
@@ -165,20 +165,22 @@ impl UpstreamImages {
             return Ok(here);
         }
         let was_unreachable = sources.iter().all(|source| source.upstream.client.was_unreachable());
-        let deadlines = if was_unreachable { Duration::ZERO } else { TIMEOUT_WITH_COPY };
-        let newest =
-            match timeout(deadlines, self.resolve_upstream(repository, &reference, sources, false))
-                .await
-            {
-                Ok(Err(UpstreamFailure::Absent)) if is_shared => {
-                    return Err(UpstreamFailure::Absent);
-                }
-                Ok(response) => response.ok(),
-                // An unreachable upstream cannot send the blobs of a newer image either.
-                Err(_) if was_unreachable => None,
-                // If each lookup takes too long, clients would get the stored image forever.
-                Err(_) => self.last_manifest(&looked_up),
-            };
+        let wait = if was_unreachable { Duration::ZERO } else { TIMEOUT_WITH_COPY };
+        let newest = match timeout(
+            wait,
+            self.resolve_upstream(repository, &reference, sources, false),
+        )
+        .await
+        {
+            Ok(Err(UpstreamFailure::Absent)) if is_shared => {
+                return Err(UpstreamFailure::Absent);
+            }
+            Ok(response) => response.ok(),
+            // An unreachable upstream cannot send the blobs of a newer image either.
+            Err(_) if was_unreachable => None,
+            // If each lookup takes too long, clients would get the stored image forever.
+            Err(_) => self.last_manifest(&looked_up),
+        };
         Ok(newest.unwrap_or(here))
     }
 
@@ -237,7 +239,7 @@ impl UpstreamImages {
     /// Returns the digest that the last lookup of a tag found.
     pub(crate) fn last_digest(&self, looked_up: &LookedUp) -> Option<Digest> {
         self.tags
-            .believed(looked_up, TagCacheTtl { present: Duration::MAX, absent: Duration::ZERO })
+            .get(looked_up, TagCacheTtl { present: Duration::MAX, absent: Duration::ZERO })
             .flatten()
     }
 

@@ -22,8 +22,10 @@ impl UpstreamImages {
         if !self.downloads.room.is_there() {
             return;
         }
-        let (images, name, sources, manifest) =
-            (Arc::clone(self), repository.clone(), Arc::clone(sources), manifest.clone());
+        let images = Arc::clone(self);
+        let name = repository.clone();
+        let sources = Arc::clone(sources);
+        let manifest = manifest.clone();
         self.copies.begin((repository.clone(), manifest.info.digest.into()), async move {
             let digest = manifest.info.digest;
             match images.copy(&name, manifest, &sources).await {
@@ -58,7 +60,8 @@ impl UpstreamImages {
         let parsed = Manifest::parse_served(&info.media_type, &bytes)
             .map_err(|reason| RegistryError::ManifestInvalid { reason })?;
         self.ensure_blobs(repository, &parsed, sources).await?;
-        let tags = self.tags.of(repository, &info.digest).into_iter().map(Into::into).collect();
+        let tags =
+            self.tags.pointing_to(repository, &info.digest).into_iter().map(Into::into).collect();
         let mut push = ManifestPush {
             digest: info.digest,
             tags,

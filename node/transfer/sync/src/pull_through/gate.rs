@@ -176,7 +176,8 @@ impl RegistryGate for PullThrough {
         page: &PageRequest<Digest>,
     ) -> Result<ListPage<Descriptor>> {
         let here = self.registry.list_referrers(cx, repository, subject, page).await?;
-        let (mut there, mut failed) = (Vec::new(), None);
+        let mut there = Vec::new();
+        let mut failed = None;
         for source in self.sources(cx, repository).iter().flat_map(|sources| sources.iter()) {
             match self
                 .images

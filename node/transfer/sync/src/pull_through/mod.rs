@@ -61,18 +61,25 @@ impl PullThrough {
         let downloads =
             RunningDownloads::new(Arc::clone(&registry), directory.to_owned(), tasks.clone());
         let images = UpstreamImages::new(registry, deleted, cooldowns, downloads, tasks);
-        let cache = Self::of(&Arc::new(images), UpstreamSet::default(), tasks);
+        let cache = Self::with_upstreams(&Arc::new(images), UpstreamSet::default(), tasks);
         cache.reconfigure(section, directory)?;
         Ok(cache)
     }
 
     /// A pull-through cache of one upstream, even if only scheduled sync mirrors it. It is for
     /// reading signatures, and lists no tags.
-    pub(crate) fn of_one(images: &Arc<UpstreamImages>, upstream: &Arc<UpstreamRegistry>) -> Self {
-        Self::of(images, UpstreamSet::of_one(upstream), &BackgroundTasks::new())
+    pub(crate) fn for_upstream(
+        images: &Arc<UpstreamImages>,
+        upstream: &Arc<UpstreamRegistry>,
+    ) -> Self {
+        Self::with_upstreams(images, UpstreamSet::for_upstream(upstream), &BackgroundTasks::new())
     }
 
-    fn of(images: &Arc<UpstreamImages>, upstreams: UpstreamSet, tasks: &BackgroundTasks) -> Self {
+    fn with_upstreams(
+        images: &Arc<UpstreamImages>,
+        upstreams: UpstreamSet,
+        tasks: &BackgroundTasks,
+    ) -> Self {
         Self {
             registry: Arc::clone(&images.registry),
             upstreams: ArcSwap::from_pointee(upstreams),
@@ -117,7 +124,7 @@ impl PullThrough {
 
     /// Those of the upstream registries that have a repository.
     pub fn copies_of(&self, repository: &RepositoryName) -> Vec<Arc<RegistryCopier>> {
-        self.upstreams.load().of(repository)
+        self.upstreams.load().serving(repository)
     }
 
     /// Whether there is an upstream.

@@ -32,7 +32,8 @@ impl<'a> UpstreamGraph<'a> {
     }
 
     fn should_list_referrers(&self, subject: &Digest) -> bool {
-        let (copies, mut interruption) = (self.copies, self.interruption.lock());
+        let copies = self.copies;
+        let mut interruption = self.interruption.lock();
         let is_low = || copies.source.upstream.client.allowance().is_some_and(|left| left.is_low());
         match self.polled.get(subject) {
             _ if interruption.is_some() => false,
@@ -66,7 +67,8 @@ impl GraphSource for UpstreamGraph<'_> {
         if !self.should_list_referrers(subject) {
             return Ok(Vec::new());
         }
-        let (copies, deadlines) = (self.copies, RequestDeadlines::scheduled());
+        let copies = self.copies;
+        let deadlines = RequestDeadlines::scheduled();
         let listed = if copies.is_scheduled {
             copies.images.referrers(copies.source, copies.repository, subject, deadlines).await
         } else {
@@ -85,7 +87,8 @@ impl GraphSource for UpstreamGraph<'_> {
 
     /// Returns only the tags that have changed.
     async fn tagged_attachments(&self, subject: &Digest) -> Result<Vec<GraphManifest>> {
-        let (copies, mut changed) = (self.copies, Vec::new());
+        let copies = self.copies;
+        let mut changed = Vec::new();
         for tag in copies.attached.get(subject).map_or(&[][..], Vec::as_slice) {
             match copies.find(tag).await {
                 // An ordinary image is no signature, whatever its tag.
@@ -124,7 +127,8 @@ impl<S: GraphSource<Error = RegistryError>> GraphDestination<S> for ImageCopies<
     }
 
     async fn put_manifest(&self, manifest: &GraphManifest) -> Result<()> {
-        let (images, cx) = (self.images, CallContext::internal());
+        let images = self.images;
+        let cx = CallContext::internal();
         for tag in &manifest.tags {
             images.moves(self.repository, tag, &self.source.upstream.client.name, manifest.digest);
         }

@@ -132,7 +132,8 @@ impl ImageCopies<'_> {
 
     /// Copies an image. Its attachments come along if the copy stores its root.
     async fn copy_image(&self, image: &GraphManifest, root: RootWrite) -> Result<()> {
-        let (source, platforms) = (UpstreamGraph::new(self, HashMap::new()), self.platforms());
+        let source = UpstreamGraph::new(self, HashMap::new());
+        let platforms = self.platforms();
         let options = GraphOptions {
             children: Some(&platforms),
             follows_attachments: root != RootWrite::ByCaller,
@@ -168,10 +169,12 @@ impl ImageCopies<'_> {
         tag: &Tag,
         checked_at: SystemTime,
     ) -> Result<TagCopyOutcome> {
-        let (arrived, now) = (self.arrivals.get(tag).copied(), SystemTime::now());
+        let arrived = self.arrivals.get(tag).copied();
+        let now = SystemTime::now();
         let subjects: Vec<Digest> = manifests.iter().rev().map(|it| it.digest).collect();
         let polled = subjects.iter().map(|it| (*it, is_lookup_due(it, arrived, checked_at, now)));
-        let (source, platforms) = (UpstreamGraph::new(self, polled.collect()), self.platforms());
+        let source = UpstreamGraph::new(self, polled.collect());
+        let platforms = self.platforms();
         let options = GraphOptions {
             children: Some(&platforms),
             parts_at_a_time: PARTS_AT_A_TIME,
@@ -307,8 +310,8 @@ impl ImageCopies<'_> {
 
     /// Returns all manifests of an image, if they are here as far as the upstream has them.
     async fn complete_manifests(&self, top: StoredManifest) -> Result<Option<Vec<GraphManifest>>> {
-        let (is_sparse, platforms) =
-            (self.unfinished.is_sparse(&top.info.digest), self.platforms());
+        let is_sparse = self.unfinished.is_sparse(&top.info.digest);
+        let platforms = self.platforms();
         let options =
             GraphOptions { children: Some(&platforms), ..GraphOptions::without_attachments() };
         let here = walk_graph(&self.stored(), vec![top.try_into()?], options).await?;

@@ -49,7 +49,8 @@ impl UpstreamImages {
         if self.passing.has_blob(repository, blob) {
             return Ok(());
         }
-        let (cooldowns, deadlines) = (&self.cooldowns, RequestDeadlines::new(TIMEOUT, true));
+        let cooldowns = &self.cooldowns;
+        let deadlines = RequestDeadlines::new(TIMEOUT, true);
         let records = self.confirmed_records(source, rule, repository, deadlines).await;
         let mut records = records.map_err(UpstreamFailure::unavailable)?;
         // The other upstreams are asked for their own images.

@@ -60,8 +60,8 @@ impl UpstreamImages {
         if rule.excepts(source, repository, Some(tag), digest) {
             return Ok(None);
         }
-        let (cooldowns, there) =
-            (&self.cooldowns, TagThere { source, rule, repository, tag, digest });
+        let cooldowns = &self.cooldowns;
+        let there = TagThere { source, rule, repository, tag, digest };
         if self.last_digest(&LookedUp::at(source, repository, tag)) == Some(*digest) {
             cooldowns.moved_back(there).await;
             return Ok(None);
@@ -102,7 +102,8 @@ impl UpstreamImages {
         };
         let HeldTag { until_unix_ms, is_frozen, .. } = held;
         let Some(instead) = self.aged_image(there, aged).await.or(former) else {
-            let (repository, reference) = (repository.clone(), tag.clone().into());
+            let repository = repository.clone();
+            let reference = tag.clone().into();
             return Err(UpstreamFailure::TooNew { repository, reference, until_unix_ms });
         };
         let notice = TagNotice::Former { digest: instead.info.digest, until_unix_ms, is_frozen };
@@ -173,7 +174,8 @@ impl UpstreamImages {
         repository: &RepositoryName,
         tag: &Tag,
     ) -> Result<Option<StoredManifest>, UpstreamFailure> {
-        let (cx, reference) = (CallContext::internal(), ManifestReference::Tag(tag.clone()));
+        let cx = CallContext::internal();
+        let reference = ManifestReference::Tag(tag.clone());
         // Memory first: an image leaves it once it is stored, which may be just after the read.
         let looked_up = LookedUp::at(source, repository, tag);
         let passed_on = self.last_manifest(&looked_up);
@@ -196,7 +198,8 @@ impl HeldBackImages {
         is_new_tag: bool,
         is_trusted: bool,
     ) -> Result<CooldownDecision, RegistryError> {
-        let (reference, has_former) = (ManifestReference::Tag(tag.clone()), former.is_some());
+        let reference = ManifestReference::Tag(tag.clone());
+        let has_former = former.is_some();
         let mut read = self.read(repository, &reference).await?;
         let state = &mut read.state;
         // A tag that was removed here while its new image waited is no new one.
@@ -206,7 +209,8 @@ impl HeldBackImages {
         {
             return Ok(CooldownDecision::Admitted);
         }
-        let (now, before) = (self.records.now_unix_ms(), state.looked_unix_ms);
+        let now = self.records.now_unix_ms();
+        let before = state.looked_unix_ms;
         let mut has_changed = former.is_some_and(|former| state.note_served(&former));
         let is_new = state.see(digest, now, rule.cooldown);
         has_changed |= state.trust(is_trusted);

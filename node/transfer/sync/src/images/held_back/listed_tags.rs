@@ -73,7 +73,8 @@ impl UpstreamImages {
             Some(_) => self.cooldowns.read_all(repository).await?,
             None => RepositoryCooldowns::default(),
         };
-        let (withdrawn, now_unix_ms) = (records.withdrawn(), self.cooldowns.records.now_unix_ms());
+        let withdrawn = records.withdrawn();
+        let now_unix_ms = self.cooldowns.records.now_unix_ms();
         Ok(TagAdmission { images: self, source, repository, rule, records, withdrawn, now_unix_ms })
     }
 
@@ -91,7 +92,8 @@ impl UpstreamImages {
             return;
         }
         for tag in newest(listed, before) {
-            let (cx, reference) = (CallContext::internal(), ManifestReference::Tag(tag.clone()));
+            let cx = CallContext::internal();
+            let reference = ManifestReference::Tag(tag.clone());
             if !admission.needs_lookup(&tag)
                 || self.registry.stat_manifest(&cx, repository, &reference).await.is_ok()
             {

@@ -34,14 +34,15 @@ impl UpstreamImages {
         let cx = CallContext::internal();
         let found = self.registry.find_user(&cx, &UserName::of_trusted_keys()).await?;
         verifier.use_keys(&found.map(|found| found.record.trusted_keys).unwrap_or_default());
-        let (image, keys) = ((repository.clone(), *digest), verifier.keys());
+        let image = (repository.clone(), *digest);
+        let keys = verifier.keys();
         let now = self.cooldowns.records.now_unix_ms();
         let previous = verdicts.lock().get(&image).copied().filter(|known| known.keys == keys);
         let known = previous.filter(|known| now.abs_diff(known.found_unix_ms) < VERDICT_HOLDS_MS);
         if let Some(known) = known {
             return Ok(known.is_trusted);
         }
-        let cache = PullThrough::of_one(self, &source.upstream);
+        let cache = PullThrough::for_upstream(self, &source.upstream);
         let signed = SignedRepository { registry: &cache, cx: &cx, name: repository };
         let mut found = verifier.find_signer(signed, *digest, None, wanted).await?.map(|_| true);
         if found.is_err() && !wanted.provenance.is_empty() {

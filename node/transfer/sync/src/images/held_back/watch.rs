@@ -122,7 +122,8 @@ impl UpstreamImages {
         let lookups = ours.map(|(source, repository, reference)| async move {
             self.watch(&source, &repository, &reference).await
         });
-        let (mut waiting, mut failure) = (0, None);
+        let mut waiting = 0;
+        let mut failure = None;
         let mut lookups = stream::iter(lookups).buffer_unordered(LOOKUPS_AT_ONCE);
         while let Some(outcome) = lookups.next().await {
             match outcome {
@@ -143,7 +144,8 @@ impl UpstreamImages {
     ) -> Result<bool, RegistryError> {
         let cooldowns = &self.cooldowns;
         let mut read = cooldowns.read(repository, reference).await?;
-        let (rule, now) = (source.cooldown(repository), cooldowns.records.now_unix_ms());
+        let rule = source.cooldown(repository);
+        let now = cooldowns.records.now_unix_ms();
         let state = &read.state;
         let is_wanted = is_within(state.wanted_unix_ms, WANTED_FOR, now);
         let refuses =
@@ -183,7 +185,8 @@ impl UpstreamImages {
         tag: &Tag,
         mut read: ReadState,
     ) -> Result<bool, RegistryError> {
-        let (cooldowns, reference) = (&self.cooldowns, &ManifestReference::Tag(tag.clone()));
+        let cooldowns = &self.cooldowns;
+        let reference = &ManifestReference::Tag(tag.clone());
         let now = cooldowns.records.now_unix_ms();
         // The time does not count while the upstream fails, which the log has already.
         let Ok(there) = self.digest_there(source, repository, reference).await else {
@@ -256,7 +259,8 @@ impl UpstreamImages {
         &self,
         source_of: SourceOf<'_>,
     ) -> Result<Vec<HeldTag>, RegistryError> {
-        let (mut held, now) = (Vec::new(), self.cooldowns.records.now_unix_ms());
+        let mut held = Vec::new();
+        let now = self.cooldowns.records.now_unix_ms();
         for (repository, reference, record) in self.cooldowns.records.list(None).await? {
             let ManifestReference::Tag(tag) = &reference else { continue };
             let state = decode(&record)?;
