@@ -18,13 +18,14 @@ use zot_config::{Config, storage::StoreConfig};
 use zot_contract::{BoxError, Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_ports::drivers::Progress;
 use zot_projects::ProjectDirectory;
 use zot_replication::{ReplicatedStores, Replicator};
 use zot_runtime::{
     schedule::{JobJournal, ProcessRoles},
     tasks::BackgroundTasks,
 };
-use zot_storage::{Engine, Progress, RepositoryLimit, blobs::BlobCache, metadata::ChangeWatchers};
+use zot_storage::{ChangeWatchers, Engine, RepositoryLimit, blob_cache::BlobCache};
 use zot_sync::PullThrough;
 
 use crate::repositories::all_repositories;
@@ -155,7 +156,7 @@ impl StorageNode {
         // repository belongs to.
         let pull_through = Arc::new(upstreams::open(registry, Arc::clone(&routed), config, tasks)?);
         let registry: Arc<dyn Registry> = Arc::clone(&pull_through) as _;
-        let all = stores.iter().map(|store| store.engine.content.clone()).collect();
+        let all = stores.iter().map(|store| store.engine.clone()).collect();
         let replicated =
             ReplicatedStores { routed, all, owns: ownership_filter(ownership.cloned()) };
         let replicator = Replicator::open(config, replicated, tasks)

@@ -118,7 +118,7 @@ impl StorageNode {
         });
         let mut spaces = measured.await.unwrap_or_default();
         for store in self.stores() {
-            let quotas = store.engine.content.quota_usage().await;
+            let quotas = store.engine.quotas.quota_usage().await;
             spaces.extend(quotas.into_iter().map(|QuotaUsage { quota: name, limit, used }| {
                 LimitedSpace { name, is_quota: true, used, limit }
             }));

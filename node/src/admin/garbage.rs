@@ -159,7 +159,7 @@ impl ControlExecutor {
         for store in self.node.stores() {
             match &store.garbage {
                 Some(settings) => {
-                    if !store.engine.content.has_all_rows() {
+                    if !store.engine.layouts.has_all_rows() {
                         let place = store.place();
                         responses
                             .remark(format!("{place}: waits until the metadata is compared with the image layouts in the bucket"))

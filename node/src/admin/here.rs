@@ -97,7 +97,7 @@ pub(super) async fn execute_during<T>(
     }
     // Other processes that use a shared store may be of an older release, so that its format has to
     // stay.
-    let format = if stores::are_shared(&config) { 0 } else { zot_storage::FORMAT };
+    let format = if stores::are_shared(&config) { 0 } else { zot_storage::format::FORMAT };
     let (mut responses, executing) =
         ControlExecutor::of_command(Arc::clone(&node), format).execute(request.clone());
     let mut executing = Box::pin(executing.fuse());

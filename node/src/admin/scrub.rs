@@ -58,7 +58,7 @@ impl ControlExecutor {
                     });
                 }
             };
-            let (_, images) = store.engine.content.scrub_now(&on_progress).await?;
+            let (_, images) = store.engine.scrubber().scrub_now(&on_progress).await?;
             for image in images {
                 responses.item(&CheckedImage::from(image)).await?;
             }

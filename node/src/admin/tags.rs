@@ -73,7 +73,7 @@ impl ControlExecutor {
         let engine = &self.node.store_of(repository).engine;
         let mut after = tag.clone().map(|tag| (tag, 0));
         loop {
-            let page = engine.past_tags(repository, after.take()).await?;
+            let page = engine.tag_history().past_tags(repository, after.take()).await?;
             after = page.last().map(|last| (last.tag.clone(), last.replaced_unix_ms));
             for past in page {
                 if tag.as_ref().is_some_and(|tag| past.tag != *tag) {
@@ -108,9 +108,12 @@ impl ControlExecutor {
         };
         let by_retention =
             last.is_some_and(|last| last.was_deleted && last.replaced_by == RETENTION);
-        let held_until_unix_ms =
-            if by_retention { Some(engine.content.note_restored(repository).await?) } else { None };
-        engine.restore_tag(&command_line(), repository, tag, &digest).await?;
+        let held_until_unix_ms = if by_retention {
+            Some(engine.tag_history().note_restored(repository).await?)
+        } else {
+            None
+        };
+        engine.tag_history().restore_tag(&command_line(), repository, tag, &digest).await?;
         tracing::info!(target: AUDITED, %repository, %tag, %digest, "restored a tag");
         responses.item(&RestoredTag { digest: digest.to_string(), held_until_unix_ms }).await
     }
@@ -134,6 +137,7 @@ impl ControlExecutor {
                 };
                 let restored = store
                     .engine
+                    .tag_history()
                     .restore_tags(&command_line(), &name, removed_since_unix_ms, &on_progress)
                     .await?;
                 let RestoredTags { tags, present, lost, refused, held_until_unix_ms } = restored;
@@ -172,7 +176,7 @@ async fn last_value(
     let mut after = (tag.clone(), 0);
     let mut last = None;
     loop {
-        let page = engine.past_tags(repository, Some(after)).await?;
+        let page = engine.tag_history().past_tags(repository, Some(after)).await?;
         let Some(past) = page.into_iter().take_while(|past| past.tag == *tag).last() else {
             return Ok(last);
         };

@@ -27,7 +27,7 @@ use tokio::{
 use zot_events::{SendError, count_events};
 use zot_oci::RepositoryName;
 use zot_runtime::{schedule::BoxError, telemetry::chain};
-use zot_storage::{ContentStore, Event, EventPlace};
+use zot_storage::{Engine, Event, EventPosition};
 use zot_timing::ExponentialBackoff;
 
 use super::{pause::wait_until_ready, receiver::EventReceiver};
@@ -51,7 +51,7 @@ const REPOSITORIES_AT_A_TIME: usize = 8;
 
 /// Sends the events of a store to a sink.
 pub(super) struct EventDelivery {
-    content: ContentStore,
+    engine: Engine,
     receiver: Arc<EventReceiver>,
     /// The last repository that failed in a round that ended early. The next round begins after it.
     ended_at: Mutex<Option<RepositoryName>>,
@@ -82,13 +82,13 @@ struct SentRange {
 }
 
 impl EventDelivery {
-    pub(super) fn new(content: ContentStore, receiver: Arc<EventReceiver>) -> Self {
-        Self { content, receiver, ended_at: Mutex::default() }
+    pub(super) fn new(engine: Engine, receiver: Arc<EventReceiver>) -> Self {
+        Self { engine, receiver, ended_at: Mutex::default() }
     }
 
     /// Sends events until the future is dropped.
     pub(super) async fn run(self) {
-        if let Some(written) = self.content.new_event_signal() {
+        if let Some(written) = self.engine.events.new_event_signal() {
             self.run_on(written).await;
         }
     }
@@ -99,7 +99,7 @@ impl EventDelivery {
         let poll = if self.receiver.project.is_some() { Duration::MAX } else { POLL_EVERY };
         let mut backoff = BACKOFF;
         loop {
-            wait_until_ready(&self.receiver, &self.content, &mut written).await;
+            wait_until_ready(&self.receiver, &self.engine, &mut written).await;
             written.mark_unchanged();
             let (sent, outcome) = self.round().await;
             if sent > 0 {
@@ -161,7 +161,7 @@ impl EventDelivery {
     /// Sends what waits after a place, up to the events of the repository `last`.
     async fn send_range(
         &self,
-        mut after: Option<EventPlace>,
+        mut after: Option<EventPosition>,
         last: Option<&RepositoryName>,
         round: &EventDeliveryRound,
     ) -> Result<SentRange, BoxError> {
@@ -169,7 +169,7 @@ impl EventDelivery {
         let mut last_failed = None;
         while !sent.is_complete {
             let (mut events, mut next) =
-                self.content.waiting_events(self.receiver.id, after.take()).await?;
+                self.engine.events.waiting_events(self.receiver.id, after.take()).await?;
             if let Some(last) = last {
                 events.retain(|event| event.repository <= *last);
                 next = next.filter(|(repository, _)| repository <= last);
@@ -236,7 +236,7 @@ impl EventDelivery {
     ) -> Result<(), Option<BoxError>> {
         let mut forgotten = Instant::now();
         for event in events {
-            if self.is_over(round) || !self.content.is_responsible_for(&event.repository) {
+            if self.is_over(round) || !self.engine.content.is_responsible_for(&event.repository) {
                 return Err(None);
             }
             let outcome = self.send(event).await;
@@ -266,7 +266,11 @@ impl EventDelivery {
         repository: &RepositoryName,
         taken: &mut Vec<u64>,
     ) -> Result<(), BoxError> {
-        Ok(self.content.forget_events(self.receiver.id, repository, &std::mem::take(taken)).await?)
+        Ok(self
+            .engine
+            .events
+            .forget_events(self.receiver.id, repository, &std::mem::take(taken))
+            .await?)
     }
 
     async fn send(&self, event: &Event) -> Result<(), BoxError> {
@@ -278,7 +282,7 @@ impl EventDelivery {
             return Ok(());
         }
         let manifest = match format.manifest(event) {
-            Some(digest) => self.content.event_manifest(&event.repository, digest).await?,
+            Some(digest) => self.engine.content.restorable_bytes(&event.repository, digest).await?,
             None => None,
         };
         let Some(message) = format.message(event, manifest)? else { return Ok(()) };
@@ -308,7 +312,7 @@ impl EventDelivery {
 }
 
 /// The place after all events of a repository.
-fn after_all_of(repository: RepositoryName) -> EventPlace {
+fn after_all_of(repository: RepositoryName) -> EventPosition {
     (repository, u64::MAX)
 }
 

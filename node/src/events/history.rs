@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::sleep};
 use zot_contract::{WEBHOOK_DELIVERIES_MAX, WebhookDelivery};
 use zot_runtime::telemetry::chain;
-use zot_storage::ContentStore;
+use zot_storage::Engine;
 
 /// The pause between two saves.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
@@ -31,12 +31,12 @@ impl DeliveryHistory {
     }
 
     /// Saves attempts in a store, until the future is dropped.
-    pub(super) async fn keep_saving(&self, content: &ContentStore) {
+    pub(super) async fn keep_saving(&self, engine: &Engine) {
         loop {
             self.added.notified().await;
             let unsaved = std::mem::take(&mut *self.unsaved.lock());
             for (webhook, deliveries) in unsaved {
-                save(content, webhook, &deliveries).await;
+                save(engine, webhook, &deliveries).await;
             }
             sleep(SAVE_EVERY).await;
         }
@@ -44,8 +44,8 @@ impl DeliveryHistory {
 }
 
 /// Saves attempts now. If that fails, the history lacks them, and nothing else changes.
-pub(super) async fn save(content: &ContentStore, webhook: u64, deliveries: &[WebhookDelivery]) {
-    if let Err(error) = content.record_deliveries(webhook, deliveries).await {
+pub(super) async fn save(engine: &Engine, webhook: u64, deliveries: &[WebhookDelivery]) {
+    if let Err(error) = engine.events.record_deliveries(webhook, deliveries).await {
         tracing::debug!(error = %chain(&error), "could not save the recent deliveries of a webhook");
     }
 }

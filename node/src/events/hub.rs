@@ -15,7 +15,7 @@ use zot_contract::{
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::{ProjectDirectory, ProjectEntry, ProjectVisibility, WebhookEntry};
-use zot_storage::{ContentStore, Event, EventKind, EventRouter};
+use zot_storage::{Engine, Event, EventKind, EventRouter};
 use zot_timing::now_unix_ms;
 
 use super::{
@@ -38,7 +38,7 @@ pub(crate) struct EventHub {
     pub(super) projects: ProjectDirectory,
     pub(super) history: Arc<DeliveryHistory>,
     /// The default store first. It has the recent deliveries.
-    pub(super) stores: Vec<ContentStore>,
+    pub(super) stores: Vec<Engine>,
     retries: Arc<Semaphore>,
     configured: Mutex<ConfiguredSinks>,
 }
@@ -64,13 +64,13 @@ impl EventHub {
         projects: &ProjectDirectory,
         stores: &[OpenedStore],
     ) -> Result<Arc<Self>, OpenStoreError> {
-        Self::of(config, projects, stores.iter().map(|it| it.engine.content.clone()).collect())
+        Self::of(config, projects, stores.iter().map(|it| it.engine.clone()).collect())
     }
 
     pub(super) fn of(
         config: &Config,
         projects: &ProjectDirectory,
-        stores: Vec<ContentStore>,
+        stores: Vec<Engine>,
     ) -> Result<Arc<Self>, OpenStoreError> {
         let hub = Self {
             projects: projects.clone(),
@@ -105,7 +105,7 @@ impl EventHub {
             .then(|| Arc::new(FilteringRouter { sinks, projects }) as Arc<dyn EventRouter>);
         let receivers = receivers.into_values().collect();
         *self.configured.lock() = ConfiguredSinks { receivers, format };
-        self.stores.iter().for_each(|store| store.replace_event_router(router.clone()));
+        self.stores.iter().for_each(|store| store.events.replace_event_router(router.clone()));
         Ok(())
     }
 

@@ -107,8 +107,8 @@ impl Job for LimitEvents {
         let prunes = self.has_events && self.pruned.lock().elapsed() >= LIMIT_RARELY;
         let mut dropped = 0;
         for store in self.node.stores() {
-            let content = &store.engine.content;
-            let queues = content.limit_events(&|id| known.limits(id)).await?;
+            let engine = &store.engine;
+            let queues = engine.events.limit_events(&|id| known.limits(id)).await?;
             for (id, limited) in queues {
                 if self.node.replicator().is_some_and(|it| it.note_dropped(id, limited.dropped)) {
                     continue;
@@ -123,7 +123,7 @@ impl Job for LimitEvents {
             }
             if prunes {
                 *self.pruned.lock() = Instant::now();
-                content.prune_event_records().await?;
+                engine.events.prune_event_records().await?;
             }
         }
         waiting.iter().for_each(|(kind, count)| set_waiting_events(kind, *count));

@@ -57,13 +57,13 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
     let (hub, has_projects) = (node.events(), node.events().projects.is_enabled());
     let sinks = hub.sinks();
     for store in node.stores() {
-        let content = &store.engine.content;
+        let engine = &store.engine;
         for sink in &sinks {
-            let delivery = EventDelivery::new(content.clone(), Arc::clone(sink));
+            let delivery = EventDelivery::new(engine.clone(), Arc::clone(sink));
             spawn("send-events", delivery.run().boxed());
         }
         if has_projects {
-            let webhooks = WebhookDispatcher::new(Arc::clone(hub), content.clone(), tasks.clone());
+            let webhooks = WebhookDispatcher::new(Arc::clone(hub), engine.clone(), tasks.clone());
             spawn("dispatch-webhook-events", webhooks.run(store.engine.watchers()).boxed());
         }
     }
@@ -73,8 +73,8 @@ pub(crate) fn start(node: &Arc<StorageNode>, scheduler: &Scheduler, tasks: &Back
     }
     let has_events = has_projects || !sinks.is_empty();
     if let Some(default) = hub.stores.first().filter(|_| has_events) {
-        let (history, content) = (Arc::clone(&hub.history), default.clone());
-        spawn("save-deliveries", async move { history.keep_saving(&content).await }.boxed());
+        let (history, engine) = (Arc::clone(&hub.history), default.clone());
+        spawn("save-deliveries", async move { history.keep_saving(&engine).await }.boxed());
     }
     limits::start(node, scheduler, has_events);
 }

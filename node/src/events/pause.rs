@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::{sync::watch, time::sleep};
 use zot_contract::{DeliveryOutcome, WebhookDelivery};
-use zot_storage::ContentStore;
+use zot_storage::Engine;
 
 use super::{message::TEST_TYPE, receiver::EventReceiver};
 
@@ -15,7 +15,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// Waits until a receiver may get the events of `content`. `written` signals new ones.
 pub(super) async fn wait_until_ready(
     receiver: &EventReceiver,
-    content: &ContentStore,
+    engine: &Engine,
     written: &mut watch::Receiver<()>,
 ) {
     let records = receiver.project.as_ref().and_then(|project| project.records.as_ref());
@@ -27,7 +27,7 @@ pub(super) async fn wait_until_ready(
     while !receiver.pause().is_zero() {
         if written.has_changed().unwrap_or(false) {
             written.mark_unchanged();
-            let counted = content.count_waiting(receiver.id).await.ok();
+            let counted = engine.replication.count_waiting(receiver.id).await.ok();
             let waiting = counted.map(|all| all.values().map(|it| it.count).sum::<u64>());
             if let Some(count) = waiting.filter(|_| waiting != reported) {
                 reported = waiting;
@@ -37,7 +37,7 @@ pub(super) async fn wait_until_ready(
             }
         }
         sleep(receiver.pause().min(CHECK_EVERY)).await;
-        let recent = records.recent_deliveries(receiver.id).await.unwrap_or_default();
+        let recent = records.events.recent_deliveries(receiver.id).await.unwrap_or_default();
         let mut tests = recent.iter().filter(|it| it.event_type == TEST_TYPE);
         if tests.any(|it| it.outcome == DeliveryOutcome::Delivered && it.unix_ms >= cause.unix_ms) {
             receiver.resume();

@@ -16,13 +16,13 @@ use zot_contract::{
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_macros::boxed;
 use zot_oci::Digest;
+use zot_ports::{
+    blobs::MemoryBlobs, layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
+};
 use zot_projects::{Project, ProjectDirectory, ProjectSnapshot, ProjectWebhook};
 use zot_runtime::tasks::BackgroundTasks;
 use zot_services::{Webhook, port, wait};
-use zot_storage::{
-    Engine, Event, EventImage, EventKind, ScanSummary, SharedStores, WallClock, blobs::MemoryBlobs,
-    layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
-};
+use zot_storage::{Engine, Event, EventImage, EventKind, ScanSummary, SharedStores, WallClock};
 use zot_timing::now_unix_ms;
 
 use super::{
@@ -42,7 +42,7 @@ async fn engine() -> Engine {
         sessions: Arc::<MemorySessions>::default(),
         layouts: Arc::<MemoryLayouts>::default(),
         dedupe: true,
-        mine: None,
+        owner: None,
         format_check: None,
     };
     stores.open(&|_, _| ()).await.unwrap().0
@@ -72,7 +72,7 @@ fn hub_with_settings(
         config.projects.fixed.push(Project { webhooks, ..Project::named(&format!("p{number}")) });
     }
     let projects = ProjectDirectory::fixed(ProjectSnapshot::of_file(&config.projects));
-    EventHub::of(&config, &projects, vec![engine.content.clone()]).unwrap()
+    EventHub::of(&config, &projects, vec![engine.clone()]).unwrap()
 }
 
 fn queue(hub: &EventHub, project: &str) -> u64 {
@@ -92,8 +92,7 @@ async fn hanging_webhooks_delay_no_other_and_idle_ones_have_no_task() {
     let mut ports = vec![hanging.port(); 1000];
     ports[999] = working.port();
     let (engine, tasks) = (engine().await, BackgroundTasks::new());
-    let dispatcher =
-        WebhookDispatcher::new(hub(&engine, &ports), engine.content.clone(), tasks.clone());
+    let dispatcher = WebhookDispatcher::new(hub(&engine, &ports), engine.clone(), tasks.clone());
     let dispatching = tokio::spawn(dispatcher.run(engine.watchers()));
     for number in 0..100 {
         push(&engine, &format!("p{number}/app"), &["v1"]).await;
@@ -119,7 +118,7 @@ async fn events_stay_queued_while_no_host_is_allowed() {
         let (project, hosts) =
             (snapshot.project("p0").unwrap(), &snapshot.config().limits.webhook_hosts);
         let receiver = hub.open_webhook(project, project.webhooks().next().unwrap(), hosts);
-        EventDelivery::new(engine.content.clone(), receiver).round().await
+        EventDelivery::new(engine.clone(), receiver).round().await
     };
     let denying = hub_with_hosts(&engine, &[hook.port()], &[]);
     push(&engine, "p0/app", &["v1"]).await;
@@ -144,10 +143,10 @@ async fn a_narrowed_webhook_gets_only_the_queued_events_that_it_still_selects() 
 
     // A receiver from before the webhook was widened must leave the events to its successor.
     let stale = wide.open_webhook(project, entry, hosts);
-    assert!(matches!(EventDelivery::new(engine.content.clone(), stale).round().await, (0, Err(_))));
+    assert!(matches!(EventDelivery::new(engine.clone(), stale).round().await, (0, Err(_))));
 
     let current = narrow.open_webhook(project, entry, hosts);
-    let outcome = EventDelivery::new(engine.content.clone(), current).round().await;
+    let outcome = EventDelivery::new(engine.clone(), current).round().await;
     assert!(matches!(outcome, (4, Ok(()))), "{outcome:?}");
     let received = hook.received();
     assert_eq!(received.len(), 1);
@@ -171,10 +170,10 @@ impl CloudEventSink for GoneOnce {
 #[tokio::test(start_paused = true)]
 async fn a_paused_webhook_shows_its_backlog_and_resumes_after_a_test() {
     let (engine, sink) = (Engine::in_memory().with_events(vec![1]), Arc::<GoneOnce>::default());
-    let content = engine.content.clone();
+
     let mut receiver =
         EventReceiver::new(1, "project", String::new(), Default::default(), sink.clone());
-    let (retries, records) = (Arc::new(Semaphore::new(1)), Some(content.clone()));
+    let (retries, records) = (Arc::new(Semaphore::new(1)), Some(engine.clone()));
     let projects = hub(&Engine::in_memory(), &[1]).projects.clone();
     let project = Arc::clone(projects.current().project("p0").unwrap());
     let filter = WebhookFilter { id: project.webhook_id("ci").unwrap(), project, projects };
@@ -185,7 +184,9 @@ async fn a_paused_webhook_shows_its_backlog_and_resumes_after_a_test() {
         sleep(Duration::from_secs(60)).await;
         push(&engine, "p0/app", &["v2"]).await;
         sleep(Duration::from_secs(60)).await;
-        let [failed] = &content.recent_deliveries(1).await.unwrap()[..] else { panic!("not one") };
+        let [failed] = &engine.events.recent_deliveries(1).await.unwrap()[..] else {
+            panic!("not one")
+        };
         assert!(failed.response.starts_with("410 Gone; paused until 2"), "{failed:?}");
         assert!(failed.response.ends_with("Z; events waiting: 3"), "{failed:?}");
         assert_eq!((failed.attempts, *sink.0.lock()), (1, 1));
@@ -196,12 +197,12 @@ async fn a_paused_webhook_shows_its_backlog_and_resumes_after_a_test() {
             outcome: DeliveryOutcome::Delivered,
             ..failed.clone()
         };
-        content.record_deliveries(1, &[test]).await.unwrap();
+        engine.events.record_deliveries(1, &[test]).await.unwrap();
         sleep(Duration::from_secs(60)).await;
     };
     tokio::select! {
-        () = EventDelivery::new(content.clone(), Arc::new(receiver)).run() => {}
-        () = history.keep_saving(&content) => {}
+        () = EventDelivery::new(engine.clone(), Arc::new(receiver)).run() => {}
+        () = history.keep_saving(&engine) => {}
         () = story => {}
     }
     assert_eq!(*sink.0.lock(), 4);
@@ -217,9 +218,9 @@ async fn the_queue_of_a_webhook_is_bounded() {
     }
     push(&engine, "p1/app", &["v1"]).await;
     let (full, other) = (queue(&hub, "p0"), queue(&hub, "p1"));
-    assert_eq!(engine.content.waiting_queues().await.unwrap(), [full, other].into());
+    assert_eq!(engine.events.waiting_queues().await.unwrap(), [full, other].into());
     let known = KnownQueues::of(&hub);
-    let limited = engine.content.limit_events(&|id| known.limits(id)).await.unwrap();
+    let limited = engine.events.limit_events(&|id| known.limits(id)).await.unwrap();
     let counts = [full, other].map(|id| (limited[&id].waiting, limited[&id].dropped));
     assert_eq!(counts, [(1000, 41), (2, 0)]);
 }
@@ -228,18 +229,18 @@ async fn the_queue_of_a_webhook_is_bounded() {
 async fn an_expiry_is_announced_once_whoever_tries() {
     let engine = engine().await;
     let hub = hub(&engine, &[1]);
-    let (project, content) = ("p0".parse().unwrap(), &engine.content);
-    let announce = |unix_ms| content.announce_expiry(&project, "robot+p0+ci", 3, unix_ms);
+    let project = "p0".parse().unwrap();
+    let announce = |unix_ms| engine.events.announce_expiry(&project, "robot+p0+ci", 3, unix_ms);
     assert_eq!(tokio::try_join!(announce(7000), announce(7000)).unwrap(), (true, true));
     assert!(announce(7000).await.unwrap());
     // The robot was extended, and its new expiry is near too.
     assert!(announce(9000).await.unwrap());
-    let (events, _) = content.waiting_events(queue(&hub, "p0"), None).await.unwrap();
+    let (events, _) = engine.events.waiting_events(queue(&hub, "p0"), None).await.unwrap();
     let kinds: Vec<_> = events.into_iter().map(|event| event.kind).collect();
     let expected = [7000, 9000].map(|end| EventKind::RobotExpiring("robot+p0+ci".to_owned(), end));
     assert_eq!(kinds, expected);
     let unwanted = "p1".parse().unwrap();
-    assert!(!content.announce_expiry(&unwanted, "robot+p1+ci", 3, 7000).await.unwrap());
+    assert!(!engine.events.announce_expiry(&unwanted, "robot+p1+ci", 3, 7000).await.unwrap());
 }
 
 #[tokio::test]
@@ -257,18 +258,18 @@ async fn recent_deliveries_count_attempts_and_are_bounded_in_number_and_age() {
     };
     let engine = Engine::in_memory();
     let failed: Vec<_> = (0..40).map(|it| attempt(it, it, DeliveryOutcome::Failed)).collect();
-    engine.content.record_deliveries(1, &failed).await.unwrap();
+    engine.events.record_deliveries(1, &failed).await.unwrap();
     let retried = attempt(20, 50, DeliveryOutcome::Delivered);
-    engine.content.record_deliveries(1, std::slice::from_ref(&retried)).await.unwrap();
-    engine.content.prune_event_records().await.unwrap();
-    let recent = engine.content.recent_deliveries(1).await.unwrap();
+    engine.events.record_deliveries(1, std::slice::from_ref(&retried)).await.unwrap();
+    engine.events.prune_event_records().await.unwrap();
+    let recent = engine.events.recent_deliveries(1).await.unwrap();
     assert_eq!(recent.len(), WEBHOOK_DELIVERIES_MAX);
     assert_eq!(recent[..2], [WebhookDelivery { attempts: 2, ..retried }, failed[39].clone()]);
-    assert!(engine.content.recent_deliveries(2).await.unwrap().is_empty());
+    assert!(engine.events.recent_deliveries(2).await.unwrap().is_empty());
     let later = || std::time::SystemTime::now() + Duration::from_secs(31 * 24 * 60 * 60);
-    let engine = engine.with_wall_clock(WallClock::of(later));
-    engine.content.prune_event_records().await.unwrap();
-    assert!(engine.content.recent_deliveries(1).await.unwrap().is_empty());
+    let engine = engine.with_wall_clock(WallClock::new(later));
+    engine.events.prune_event_records().await.unwrap();
+    assert!(engine.events.recent_deliveries(1).await.unwrap().is_empty());
 }
 
 #[test]

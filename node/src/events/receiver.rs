@@ -18,7 +18,7 @@ use tokio::{
 use zot_contract::{DeliveryOutcome, WebhookDelivery};
 use zot_events::{CloudEvent, CloudEventSink, SendError};
 use zot_projects::UtcTime;
-use zot_storage::{ContentStore, Event, EventKind};
+use zot_storage::{Engine, Event, EventKind};
 use zot_timing::now_unix_ms;
 
 use super::{format::EventFormat, history::DeliveryHistory, message, routing::WebhookFilter};
@@ -61,7 +61,7 @@ pub(super) struct ReceivingProject {
     /// The connections that all failing webhooks share.
     pub(super) retries: Arc<Semaphore>,
     /// The store with the recent deliveries.
-    pub(super) records: Option<ContentStore>,
+    pub(super) records: Option<Engine>,
 }
 
 impl EventReceiver {

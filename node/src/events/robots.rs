@@ -53,8 +53,8 @@ async fn announce(
         if known.contains(&expiry) {
             announced.insert(expiry);
         } else if node.owns(&project) {
-            let content = &node.store_of(&project).engine.content;
-            match content.announce_expiry(&project, robot, created, end.unix_seconds() * 1000).await
+            let events = &node.store_of(&project).engine.events;
+            match events.announce_expiry(&project, robot, created, end.unix_seconds() * 1000).await
             {
                 Ok(is_announced) => announced.extend(is_announced.then_some(expiry)),
                 Err(error) => {

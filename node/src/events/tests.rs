@@ -99,7 +99,7 @@ fn receiver(id: u64, sink: Arc<dyn CloudEventSink>) -> Arc<EventReceiver> {
 }
 
 fn delivery(engine: &Engine, id: u64, sink: Arc<dyn CloudEventSink>) -> EventDelivery {
-    EventDelivery::new(engine.content.clone(), receiver(id, sink))
+    EventDelivery::new(engine.clone(), receiver(id, sink))
 }
 
 async fn push(engine: &Engine, repository: &str, tag: &str) {
@@ -135,7 +135,7 @@ async fn a_sink_that_hangs_delays_neither_pushes_nor_other_sinks() {
     push(&engine, "b", "v1").await;
     assert!(matches!(delivery(&engine, 2, working.clone()).round().await, (5, Ok(()))));
     assert_eq!(references(&working.taken.lock())["a"], ["created", "v1", "v2"]);
-    assert_eq!(engine.content.waiting_events(1, None).await.unwrap().0.len(), 5);
+    assert_eq!(engine.events.waiting_events(1, None).await.unwrap().0.len(), 5);
     assert!(!stuck.is_finished());
     stuck.abort();
 }
@@ -176,7 +176,7 @@ async fn many_repositories_that_a_sink_rejects_hold_up_no_other() {
     // The others are tried again, too.
     *sink.1.lock() = true;
     while delivery.round().await.0 > 0 {}
-    assert_eq!(engine.content.waiting_events(1, None).await.unwrap(), (vec![], None));
+    assert_eq!(engine.events.waiting_events(1, None).await.unwrap(), (vec![], None));
 }
 
 #[tokio::test(start_paused = true)]
@@ -193,7 +193,7 @@ async fn a_pause_that_a_sink_asks_for_counts_for_all_repositories_and_stores() {
         let receiver = receiver(1, sink.clone());
         let deliveries = stores
             .each_ref()
-            .map(|store| EventDelivery::new(store.content.clone(), Arc::clone(&receiver)).run());
+            .map(|store| EventDelivery::new(store.clone(), Arc::clone(&receiver)).run());
         let within = Duration::from_secs(minutes * 60 - 10);
         timeout(within, futures::future::join_all(deliveries)).await.unwrap_err();
         let asked = *sink.asked.lock();
@@ -249,7 +249,7 @@ proptest! {
             }
             let delivery = delivery(&engine, 7, sink.clone());
             while delivery.round().await.1.is_err() {}
-            assert_eq!(engine.content.waiting_events(7, None).await.unwrap(), (vec![], None));
+            assert_eq!(engine.events.waiting_events(7, None).await.unwrap(), (vec![], None));
             if refused {
                 // The first event of the first repository.
                 expected.first_entry().unwrap().get_mut().remove(0);

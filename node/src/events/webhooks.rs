@@ -16,7 +16,7 @@ use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::DropGuard;
 use zot_projects::{ProjectDirectory, ProjectEntry, ProjectSnapshot, ProjectWebhook};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
-use zot_storage::{ContentStore, metadata::ChangeWatchers};
+use zot_storage::{ChangeWatchers, Engine};
 
 use super::{
     delivery::{EventDelivery, POLL_EVERY},
@@ -29,7 +29,7 @@ const POLLS_PER_READ: u64 = 6;
 /// The tasks that send the events of one store.
 pub(super) struct WebhookDispatcher {
     hub: Arc<EventHub>,
-    content: ContentStore,
+    engine: Engine,
     tasks: BackgroundTasks,
     snapshot: Arc<ProjectSnapshot>,
     /// The project of each enabled webhook in `snapshot`.
@@ -46,21 +46,21 @@ struct WebhookSender {
 }
 
 impl WebhookDispatcher {
-    pub(super) fn new(hub: Arc<EventHub>, content: ContentStore, tasks: BackgroundTasks) -> Self {
+    pub(super) fn new(hub: Arc<EventHub>, engine: Engine, tasks: BackgroundTasks) -> Self {
         let snapshot = hub.projects.current();
         let projects = projects_by_webhook(&snapshot);
-        Self { hub, content, tasks, snapshot, projects, senders: HashMap::new() }
+        Self { hub, engine, tasks, snapshot, projects, senders: HashMap::new() }
     }
 
     /// Sends events until the future is dropped.
     pub(super) async fn run(mut self, watchers: ChangeWatchers) {
-        let (content, directory) = (self.content.clone(), self.hub.projects.clone());
+        let (engine, directory) = (self.engine.clone(), self.hub.projects.clone());
         let mut snapshots = directory.changes();
         let mut polls = pin!(stream::unfold(0_u64, move |number| {
-            let (content, directory) = (content.clone(), directory.clone());
+            let (engine, directory) = (engine.clone(), directory.clone());
             async move {
                 sleep(if number == 0 { Duration::ZERO } else { POLL_EVERY }).await;
-                Some(((number, poll(&content, &directory).await), number + 1))
+                Some(((number, poll(&engine, &directory).await), number + 1))
             }
         }));
         let mut polled = BTreeSet::new();
@@ -124,7 +124,7 @@ impl WebhookDispatcher {
         let Some(entry) = project.webhooks().find(|entry| entry.id == id) else { return };
         let hosts = &self.snapshot.config().limits.webhook_hosts;
         let delivery =
-            EventDelivery::new(self.content.clone(), self.hub.open_webhook(project, entry, hosts));
+            EventDelivery::new(self.engine.clone(), self.hub.open_webhook(project, entry, hosts));
         let ((written, signal), stop) = (watch::channel(()), self.tasks.stop().child_token());
         let sender = WebhookSender {
             project: Arc::clone(project),
@@ -152,12 +152,12 @@ fn settings(project: &ProjectEntry, id: u64) -> Option<&ProjectWebhook> {
 }
 
 /// Returns the queues that have events. Without webhooks, it reads nothing.
-async fn poll(content: &ContentStore, directory: &ProjectDirectory) -> BTreeSet<u64> {
+async fn poll(engine: &Engine, directory: &ProjectDirectory) -> BTreeSet<u64> {
     let snapshot = directory.fresh().await.unwrap_or_else(|_| directory.current());
     if snapshot.projects().all(|entry| entry.project.webhooks.is_empty()) {
         return BTreeSet::new();
     }
-    content.waiting_queues().await.unwrap_or_else(|error| {
+    engine.events.waiting_queues().await.unwrap_or_else(|error| {
         tracing::debug!(error = %chain(&error), "could not poll for the events of webhooks");
         BTreeSet::new()
     })

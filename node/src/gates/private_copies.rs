@@ -10,6 +10,7 @@ use zot_contract::{
     Work,
 };
 use zot_oci::RepositoryName;
+use zot_storage::PrivateMarks;
 
 use super::routed::RoutedRegistry;
 use crate::OpenStoreError;
@@ -65,10 +66,9 @@ impl PrivateCopies {
         let contents: Vec<_> = self.stores.stores().map(|store| store.content.clone()).collect();
         let mut exposed = Vec::new();
         for content in contents {
-            for (name, host) in content.private_repositories().await? {
-                if !self.is_guarded_by(&name, &host)
-                    && !content.unmark_private_if_empty(&name).await?
-                {
+            let marks = PrivateMarks(&*content.metadata);
+            for (name, host) in marks.list().await? {
+                if !self.is_guarded_by(&name, &host) && !marks.unmark_if_empty(&name).await? {
                     exposed.push((name, host));
                 }
             }
@@ -101,7 +101,10 @@ impl RegistryGate for PrivateCopies {
         let Some(host) = host else { return work };
         let (content, name) = (self.stores.store(name).content.clone(), name.clone());
         Box::pin(async move {
-            content.mark_private(&name, &host).await.map_err(RegistryError::from)?;
+            PrivateMarks(&*content.metadata)
+                .mark(&name, &host)
+                .await
+                .map_err(RegistryError::from)?;
             work.await
         })
     }

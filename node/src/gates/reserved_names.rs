@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zot_contract::{
     CallContext, CallEffect, Registry, RegistryCall, RegistryError, RegistryGate, Result,
 };
-use zot_storage::adoption::is_inside_tree;
+use zot_ports::distribution::is_inside_tree;
 
 /// A registry that refuses changes to the repository `docker/registry/v2` and those below it.
 #[derive(Debug)]

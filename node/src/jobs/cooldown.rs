@@ -47,7 +47,7 @@ impl Job for WatchNewImages {
 #[boxed]
 impl CooldownRecords for RoutedRegistry {
     fn now_unix_ms(&self) -> u64 {
-        self.default_store().content.now_unix_ms()
+        self.default_store().content.wall.unix_ms()
     }
 
     async fn read(
@@ -55,7 +55,8 @@ impl CooldownRecords for RoutedRegistry {
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<Option<(StoredCooldown, u64)>, RegistryError> {
-        let found = self.store(repository).content.cooldown_record(repository, reference).await?;
+        let found =
+            self.store(repository).cooldowns().cooldown_record(repository, reference).await?;
         Ok(found.map(|(CooldownRecord { record, needed_until_unix_ms }, version)| {
             (StoredCooldown { record, needed_until_unix_ms }, version)
         }))
@@ -75,8 +76,8 @@ impl CooldownRecords for RoutedRegistry {
         });
         let news =
             news.map(|held| NewWait { digest: held.digest, until_unix_ms: held.until_unix_ms });
-        let content = &self.store(repository).content;
-        Ok(content.save_cooldown_record(repository, reference, record, expected, news).await?)
+        let cooldowns = self.store(repository).cooldowns();
+        Ok(cooldowns.save_cooldown_record(repository, reference, record, expected, news).await?)
     }
 
     async fn list(
@@ -90,7 +91,7 @@ impl CooldownRecords for RoutedRegistry {
         // Routes may share a store.
         let mut all = BTreeMap::new();
         for store in stores {
-            for (name, reference, found) in store.content.cooldown_records(repository).await? {
+            for (name, reference, found) in store.cooldowns().cooldown_records(repository).await? {
                 all.insert((name, reference.to_string()), (reference, found.record));
             }
         }

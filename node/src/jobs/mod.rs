@@ -44,17 +44,17 @@ pub(crate) fn start(
 ) {
     let upload_expiry = config.storage.all.upload_expiry;
     for store in node.stores() {
-        let (content, stop) = (store.engine.content.clone(), tasks.stop());
+        let (layouts, stop) = (store.engine.layouts.clone(), tasks.stop());
         tasks.spawn("project-image-layouts", async move {
-            stop.run_until_cancelled(content.keep_projecting()).await;
+            stop.run_until_cancelled(layouts.keep_projecting()).await;
         });
         let (engine, stop) = (store.engine.clone(), tasks.stop());
         tasks.spawn("save-pull-statistics", async move {
-            stop.run_until_cancelled(engine.keep_saving_pulls()).await;
+            stop.run_until_cancelled(engine.pulls.keep_saving_pulls()).await;
         });
-        let (content, stop) = (store.engine.content.clone(), tasks.stop());
+        let (record, stop) = (store.engine.in_use_record(), tasks.stop());
         tasks.spawn("sync-content", async move {
-            stop.run_until_cancelled(content.keep_syncing()).await;
+            stop.run_until_cancelled(record.keep_syncing()).await;
         });
         if let Some(holder) = store.holder.clone() {
             let stop = tasks.stop();
@@ -69,11 +69,11 @@ pub(crate) fn start(
             });
         }
         if store.orphans.is_some() {
-            let (content, stop) = (store.engine.content.clone(), tasks.stop());
+            let (layouts, stop) = (store.engine.layouts.clone(), tasks.stop());
             tasks.spawn("take-over-image-layouts", async move {
                 stop.run_until_cancelled(async {
                     sleep(REPLACED_AFTER).await;
-                    if let Err(error) = content.take_over_layouts().await {
+                    if let Err(error) = layouts.take_over_layouts().await {
                         tracing::warn!(error = %chain(&error), "could not check for image layouts that another process wrote; trying again later");
                     }
                 })
@@ -114,7 +114,7 @@ impl Job for ReapOpenUploads {
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let mut given_up = Vec::new();
         for store in self.node.stores() {
-            given_up.push(store.engine.reap_open_uploads(self.expiry).await);
+            given_up.push(store.engine.upload_manager().reap_open_uploads(self.expiry).await);
         }
         report(given_up)
     }
@@ -132,12 +132,12 @@ impl ReapUploads {
     async fn reap(&self, store: &OpenedStore) -> zot_storage::Result<usize> {
         // First, so that operations do not pile up if a later step fails.
         store.collector.forget_operations().await?;
-        let given_up = store.engine.reap_saved_uploads(self.expiry).await?;
+        let given_up = store.engine.upload_manager().reap_saved_uploads(self.expiry).await?;
         let orphaned = match &store.orphans {
             Some(orphans) if !store.is_replaced() => {
                 // What looks like an orphan may belong to an image that only a layout has.
                 if orphans.are_due(self.expiry) {
-                    store.engine.content.take_over_layouts().await?;
+                    store.engine.layouts.take_over_layouts().await?;
                 }
                 orphans.remove(&store.engine, &store.collector, self.expiry).await?
             }

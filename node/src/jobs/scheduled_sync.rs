@@ -24,7 +24,7 @@ const TRIM_EVERY: Duration = Duration::from_secs(10);
 
 /// Starts the job that keeps copies within their size, if they have one.
 pub(crate) fn start_trimming(node: &Arc<StorageNode>, scheduler: &Scheduler) {
-    if node.stores().iter().any(|store| store.engine.content.has_size_of_copies()) {
+    if node.stores().iter().any(|store| store.engine.cache_size.has_size_of_copies()) {
         scheduler.start(
             TrimCopies { node: Arc::clone(node) },
             JobTiming { period: TRIM_EVERY, run_max: RUN_MAX },
@@ -52,7 +52,11 @@ impl DeletedImages for RoutedRegistry {
         reference: &ManifestReference,
         digest: &Digest,
     ) -> Result<bool, RegistryError> {
-        Ok(self.store(repository).content.was_deleted(repository, reference, digest).await?)
+        Ok(self
+            .store(repository)
+            .client_deletions()
+            .was_deleted(repository, reference, digest)
+            .await?)
     }
 
     async fn fixed_digest(
@@ -61,7 +65,7 @@ impl DeletedImages for RoutedRegistry {
         tag: &Tag,
         current: Option<Digest>,
     ) -> Result<Option<Digest>, RegistryError> {
-        Ok(self.store(repository).content.fixed_digest(repository, tag, current).await?)
+        Ok(self.store(repository).immutable_tags.fixed_digest(repository, tag, current).await?)
     }
 }
 

@@ -55,12 +55,10 @@ impl<const SHARED: bool> Job for ScrubStores<SHARED> {
 
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         // One slow store must not delay the others.
-        let scrubbing = join_all(
-            self.node
-                .stores()
-                .iter()
-                .map(|store| store.engine.content.scrub(self.interval, RUN_FOR)),
-        );
+        let scrubbing =
+            join_all(self.node.stores().iter().map(|store| async {
+                store.engine.scrubber().scrub(self.interval, RUN_FOR).await
+            }));
         let mut all = ScrubResult::default();
         for scrubbed in scrubbing.await {
             all += scrubbed?;
@@ -87,7 +85,7 @@ impl Job for SettleDamaged {
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let mut settled = 0;
         for store in self.node.stores() {
-            settled += store.engine.content.settle_damaged().await?;
+            settled += store.engine.scrubber().settle_damaged().await?;
         }
         if settled == 0 {
             Ok(JobReport::nothing())

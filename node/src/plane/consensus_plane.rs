@@ -229,7 +229,7 @@ mod tests {
             storage: MemberStorage::Shared,
             stores: UsedStores::default(),
             seeds: Vec::new(),
-            format: zot_storage::FORMAT,
+            format: zot_storage::format::FORMAT,
             timings: ConsensusTimings::default(),
             snapshot_entries: ConsensusOptions::SNAPSHOT_ENTRIES,
             seed: None,

@@ -37,7 +37,7 @@ use zot_runtime::{
     tasks::spawn,
     telemetry::chain,
 };
-use zot_storage::metadata::MetadataCache;
+use zot_storage::metadata_cache::MetadataCache;
 
 use self::{address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, state_disk::StateDisk};
 use crate::{
@@ -357,7 +357,7 @@ fn options(
         storage: storage(config),
         stores,
         seeds: cluster.node_addresses(),
-        format: zot_storage::FORMAT,
+        format: zot_storage::format::FORMAT,
         timings: ConsensusTimings::default(),
         snapshot_entries: ConsensusOptions::SNAPSHOT_ENTRIES,
         seed: None,

@@ -8,7 +8,7 @@ use zot_contract::{CallContext, LeaseRevocation, RegistryAdministration as _, Se
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};
-use zot_storage::metadata::LeaseRevoker;
+use zot_storage::metadata_cache::LeaseRevoker;
 use zot_timing::ExpiringCache;
 
 /// The most nodes to which connections are kept, and for how long.

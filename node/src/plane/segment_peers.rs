@@ -13,9 +13,10 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
+use zot_ports::blobs::SegmentSource;
 use zot_rpc::{NodeDialer, RemoteRegistry, UnreachablePeer};
 use zot_runtime::telemetry::chain;
-use zot_storage::blobs::{SegmentPeers, SegmentSource};
+use zot_storage::blob_cache::SegmentPeers;
 use zot_timing::ExpiringCache;
 
 use super::ownership::RepositoryOwnership;

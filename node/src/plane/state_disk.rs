@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 use zot_consensus::BeforeWrites;
 use zot_metrics::DiskSpace;
 use zot_runtime::tasks::spawn_blocking;
-use zot_storage::blobs::BlobCache;
+use zot_storage::blob_cache::BlobCache;
 
 /// The free space that a node needs. It is more than the state takes up.
 const FREE_BYTES_MIN: u64 = 4 << 20;

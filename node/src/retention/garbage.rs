@@ -249,7 +249,7 @@ impl Job for SweepStores {
         for store in self.node.stores() {
             let every = if store.removes_garbage() {
                 SWEEP_EVERY
-            } else if store.engine.content.has_quotas() {
+            } else if store.engine.quotas.has_quotas() {
                 // Quotas only need the upgrade.
                 Duration::MAX
             } else {
@@ -300,7 +300,7 @@ mod tests {
         let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
         let now = Arc::new(Mutex::new(SystemTime::now()));
         let clock = Arc::clone(&now);
-        let engine = local.engine.clone().with_wall_clock(WallClock::of(move || *clock.lock()));
+        let engine = local.engine.clone().with_wall_clock(WallClock::new(move || *clock.lock()));
         let engine = engine.with_collection(SWEEP_EVERY);
         let collector = engine.collector();
         let registry: Arc<dyn Registry> = Arc::new(engine.clone());

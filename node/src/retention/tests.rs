@@ -5,7 +5,9 @@ use std::{path::Path, time::Duration};
 use proptest::prelude::*;
 use zot_config::Config;
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{ImageArrival, ImageTimes, KnownTimes, RetentionDecision, RetentionRules as _};
+use zot_storage::{
+    ImageTimes, KnownTimes, RetentionDecision, RetentionRules as _, tables::rows::ImageArrival,
+};
 
 use super::{RetentionPolicies, rules::KeepRules};
 

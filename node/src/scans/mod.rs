@@ -28,10 +28,11 @@ use zot_contract::{
     Manifests as _, RegistryError, RequestId, UploadChunk, Uploads as _,
 };
 use zot_findings::{ScanReport, Severity, Vulnerability};
+use zot_local::DirectoryLock;
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName, media_types};
 use zot_runtime::telemetry::chain;
 use zot_scan::{ProgramError, Scanner, UnscannableImage};
-use zot_storage::{DirectoryLock, Engine, SCANNER, ScanSummary, ScannedImage};
+use zot_storage::{Engine, SCANNER, ScanSummary, ScannedImage};
 use zot_timing::now_unix_ms;
 
 pub(crate) use self::rounds::{scan_all, start};
@@ -118,16 +119,17 @@ impl ImageScanner {
         database: &str,
     ) -> Result<(), BoxError> {
         let _turn = self.turn().await?;
-        if !engine.begin_scan(&image.digest, database, SCAN_LEFT_AFTER).await? {
+        let results = engine.scan_results();
+        if !results.begin_scan(&image.digest, database, SCAN_LEFT_AFTER).await? {
             return Ok(());
         }
         let saved = tokio::select! {
             saved = self.scan_and_save(engine, image, database) => saved,
-            () = engine.keep_scan(&image.digest, SCAN_LEFT_AFTER) => return Ok(()),
+            () = results.keep_scan(&image.digest, SCAN_LEFT_AFTER) => return Ok(()),
         };
         if saved.is_err() {
             // If this fails too, the next attempt has to wait a little.
-            engine.release_scan(&image.digest).await.ok();
+            engine.scan_results().release_scan(&image.digest).await.ok();
         }
         saved
     }
@@ -177,7 +179,7 @@ impl ImageScanner {
         }
         let report = self.report(database, String::new(), vulnerabilities);
         let scanned = ScannedImage { summary: Some(summary(&report)), ..stored(image, &report) };
-        Ok(engine.end_scan(image.repository, &image.digest, scanned).await?)
+        Ok(engine.scan_results().end_scan(image.repository, &image.digest, scanned).await?)
     }
 
     /// Saves why an image could not be scanned, unless there are earlier findings. Most of those
@@ -204,12 +206,15 @@ impl ImageScanner {
         if earlier.is_some_and(|earlier| {
             ScanReport::unpack(&earlier).is_none_or(|earlier| earlier.error.is_empty())
         }) {
-            return Ok(engine.postpone_scan(&image.digest, database, SCAN_AGAIN).await?);
+            return Ok(engine
+                .scan_results()
+                .postpone_scan(&image.digest, database, SCAN_AGAIN)
+                .await?);
         }
         let report = self.report(database, reason, Vec::new());
         let failed =
             ScannedImage { again_after: is_fault.then_some(SCAN_AGAIN), ..stored(image, &report) };
-        Ok(engine.end_scan(image.repository, &image.digest, failed).await?)
+        Ok(engine.scan_results().end_scan(image.repository, &image.digest, failed).await?)
     }
 
     /// The report on a scan that has just ended.

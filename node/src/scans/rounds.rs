@@ -245,13 +245,13 @@ impl<'n> ScanRounds<'n> {
         let store = self.node.store_of(name);
         let scanned = async {
             // Most untagged images were scanned with their index meanwhile.
-            if store.engine.unscanned(&[*digest], database).await?.is_empty() {
+            if store.engine.scan_results().unscanned(&[*digest], database).await?.is_empty() {
                 return Ok(Vec::new());
             }
             let reference = image.reference();
             let images =
                 scan_all(self.scans, &store.engine, name, *digest, &reference, database).await?;
-            Ok::<_, BoxError>(store.engine.unscanned(&images, database).await?)
+            Ok::<_, BoxError>(store.engine.scan_results().unscanned(&images, database).await?)
         };
         let left = scanned.await;
         // Another process has claimed these. It may have died, and then its claim expires.
@@ -296,7 +296,7 @@ async fn find_unscanned(
     let mut waiting = BTreeMap::<Digest, WaitingImage>::new();
     for images in images.chunks(IMAGES_AT_A_TIME) {
         let new: BTreeSet<Digest> = images.iter().map(|image| image.digest).collect();
-        let unscanned = engine.unscanned(&Vec::from_iter(new), database).await?;
+        let unscanned = engine.scan_results().unscanned(&Vec::from_iter(new), database).await?;
         for image in images.iter().filter(|image| unscanned.contains(&image.digest)) {
             let tag = image.tag.as_ref();
             let is_release = tag.is_some_and(Tag::is_release);
@@ -332,7 +332,7 @@ pub(crate) async fn scan_all(
         .filter(|(_, described)| zot_scan::scannable(described).is_ok())
         .map(|(digest, _)| *digest)
         .collect();
-    let unscanned = engine.unscanned(&digests, database).await?;
+    let unscanned = engine.scan_results().unscanned(&digests, database).await?;
     for (digest, described) in images.into_iter().filter(|(digest, _)| unscanned.contains(digest)) {
         scans
             .scan(
@@ -348,7 +348,7 @@ pub(crate) async fn scan_all(
             .await?;
     }
     if !digests.contains(&digest) {
-        engine.note_scanned(&digest, &digests, database).await?;
+        engine.scan_results().note_scanned(&digest, &digests, database).await?;
     }
     Ok(scannable)
 }
@@ -409,7 +409,7 @@ mod tests {
             for WaitingImage { repository, digest, tag, .. } in found.unwrap() {
                 scan_all(&scans, &engine, &repository, digest, &tag, database).await.unwrap();
             }
-            engine.unscanned(&[image.digest], database).await.unwrap().is_empty()
+            engine.scan_results().unscanned(&[image.digest], database).await.unwrap().is_empty()
         };
         assert!(is_scanned("1").await && is_scanned("1").await);
         assert!(!is_scanned("2").await, "the result was read, although the image is known");

@@ -21,11 +21,9 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use zot_config::storage::StoreConfig;
 use zot_contract::BoxError;
+use zot_ports::drivers::{BucketNote, ImageBucket};
 use zot_runtime::telemetry::chain;
-use zot_storage::{
-    Error,
-    drivers::{BucketNote, ImageBucket},
-};
+use zot_storage::Error;
 
 use super::locked_directory::LockedDirectory;
 

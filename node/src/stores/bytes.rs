@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use zot_config::storage::StoreConfig;
 use zot_contract::BoxError;
-use zot_storage::blobs::{BlobStore, FilesystemBlobs};
+use zot_local::blobs::FilesystemBlobs;
+use zot_ports::blobs::BlobStore;
 
 use super::drivers::open_bucket;
 use crate::OpenStoreError;

@@ -10,10 +10,11 @@ use zot_config::{
 };
 use zot_contract::BoxError;
 use zot_macros::boxed;
+use zot_ports::{drivers::OpenBucketError, sessions::MemorySessions};
 use zot_process::{ConfigFindings, ReachableServices};
 use zot_projects::{StoredProjects, stored_projects};
 use zot_runtime::telemetry::chain;
-use zot_storage::{Engine, Error, LocalEngine, drivers::OpenBucketError, sessions::MemorySessions};
+use zot_storage::{Engine, Error, LocalEngine};
 
 use super::{
     distribution::check_distribution_root,

@@ -7,12 +7,13 @@ use zot_config::{
     storage::{StorageDriver, StoreConfig},
 };
 use zot_contract::BoxError;
-use zot_runtime::telemetry::chain;
-use zot_storage::{
-    Engine, FormatCheck, StoreIdentity,
-    adoption::{AdoptionState, DistributionAdoption, DistributionDirectory, DistributionTree},
+use zot_local::DistributionDirectory;
+use zot_ports::{
+    distribution::{AdoptionState, DistributionTree},
     drivers::ImageBucket,
 };
+use zot_runtime::telemetry::chain;
+use zot_storage::{Engine, StoreIdentity, adoption::DistributionAdoption, format::FormatCheck};
 
 use super::drivers::open_bucket;
 

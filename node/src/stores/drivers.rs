@@ -5,10 +5,10 @@ use std::sync::Arc;
 use zot_azure::AzureDriver;
 use zot_config::storage::{CacheDriver, StorageDriver, StoreConfig};
 use zot_dynamodb::DynamoDriver;
+use zot_ports::drivers::{BucketDriver, DatabaseDriver, ImageBucket, OpenBucketError};
 use zot_postgresql::PostgresDriver;
 use zot_redis_stores::RedisDriver;
 use zot_s3::{GcsDriver, S3Driver};
-use zot_storage::drivers::{BucketDriver, DatabaseDriver, ImageBucket, OpenBucketError};
 
 /// The driver for the content of a remote store, or for backups.
 pub(crate) fn bucket_driver(driver: &StorageDriver) -> Box<dyn BucketDriver> {

@@ -7,14 +7,11 @@ use futures::FutureExt as _;
 use zot_cluster::{UsedStore, UsedStores};
 use zot_config::{Config, ConfigProblem, KeyPath, storage::StoreConfig};
 use zot_contract::BoxError;
+use zot_ports::{drivers::ImageBucket, metadata::MetadataStore, writers::WriterConflict};
 use zot_runtime::telemetry::chain;
 use zot_storage::{
-    StoreIdentity, StoreMisfit, StorePlaces,
-    drivers::ImageBucket,
-    has_rows,
-    metadata::MetadataStore,
-    missing_images,
-    writers::{HeartbeatStores, WriterConflict, WriterGuard},
+    StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_images,
+    writers::{HeartbeatStores, WriterGuard},
 };
 
 use super::{

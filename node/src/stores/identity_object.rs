@@ -4,14 +4,12 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
-use zot_runtime::telemetry::chain;
-use zot_storage::{
-    Result, StoreIdentity,
+use zot_ports::{
     drivers::{BucketNote, ImageBucket},
     metadata::MetadataStore,
-    missing_images,
-    writers::WriterGuard,
 };
+use zot_runtime::telemetry::chain;
+use zot_storage::{Result, StoreIdentity, missing_images, writers::WriterGuard};
 
 use super::bucket_lease::BucketLease;
 

@@ -10,7 +10,7 @@ use zot_contract::{BoxError, RegistryError, TagProtection};
 use zot_macros::boxed;
 use zot_oci::{RepositoryName, Tag};
 use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
-use zot_storage::{Error, FORMAT, ImmutableTagRules};
+use zot_storage::{Error, ImmutableTagRules, format::FORMAT};
 
 use super::OpenedStore;
 use crate::RepositoryOwnership;
@@ -41,7 +41,7 @@ impl NodeTagRules {
         let file = RwLock::new(ImmutableTagMatcher::new(&config.storage.all.immutable_tags));
         let rules = Arc::new(Self { file, projects: projects.clone(), members: members.cloned() });
         for store in stores {
-            store.engine.content.enforce_immutable_tags(Arc::clone(&rules) as _);
+            store.engine.immutable_tags.enforce_immutable_tags(Arc::clone(&rules) as _);
         }
         rules
     }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use zot_config::Config;
 use zot_contract::BoxError;
+use zot_ports::metadata::MetadataStore;
 use zot_storage::{
-    FormatCheck,
-    metadata::{MetadataCache, MetadataCacheOptions, MetadataStore},
+    format::FormatCheck,
+    metadata_cache::{MetadataCache, MetadataCacheOptions},
 };
 
 use super::writers::StoreUser;

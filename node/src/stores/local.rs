@@ -2,7 +2,8 @@
 
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
-use zot_storage::{LocalEngine, LocalOptions, Progress, RebuildResult};
+use zot_ports::drivers::Progress;
+use zot_storage::{LocalEngine, LocalOptions, RebuildResult};
 
 use super::{
     configured,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
-use zot_storage::{DirectoryLock, sessions::FilesystemSessions};
+use zot_local::{DirectoryLock, FilesystemSessions};
 
 /// The directory of a store. Members of a cluster on one host have one each.
 pub(super) fn directory(config: &Config, store: &StoreConfig) -> PathBuf {

@@ -12,8 +12,8 @@ use tokio::fs;
 use zot_config::{projects::ProjectsConfig, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_macros::boxed;
+use zot_ports::drivers::{BucketNote, ImageBucket, PROJECT_MARKERS};
 use zot_projects::{ProjectMarker, StoredProjects};
-use zot_storage::drivers::{BucketNote, ImageBucket, PROJECT_MARKERS};
 
 use crate::errors::UnenforcedProjects;
 

@@ -3,13 +3,9 @@
 use std::{path::PathBuf, sync::Arc};
 
 use zot_config::storage::StoreConfig;
-use zot_storage::{
-    Error, Progress, Result,
-    metadata::{
-        MetadataStore,
-        redb::{RedbMetadata, keep_users},
-    },
-};
+use zot_local::{RedbMetadata, keep_users};
+use zot_ports::{drivers::Progress, metadata::MetadataStore};
+use zot_storage::{Error, Result};
 
 use super::{drivers::database_driver, locked_directory::LockedDirectory};
 

@@ -34,16 +34,18 @@ use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
+use zot_ports::drivers::{OpenBucketError, Progress};
 use zot_runtime::telemetry::chain;
-use zot_storage::{Engine, GarbageCollector, Progress, RebuildResult, drivers::OpenBucketError};
+use zot_storage::{Engine, GarbageCollector, RebuildResult};
 
 use self::quotas::{quotas, size_of_copies};
 use crate::{OpenStoreError, RepositoryOwnership};
+use handover::StoreHandover;
+
 pub(crate) use bytes::open_bytes;
 pub use check::check_stores;
 pub(crate) use distribution::{find_tree, is_new_bucket};
 pub(crate) use drivers::bucket_driver;
-use handover::StoreHandover;
 pub(crate) use identity::used;
 pub(crate) use locked_directory::{metadata_file, own_directory};
 pub(crate) use marker_store::MarkerStore;

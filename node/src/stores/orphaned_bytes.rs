@@ -2,9 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zot_storage::{
-    Engine, GarbageCollector, UnreferencedBytes, drivers::ImageBucket, sessions::UploadSessionStore,
-};
+use zot_ports::{drivers::ImageBucket, sessions::UploadSessionStore};
+use zot_storage::{Engine, GarbageCollector, UnreferencedBytes};
 
 /// Bytes in a bucket that no upload in progress and no row refers to.
 #[derive(Debug)]
@@ -32,7 +31,7 @@ impl OrphanedBytes {
         let uploads = self
             .bucket
             .remove_abandoned_uploads(age, self.sessions.as_ref(), &|upload| {
-                engine.has_open_upload(upload)
+                engine.upload_manager().has_open_upload(upload)
             })
             .await?;
         let list = |after: Option<String>, limit| async move {

@@ -2,7 +2,8 @@
 
 use zot_config::{Config, ConfigProblem, KeyPath, extensions::PrivateUpstreams};
 use zot_contract::BoxError;
-use zot_storage::{has_content, metadata::MetadataStore, private_repositories};
+use zot_ports::metadata::MetadataStore;
+use zot_storage::PrivateMarks;
 
 use crate::gates::refusal_to_expose;
 
@@ -13,9 +14,9 @@ pub(super) async fn check_private_marks(
 ) -> Result<Option<ConfigProblem>, BoxError> {
     let upstreams = config.extensions.sync.as_ref().map(PrivateUpstreams::new).transpose()?;
     let (upstreams, mut exposed) = (upstreams.unwrap_or_default(), Vec::new());
-    for (name, host) in private_repositories(metadata).await? {
+    for (name, host) in PrivateMarks(metadata).list().await? {
         let is_guarded = upstreams.of(name.as_str()).is_some_and(|it| it.namespace == host);
-        if !is_guarded && has_content(metadata, &name).await? {
+        if !is_guarded && PrivateMarks(metadata).has_content(&name).await? {
             exposed.push((name, host));
         }
     }

@@ -21,7 +21,7 @@ use zot_runtime::{
     schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler},
     tasks::BackgroundTasks,
 };
-use zot_storage::{ContentStore, ProjectQuota, QuotaCounters, SpaceQuota};
+use zot_storage::{ProjectQuota, QuotaCounters, SpaceQuota};
 
 use crate::{StorageNode, retention};
 
@@ -93,7 +93,8 @@ pub(crate) async fn apply(
         limits.push((store, quotas, size_of_copies(config, section)?));
     }
     for (store, quotas, size) in limits {
-        store.engine.content.replace_limits(quotas, size).await;
+        store.engine.quotas.replace(quotas).await;
+        store.engine.cache_size.replace(size).await;
     }
     Ok(())
 }
@@ -121,21 +122,26 @@ pub(crate) fn start(
     tasks: &BackgroundTasks,
     have_changed: bool,
 ) {
-    let contents = || node.stores().iter().map(|store| &store.engine.content);
-    for content in contents().filter(|content| content.has_quotas() || content.has_size_of_copies())
+    let engines = || node.stores().iter().map(|store| &store.engine);
+    for engine in
+        engines().filter(|it| it.quotas.has_quotas() || it.cache_size.has_size_of_copies())
     {
-        let (content, stop) = (content.clone(), tasks.stop());
+        let (engine, stop) = (engine.clone(), tasks.stop());
         tasks.spawn("save-quota-usage", async move {
-            stop.run_until_cancelled(content.keep_saving_usage()).await;
+            let saving = futures::future::join(
+                engine.quotas.keep_saving_usage(),
+                engine.cache_size.keep_saving_usage(),
+            );
+            stop.run_until_cancelled(saving).await;
         });
     }
-    for store in node.stores().iter().filter(|store| store.engine.content.counts_open_uploads()) {
+    for store in node.stores().iter().filter(|store| store.engine.quotas.counts_open_uploads()) {
         let (engine, stop) = (store.engine.clone(), tasks.stop());
         tasks.spawn("count-open-uploads", async move {
-            stop.run_until_cancelled(engine.keep_counting_open_uploads()).await;
+            stop.run_until_cancelled(engine.upload_manager().keep_counting_open_uploads()).await;
         });
     }
-    if contents().any(ContentStore::has_quotas) {
+    if engines().any(|engine| engine.quotas.has_quotas()) {
         retention::start_upgrading(node, scheduler);
         // At once, because a new quota refuses nothing before its first count.
         scheduler
@@ -162,8 +168,10 @@ impl Job for CountQuotas {
         let every = if self.is_due.load(Ordering::Relaxed) { Duration::ZERO } else { COUNT_EVERY };
         let mut counted = 0;
         for store in self.node.stores() {
-            store.engine.content.count_new_projects().await?;
-            counted += usize::from(store.engine.content.recount_quotas(every).await?);
+            store.engine.quotas.count_new_projects().await?;
+            if store.engine.layouts.is_indexed().await? {
+                counted += usize::from(store.engine.quotas.recount_quotas(every).await?);
+            }
         }
         self.is_due.store(false, Ordering::Relaxed);
         Ok(match counted {

@@ -7,16 +7,18 @@ use std::{sync::Arc, time::Duration};
 use futures::FutureExt as _;
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
-use zot_oci::RepositoryName;
+use zot_ports::{
+    blobs::BlobStore,
+    drivers::{ImageBucket, Progress},
+    metadata::MetadataStore,
+    sessions::UploadSessionStore,
+};
 use zot_redis_stores::RedisSessions;
 use zot_storage::{
-    FormatCheck, Mine, Progress, RebuildResult, SharedStores, UnreferencedBytes,
-    blobs::{BlobStore, CachedBlobs},
-    drivers::ImageBucket,
-    has_rows,
-    metadata::{MetadataStore, lower_format},
-    sessions::UploadSessionStore,
-    show_all,
+    RebuildResult, RepositoryOwner, SharedStores, UnreferencedBytes,
+    blob_cache::CachedBlobs,
+    format::{FormatCheck, lower_format},
+    has_rows, project_offline,
 };
 
 use super::{
@@ -55,7 +57,7 @@ pub(super) async fn open(
         None => remote,
     };
     let owned = ownership.cloned();
-    let mine: Mine = Arc::new(move |repository| {
+    let owner = RepositoryOwner::new(move |repository| {
         owned.as_ref().is_none_or(|ownership| ownership.owns(repository))
     });
     let readers = ownership.filter(|_| config.cluster.is_some()).cloned();
@@ -81,7 +83,7 @@ pub(super) async fn open(
         sessions: sessions.clone(),
         layouts,
         dedupe: store.dedupe,
-        mine: store.database().map(|_| mine),
+        owner: store.database().map(|_| owner),
         format_check: format_check.clone(),
     };
     let (engine, found) =
@@ -140,14 +142,14 @@ async fn replace_rows(
     let disk = disk(config, store)?;
     identity::expect_rebuildable(config, store, &**bucket).boxed().await?;
     let holder = bucket_lease::hold(store, disk.as_ref(), bucket).await?;
-    let mine = store.database().map(|_| Arc::new(|_: &RepositoryName| true) as Mine);
-    // The layouts may list images that the database has lost. Without `mine`, they are taken over
+    let owner = store.database().map(|_| RepositoryOwner::new(|_| true));
+    // The layouts may list images that the database has lost. Without `owner`, they are taken over
     // like those of another tool.
     let may_lose_rows = database_driver(store).is_some_and(|database| database.may_lose_rows());
-    let showing = mine.clone().filter(|_| !may_lose_rows);
+    let showing = owner.clone().filter(|_| !may_lose_rows);
     progress(RebuildStep::CompleteLayouts, 0, 0);
     let (blobs, layouts) = (bucket.clone(), bucket.image_layouts());
-    show_all(metadata::open(store, disk.as_ref()), blobs, layouts, showing).await?;
+    project_offline(metadata::open(store, disk.as_ref()), blobs, layouts, showing).await?;
     metadata::empty(store, disk.as_ref(), &RebuildStep::DeleteRows.of(progress)).await?;
     let metadata = metadata::open(store, disk.as_ref()).await?;
     identity::pair(config, store, disk.as_ref(), &**bucket, &*metadata).boxed().await?;
@@ -157,7 +159,7 @@ async fn replace_rows(
         sessions: sessions(config, store, services, disk.as_ref())?,
         layouts: bucket.image_layouts(),
         dedupe: store.dedupe,
-        mine,
+        owner,
         format_check: None,
     };
     let (engine, found) = shared.open(&RebuildStep::ReadLayouts.of(progress)).await?;

@@ -6,7 +6,7 @@ use zot_config::{Config, storage::BlobCacheConfig};
 use zot_metrics::DiskSpace;
 use zot_redis::RedisConnection;
 use zot_runtime::telemetry::chain;
-use zot_storage::blobs::BlobCache;
+use zot_storage::blob_cache::BlobCache;
 
 use crate::OpenStoreError;
 

@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
-use zot_storage::{
-    drivers::ImageBucket,
-    metadata::MetadataStore,
-    writers::{ExclusiveAccess, HeartbeatStores, StoreRoutes, WriterGuard},
-};
+use zot_ports::{drivers::ImageBucket, metadata::MetadataStore};
+use zot_storage::writers::{ExclusiveAccess, HeartbeatStores, StoreRoutes, WriterGuard};
 
 use super::{drivers::database_driver, others::refuse_while_served};
 

@@ -17,19 +17,19 @@ use std::{
     path::Path,
 };
 
-use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_ports::{
+    drivers::{BucketNote, ImageBucket},
+    layouts::LayoutStore,
+    metadata::{MetadataStore, RowCondition, RowKey},
+};
 
 use crate::{
     Error, Result,
-    layouts::LayoutStore,
-    metadata::{
-        MetadataStore, RowCondition, RowKey, RowRange, Transaction,
-        rows::{IdentityRow, RepositoryRow},
-    },
+    tables::{IdentityTable, RepositoryTable, rows::IdentityRow},
 };
 
 /// The newest form of records that this release reads.
@@ -116,6 +116,16 @@ impl StoreMisfit {
 }
 
 impl StoreIdentity {
+    /// Reads the record in a bucket.
+    pub async fn of_bucket(bucket: &dyn ImageBucket) -> Result<Option<Self>> {
+        bucket.note(BucketNote::Identity).await?.map(|bytes| Self::read(&bytes)).transpose()
+    }
+
+    /// Replaces the record in a bucket.
+    pub async fn note_in_bucket(&self, bucket: &dyn ImageBucket) -> Result<()> {
+        bucket.set_note(BucketNote::Identity, self.write().into()).await
+    }
+
     /// Creates the record of a store. A store without an `id` is a new one.
     pub fn new(id: Option<String>, places: StorePlaces) -> Self {
         Self { format: FORMAT, id: id.unwrap_or_else(|| Uuid::new_v4().to_string()), places }
@@ -192,9 +202,8 @@ impl StoreIdentity {
     /// Reads the record in a database.
     #[boxed]
     pub async fn of_metadata(metadata: &dyn MetadataStore) -> Result<Option<Self>> {
-        let Some(row) = metadata.get(&RowKey::Identity).await? else { return Ok(None) };
-        let IdentityRow { id, places } = row.read(&RowKey::Identity)?;
-        Ok(Some(Self { format: FORMAT, id, places }))
+        let row = metadata.value(IdentityTable::key()).await?;
+        Ok(row.map(|IdentityRow { id, places }| Self { format: FORMAT, id, places }))
     }
 
     /// Writes the record into a database that has none. Returns the one that is there afterwards:
@@ -212,10 +221,8 @@ impl StoreIdentity {
     }
 
     async fn put(&self, metadata: &dyn MetadataStore, expect: RowCondition) -> Result<()> {
-        let mut transaction = Transaction::new();
         let row = IdentityRow { id: self.id.clone(), places: self.places.clone() };
-        transaction.put(RowKey::Identity, expect, row.encode_to_vec());
-        metadata.commit(transaction).await.map(drop)
+        metadata.apply([IdentityTable::key().put_if(expect, &row)]).await.map(drop)
     }
 }
 
@@ -227,9 +234,9 @@ pub async fn missing_images(
     layouts: &dyn LayoutStore,
 ) -> Result<Option<StoreMisfit>> {
     let mut missing = None;
-    for (key, row) in metadata.scan(&RowRange::Repositories(None), SAMPLED_REPOSITORIES).await? {
-        let row: RepositoryRow = row.read(&key)?;
-        let RowKey::Repository(name) = key else { continue };
+    for (name, row) in
+        metadata.rows(RepositoryTable::after(None), SAMPLED_REPOSITORIES).page().await?
+    {
         // The layout of a new repository may not be written yet.
         if row.index.is_none() {
             continue;
@@ -281,8 +288,9 @@ fn differing<'a>(
 
 #[cfg(test)]
 mod tests {
+    use zot_ports::metadata::MemoryMetadata;
+
     use super::*;
-    use crate::metadata::MemoryMetadata;
 
     fn places(bucket: &str, table: &str) -> StorePlaces {
         let places = [

@@ -64,76 +64,73 @@
 //! repair lost bytes, which the engine keeps private.
 
 pub mod adoption;
-mod attempts;
 pub mod backup;
-pub mod blobs;
+pub mod blob_cache;
+pub mod changes;
 mod cleanup;
-mod content;
-pub mod drivers;
+mod client_deletions;
+pub mod content;
+mod cooldowns;
 mod engine;
-mod error;
 mod events;
+pub mod format;
 mod identity;
+mod image_layouts;
+mod immutable_tags;
 mod in_use;
-mod layout;
-pub mod layouts;
 mod local;
-mod lock;
-pub mod metadata;
+pub mod metadata_cache;
 mod metrics;
-mod projection;
+mod operations;
+mod private_marks;
+mod pulls;
 mod quota;
-mod rebuild;
 mod replication;
 mod scrub;
-pub mod sessions;
-mod sizes;
 mod stores;
+pub mod tables;
+mod untagged_copies;
 mod wall;
+mod watched;
 pub mod writers;
 
-/// Test suites for the contracts of the ports. Each implementation runs them against an empty
-/// store.
-#[cfg(any(test, feature = "testing"))]
-pub mod testing {
-    pub use crate::{
-        blobs::suite::blob_store_suite, layouts::suite::layouts_suite,
-        metadata::suite::metadata_suite, sessions::suite::sessions_suite,
-    };
-}
-
-pub use blobs::StoredFile;
 pub use cleanup::{
-    CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, GarbageCollector, ImageTimes,
-    KnownTimes, ListedBytes, PlannedRemoval, RETENTION, RemovalReason, RetentionDecision,
-    RetentionHold, RetentionResult, RetentionRules, RulesInForce, SweepResult, TagDecision,
-    TrimmedCopies, UnreferencedBytes, UntaggedRules, rules_id,
+    CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, GarbageCollector, KnownTimes,
+    PlannedRemoval, RemovalReason, RetentionDecision, RetentionHold, RetentionResult,
+    RetentionRules, RulesInForce, SweepResult, TagDecision, TrimmedCopies, UnreferencedBytes,
+    UntaggedRules, rules_id,
 };
-pub use content::{
-    ComparedTag, ContentStore, CooldownRecord, ImmutableTagRules, NewWait,
-    private_copies::{has_content, private_repositories},
-};
+pub use client_deletions::{ClientDeletions, DeletionId, RETENTION};
+pub use content::{ContentStore, ImageTimes, RepositoryOwner};
+pub use cooldowns::{CooldownRecord, Cooldowns, NewWait};
 pub use engine::{
-    Engine, ProjectWriteCheck, PullStatistics, ReceivedChange, ReceivedOutcome, RestoredTags,
-    SCANNER, ScannedImage,
+    Engine, ManifestWriter, ProjectWriteCheck, RESTORED_FOR, ReceivedChange, ReceivedOutcome,
+    RestoredTags, SCANNER, ScanResults, ScannedImage, SiteChanges, TagHistory, UploadActivity,
+    UploadManager,
 };
-pub use error::{Error, Result};
 pub use events::{
-    EVENT_AGE_MAX, EVENTS_MAX, Event, EventImage, EventKind, EventLimits, EventPlace, EventQueue,
-    EventRouter, EventType, LimitedEvents, ScanSummary,
+    EVENT_AGE_MAX, EVENTS_MAX, Event, EventImage, EventKind, EventLimits, EventOutbox,
+    EventPosition, EventQueue, EventRouter, EventType, LimitedEvents, ScanSummary,
 };
 pub use identity::{StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_images};
-pub use layout::{BlobAddress, BlobKey};
+pub use image_layouts::{ImageLayouts, PINNED, REFERENCE_NAME, RebuildResult, project_offline};
+pub use immutable_tags::{ComparedTag, ImmutableTagRules, ImmutableTags};
+pub use in_use::InUseRecord;
 pub use local::{LocalEngine, LocalOptions};
-pub use lock::DirectoryLock;
-pub use metadata::{FORMAT, FormatCheck, rows::ImageArrival};
-pub use projection::Mine;
-pub use quota::{ProjectQuota, QuotaCounters, QuotaUsage, RepositoryLimit, SpaceQuota};
-pub use rebuild::{Progress, RebuildResult, show_all};
-pub use replication::{
-    ChangeCursor, InvalidChangeCursor, KnownChange, OwnSite, ReplicationQueues, SiteClock,
-    StampedChange, WaitingChanges,
+pub use private_marks::PrivateMarks;
+pub use pulls::{PullLog, PullStatistics};
+pub use quota::{
+    CacheSize, ProjectQuota, QuotaCounters, QuotaUsage, Quotas, RepositoryLimit, SpaceQuota,
 };
-pub use scrub::{ContentDamage, ImageHealth, ScrubResult, ScrubbedImage};
+pub use replication::{
+    ChangeCursor, InvalidChangeCursor, KnownChange, OwnSite, ReplicationLog, ReplicationQueues,
+    SiteClock, StampedChange, WaitingChanges,
+};
+pub use scrub::{
+    ContentDamage, ContentPresence, ImageHealth, ScrubResult, ScrubbedImage, Scrubber,
+};
 pub use stores::SharedStores;
+pub use untagged_copies::{CopyLifetime, UntaggedCopies};
 pub use wall::WallClock;
+pub use watched::ChangeWatchers;
+pub use zot_ports::{Error, Result};

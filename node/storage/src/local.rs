@@ -8,25 +8,27 @@ use std::{
     time::Duration,
 };
 
+use zot_local::{
+    DirectoryLock, FilesystemLayouts, FilesystemSessions, RedbMetadata, StoragePaths,
+    blobs::FilesystemBlobs, keep_users,
+};
 use zot_macros::boxed;
+use zot_ports::{
+    blobs::BlobStore, blocking, drivers::Progress, layouts::LayoutStore, metadata::MetadataStore,
+    sessions::UploadSessionStore,
+};
+use zot_runtime::telemetry::chain;
 
 use crate::{
-    Engine, Progress, RebuildResult, Result,
-    blobs::{BlobStore, FilesystemBlobs},
+    Engine, RebuildResult, Result,
+    content::ContentStore,
     engine::remove_unsaved,
-    error::{blocking, chain},
-    layout::StoragePaths,
-    layouts::{FilesystemLayouts, LayoutStore},
-    lock::DirectoryLock,
-    metadata::{
-        MetadataStore, RowKey,
-        format::{UpgradingMetadata, forget_pulls, is_complete},
-        redb::{RedbMetadata, keep_users},
-        watched::{ChangeWatchers, WatchedMetadata},
+    format::{UpgradingMetadata, complete_version, forget_pulls},
+    image_layouts::{
+        projection::{Projector, project_with},
+        rebuild::{RebuildWriter, rebuild},
     },
-    projection::Projector,
-    rebuild::{RebuildWriter, rebuild, show},
-    sessions::{FilesystemSessions, UploadSessionStore},
+    watched::{ChangeWatchers, WatchedMetadata},
 };
 
 /// How old the last change of the metadata can be while a process uses it: a garbage collection
@@ -82,23 +84,16 @@ impl LocalEngine {
         remove_unsaved(blobs.as_ref(), sessions.as_ref()).await?;
         let layouts = Arc::new(FilesystemLayouts::new(layout, options.durable));
         let adopted = adopt(layouts.as_ref(), metadata.as_ref(), options.dedupe, progress).await?;
-        let projector = Arc::new(Projector::new(
-            metadata.clone(),
-            blobs.clone(),
-            layouts.clone(),
-            options.dedupe,
-            None,
-        ));
-        if adopted.is_none() && projector.changes.take_over_all(layouts.stamps().await?).await? {
+        let content = ContentStore::new(metadata.clone(), blobs, options.dedupe, None);
+        let projector = Arc::new(Projector::new(content.clone(), layouts.clone()));
+        if adopted.is_none() && projector.importer.take_over_all(layouts.stamps().await?).await? {
             forget_pulls(metadata.as_ref()).await?;
         } else if was_off && let Err(error) = forget_pulls(metadata.as_ref()).await {
             // A full disk takes no changes, and clients can still pull from it.
             tracing::warn!(error = %chain(&error), "could not record the registry's downtime: retention may remove images that look unused");
         }
-        let engine = Engine::new(metadata, blobs, sessions, options.dedupe)
-            .with_projector(projector)
-            .with_watchers(watchers);
-        engine.content.begin_use().await?;
+        let engine = Engine::assemble(content, sessions, Some(projector), watchers);
+        engine.in_use_record().begin_use().await?;
         Ok(Self { engine, root: options.root.clone(), adopted, _lock: lock })
     }
 
@@ -115,8 +110,10 @@ impl LocalEngine {
         };
         let blobs = Arc::new(FilesystemBlobs::open(&options.root, options.durable)?);
         let layouts = Arc::new(FilesystemLayouts::new(layout, options.durable));
-        show(metadata, |metadata| Projector::new(metadata, blobs, layouts, options.dedupe, None))
-            .await?;
+        project_with(metadata, |metadata| {
+            Projector::new(ContentStore::new(metadata, blobs, options.dedupe, None), layouts)
+        })
+        .await?;
         keep_users(&path).await?;
         drop(lock);
         let local = Self::open(options, progress).await?;
@@ -143,9 +140,7 @@ async fn adopt(
     dedupe: bool,
     progress: Progress<'_>,
 ) -> Result<Option<RebuildResult>> {
-    if let Some(row) = metadata.get(&RowKey::Schema).await?
-        && is_complete(&row)?
-    {
+    if complete_version(metadata).await?.is_some() {
         return Ok(None);
     }
     let mut rows = RebuildWriter::new(metadata, None);

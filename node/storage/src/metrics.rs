@@ -1,8 +1,6 @@
 //! Store metrics.
 
-use std::path::Path;
-
-use zot_metrics::{Counters, Gauges, Histogram, Histograms, SECONDS};
+use zot_metrics::{Counters, Gauges};
 
 /// Uploads in the memory of this process.
 pub(crate) static OPEN_UPLOADS: Gauges<0> =
@@ -21,15 +19,3 @@ pub(crate) static LEASE_REVOCATIONS: Counters<1> = Counters::new(
     "Writes that ended the read leases on a repository, by result: all holders confirmed, or the write waited until a lease had expired.",
     ["result"],
 );
-
-static LOCKS: Histograms<2> = Histograms::new(
-    "zot_storage_lock_latency_seconds",
-    "Time that writes to local metadata waited for other writes, by directory.",
-    ["storageName", "lockType"],
-    SECONDS,
-);
-
-/// The time for which changes to the metadata file at `path` wait for others. Reads never wait.
-pub(crate) fn waits(path: &Path) -> Histogram {
-    LOCKS.of([&path.parent().unwrap_or(path).display().to_string(), "RWLock"])
-}

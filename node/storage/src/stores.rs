@@ -6,23 +6,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-use prost::Message;
 use uuid::Uuid;
 use zot_macros::boxed;
+use zot_ports::{
+    blobs::BlobStore,
+    drivers::Progress,
+    layouts::LayoutStore,
+    metadata::{MetadataStore, RowCondition},
+    sessions::UploadSessionStore,
+};
 
 use crate::{
-    Engine, Progress, RebuildResult, Result,
-    blobs::BlobStore,
-    layouts::LayoutStore,
-    metadata::{
-        CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction,
-        format::{FormatCheck, UpgradingMetadata, is_complete},
-        rows::SchemaRow,
-        watched::{ChangeWatchers, WatchedMetadata},
+    Engine, RebuildResult, Result,
+    content::{ContentStore, RepositoryOwner},
+    format::{FormatCheck, UpgradingMetadata, is_complete},
+    image_layouts::{
+        projection::Projector,
+        rebuild::{RebuildClaim, RebuildWriter, rebuild},
     },
-    projection::{Mine, Projector},
-    rebuild::{RebuildClaim, RebuildWriter, rebuild},
-    sessions::UploadSessionStore,
+    tables::{SchemaTable, rows::SchemaRow},
+    watched::{ChangeWatchers, WatchedMetadata},
 };
 
 /// How long a process that fills the store may write nothing before another one replaces it. It is
@@ -45,10 +48,9 @@ pub struct SharedStores {
     pub layouts: Arc<dyn LayoutStore>,
     /// Whether repositories share bytes (`storage.dedupe`).
     pub dedupe: bool,
-    /// Decides which repositories' image layouts this process writes. The response may change: it
-    /// does no harm if none or two processes write a layout for a while. Absent if only this
-    /// process has the rows.
-    pub mine: Option<Mine>,
+    /// Decides which repositories this process is responsible for, such as for their image layouts.
+    /// Absent if only this process has the rows.
+    pub owner: Option<RepositoryOwner>,
     /// Fails if another process that uses the rows cannot read a format. Absent if only this process
     /// has the rows.
     pub format_check: Option<FormatCheck>,
@@ -66,17 +68,9 @@ impl SharedStores {
         let metadata = Arc::new(UpgradingMetadata::new(self.metadata, self.format_check));
         let metadata: Arc<dyn MetadataStore> =
             Arc::new(WatchedMetadata::new(metadata, watchers.clone()));
-        let projector = Projector::new(
-            metadata.clone(),
-            self.blobs.clone(),
-            self.layouts,
-            self.dedupe,
-            self.mine,
-        );
-        let engine = Engine::new(metadata, self.blobs, self.sessions, self.dedupe)
-            .with_projector(Arc::new(projector));
-        let engine = engine.with_watchers(watchers);
-        Ok((engine, rebuilt))
+        let content = ContentStore::new(metadata, self.blobs, self.dedupe, self.owner);
+        let projector = Arc::new(Projector::new(content.clone(), self.layouts));
+        Ok((Engine::assemble(content, self.sessions, Some(projector), watchers), rebuilt))
     }
 
     async fn fill(&self, progress: Progress<'_>) -> Result<Option<RebuildResult>> {
@@ -92,7 +86,7 @@ impl SharedStores {
 async fn claim(metadata: &dyn MetadataStore) -> Result<Option<RebuildClaim>> {
     let mut seen: Option<(u64, Instant)> = None;
     loop {
-        let row = metadata.get(&RowKey::Schema).await?;
+        let row = metadata.read(SchemaTable::key()).await?;
         let expect = match &row {
             None => RowCondition::Absent,
             Some(row) if is_complete(row)? => return Ok(None),
@@ -125,20 +119,17 @@ async fn try_claim(
     metadata: &dyn MetadataStore,
     expect: RowCondition,
 ) -> Result<Option<RebuildClaim>> {
-    let row = SchemaRow { filler: Uuid::new_v4().to_string(), ..SchemaRow::default() };
-    let value = bytes::Bytes::from(row.encode_to_vec());
-    let mut transaction = Transaction::new();
-    transaction.put(RowKey::Schema, expect, value.clone());
-    if metadata.commit(transaction).await? == CommitOutcome::Conflict {
+    let value = SchemaRow { filler: Uuid::new_v4().to_string(), ..SchemaRow::default() };
+    if !metadata.apply([SchemaTable::key().put_if(expect, &value)]).await? {
         return Ok(None);
     }
-    let stored = metadata.get(&RowKey::Schema).await?.filter(|row| row.value == value);
+    let stored = metadata.read(SchemaTable::key()).await?.filter(|row| row.value == value);
     Ok(stored.map(|row| RebuildClaim { value, version: row.version }))
 }
 
 impl std::fmt::Debug for SharedStores {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { metadata, blobs, sessions, layouts, dedupe, mine: _, format_check: _ } = self;
+        let Self { metadata, blobs, sessions, layouts, dedupe, owner: _, format_check: _ } = self;
         let stores = (metadata, blobs, sessions, layouts);
         f.debug_struct("SharedStores")
             .field("stores", &stores)

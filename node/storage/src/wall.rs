@@ -10,7 +10,7 @@ pub struct WallClock(Option<Arc<dyn Fn() -> SystemTime + Send + Sync>>);
 
 impl WallClock {
     /// A clock that returns `now()`.
-    pub fn of(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
+    pub fn new(now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(now)))
     }
 
@@ -21,7 +21,7 @@ impl WallClock {
     }
 
     /// The current time, in milliseconds since the Unix epoch.
-    pub(crate) fn unix_ms(&self) -> u64 {
+    pub fn unix_ms(&self) -> u64 {
         unix_ms(self.now())
     }
 }

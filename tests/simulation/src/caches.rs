@@ -12,7 +12,7 @@ use zot_contract::{
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};
-use zot_storage::{Engine, WallClock, metadata::LeaseRevoker};
+use zot_storage::{Engine, WallClock, metadata_cache::LeaseRevoker};
 
 /// Returns the context of a process's own call about a lease.
 pub(crate) fn lease_context(

@@ -204,7 +204,7 @@ impl Simulation {
             storage: MemberStorage::Shared,
             stores: UsedStores::default(),
             seeds: (0..NODES).map(node_address).collect(),
-            format: zot_storage::FORMAT,
+            format: zot_storage::format::FORMAT,
             timings: ConsensusTimings::default(),
             snapshot_entries: 20,
             seed: Some(machine.random.next()),

@@ -16,18 +16,22 @@ use tokio::time::sleep;
 use zot_contract::UploadId;
 use zot_macros::boxed;
 use zot_oci::ByteRange;
-use zot_storage::{
-    BlobAddress, BlobKey, Engine, Error, Result, WallClock,
+use zot_ports::{
+    BlobAddress, BlobKey,
     blobs::{BlobStore, MemoryBlobs, Opened, Pieces, StagedBytes, StagingProperties},
     metadata::{
-        CommitOutcome, MemoryMetadata, MetadataCache, MetadataCacheOptions, MetadataStore, Row,
-        RowChange, RowCondition, RowCursor, RowKey, RowKind, RowRange, RowWrite, Transaction,
+        CommitOutcome, MemoryMetadata, MetadataStore, Row, RowChange, RowCondition, RowCursor,
+        RowKey, RowKind, RowRange, RowWrite, Transaction,
     },
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
-    writers::{HeartbeatBucket, HeartbeatStores, MemoryHeartbeats, WriterConflict, WriterGuard},
+    writers::{HeartbeatBucket, WriterConflict},
 };
-
 use zot_services::SeededRandom;
+use zot_storage::{
+    Engine, Error, Result, WallClock,
+    metadata_cache::{MetadataCache, MetadataCacheOptions},
+    writers::{HeartbeatStores, MemoryHeartbeats, WriterGuard},
+};
 
 /// One call of so many fails before it is made, and one after.
 const FAILS_ONE_OF: u64 = 60;

@@ -41,7 +41,7 @@ impl Wall {
     /// Returns the clock for a process.
     pub(crate) fn clock(&self, history: &History) -> WallClock {
         let (ahead_ms, history) = (Arc::clone(&self.0), history.clone());
-        WallClock::of(move || {
+        WallClock::new(move || {
             let begin = SystemTime::UNIX_EPOCH + Duration::from_secs(BEGIN_S) + history.now();
             let ahead_ms = ahead_ms.load(Ordering::Relaxed);
             let apart = Duration::from_millis(ahead_ms.unsigned_abs());

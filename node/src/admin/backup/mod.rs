@@ -26,22 +26,21 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use zot_config::{Config, storage::StoreConfig};
 use zot_oci::RepositoryName;
-use zot_storage::{
-    backup::{BackupFiles, BackupWriter, ExpiredBackups, IncompleteImage},
-    blobs::BlobStore,
-};
+use zot_ports::{backups::BackupFiles, blobs::BlobStore};
+use zot_storage::backup::{BackupWriter, ExpiredBackups, IncompleteImage};
 
 use super::{
     ControlError, ControlProgress, ControlRequest, ControlResponse, client::send_request_during,
     execute::BoxError,
 };
 use crate::{gates::route_of, stores};
+use spool::ContentSpool;
+
 pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
 pub use origin::RegistryOrigin;
 pub use place::BackupPlace;
 pub use restore::RestoredRepository;
 pub use restore_request::RestoreRequest;
-use spool::ContentSpool;
 
 /// The result of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

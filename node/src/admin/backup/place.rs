@@ -8,12 +8,13 @@ use std::{
 
 use serde_json::{Value, json};
 use zot_config::{Config, KeyPath, storage::StorageDriver};
+use zot_local::BackupDirectory;
 use zot_oci::RepositoryName;
-use zot_storage::{
-    Error,
-    backup::{BackupDirectory, BackupFiles, has_backups},
+use zot_ports::{
+    backups::{BackupFiles, has_backups},
     drivers::BackupAccess,
 };
+use zot_storage::Error;
 
 use super::origin::addresses;
 use crate::{admin::execute::BoxError, stores::bucket_driver};

@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
+use zot_ports::backups::BackupFiles;
 use zot_projects::{
     RestoredProjects, StoredProjects, restore_projects, robot_login, stored_projects,
 };
-use zot_storage::backup::{
-    BackedUpRepository, BackupFiles, BackupRecord, RestoreOptions, RestoredContent, find_backups,
-    read_projects, read_repository,
+use zot_storage::{
+    backup::{
+        BackedUpRepository, BackupRecord, RestoreOptions, RestoredContent, find_backups,
+        read_projects, read_repository,
+    },
+    format::FORMAT,
 };
-use zot_storage::metadata::FORMAT;
 
 use super::{
     BackupPlace,

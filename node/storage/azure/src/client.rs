@@ -15,7 +15,7 @@ use zot_bucket::{
 };
 use zot_http_client::SigningClock;
 use zot_metrics::MeasuredStore;
-use zot_storage::Error;
+use zot_ports::Error;
 use zot_timing::ExponentialBackoff;
 
 use crate::{

@@ -22,7 +22,7 @@ use zot_bucket::{
 };
 use zot_macros::boxed;
 use zot_oci::ByteRange;
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::{
     client::{AzureClient, AzureFailure, AzureRequest, AzureResult},

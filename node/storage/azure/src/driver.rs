@@ -1,5 +1,5 @@
 //! The driver of `storageDriver` with the name `azure`: opens a container as the ports of
-//! [`zot_storage::drivers`].
+//! [`zot_ports::drivers`].
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use zot_bucket::{
 use zot_config::storage::AzureConfig;
 use zot_http_client::SigningClock;
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     Result,
-    backup::BackupFiles,
+    backups::BackupFiles,
     drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 

@@ -39,7 +39,7 @@ impl LentKey {
         &self,
         now: SystemTime,
         valid_for: Duration,
-        fetch: impl Future<Output = zot_storage::Result<DelegationKey>> + Send,
+        fetch: impl Future<Output = zot_ports::Result<DelegationKey>> + Send,
     ) -> Option<DelegationKey> {
         let mut state = self.0.lock().await;
         let is_due = state.key.as_ref().is_none_or(|(_, end)| now + RENEW_BEFORE >= *end);

@@ -13,8 +13,8 @@ use std::{
 
 use zot_bucket::{BucketLimits, ObjectStore as _, login::AccessTokenCache};
 use zot_config::storage::AzureConfig;
+use zot_ports::drivers::OpenBucketError;
 use zot_services::request::read_head;
-use zot_storage::drivers::OpenBucketError;
 
 use crate::{
     AzureDriver,

@@ -16,9 +16,9 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 use zot_macros::boxed;
 use zot_oci::ByteRange;
-use zot_storage::{
+use zot_ports::{
     Error, Result,
-    backup::{BackupFiles, begin_backups, has_backups},
+    backups::{BackupFiles, begin_backups, has_backups},
     blobs::Pieces,
     drivers::{BackupAccess, OpenBucketError},
 };

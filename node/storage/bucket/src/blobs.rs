@@ -11,15 +11,15 @@ use futures::future::try_join_all;
 use zot_contract::{BlobUrl, UploadId};
 use zot_macros::boxed;
 use zot_oci::ByteRange;
-use zot_storage::{
+use zot_ports::{
     BlobAddress, BlobKey, Error, Result,
     blobs::{self, BlobStore, Opened, StagedBytes, StagingProperties},
     sessions::UploadSessionStore,
 };
 
 use crate::{
-    BucketLimits, BucketListEntry, MultipartUpload, ObjectStore, RequestCounts, distribution, keys,
-    keys::BucketKeys,
+    BucketLimits, BucketListEntry, MultipartUpload, ObjectStore, RequestCounts, distribution,
+    keys::{self, BucketKeys},
     read,
     staged::{StageState, StagedUpload},
     store::BucketStore,

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, DigestAlgorithm, DigestHasher};
-use zot_storage::{
+use zot_ports::{
     BlobKey, Result,
-    adoption::{AdoptionState, DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile},
     blobs::Pieces,
+    distribution::{
+        AdoptionState, DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile,
+    },
 };
 use zot_timing::unix_ms;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zot_storage::Error;
+use zot_ports::Error;
 
 use crate::BoxError;
 

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use uuid::Uuid;
 use zot_contract::UploadId;
 use zot_macros::boxed;
-use zot_storage::{
-    ListedBytes, Result,
-    adoption::DistributionTree,
-    drivers::{BucketNote, ImageBucket, PROJECT_MARKERS},
+use zot_ports::{
+    Result,
+    distribution::DistributionTree,
+    drivers::{BucketNote, ImageBucket, ListedBytes, PROJECT_MARKERS},
     layouts::LayoutStore,
     sessions::UploadSessionStore,
     writers::HeartbeatBucket,

@@ -25,7 +25,7 @@
 use uuid::Uuid;
 use zot_contract::UploadId;
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{BlobAddress, BlobKey, layouts::FOUND_INDEX_FILE};
+use zot_ports::{BlobAddress, BlobKey, layouts::FOUND_INDEX_FILE};
 
 /// The start of names of bytes that belong to one repository.
 const OWN: &str = "_own/";

@@ -1,9 +1,9 @@
 //! Stores blobs, image layouts and backups in a bucket. Implements the ports
-//! [`zot_storage::blobs::BlobStore`], [`zot_storage::layouts::LayoutStore`] and
-//! [`zot_storage::backup::BackupFiles`] over [`ObjectStore`], which each service implements.
+//! [`zot_ports::blobs::BlobStore`], [`zot_ports::layouts::LayoutStore`] and
+//! [`zot_ports::backups::BackupFiles`] over [`ObjectStore`], which each service implements.
 //!
 //! No client's request lists the bucket. Only background work does: [`BucketBlobs::reap`],
-//! [`BucketBlobs::placed`], [`zot_storage::blobs::BlobStore::staged`], reading layouts, and
+//! [`BucketBlobs::placed`], [`zot_ports::blobs::BlobStore::staged`], reading layouts, and
 //! discarding an upload whose state is unknown.
 //!
 //! # Requests per push and pull

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::buffer::UploadBuffer;
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body::Body;
 use zot_macros::boxed;
 use zot_oci::ByteRange;
-use zot_storage::Result;
+use zot_ports::Result;
 
 use crate::{BoxError, RequestCounts, ResendableBody};
 
@@ -29,7 +29,7 @@ const PAGE_KEYS: usize = 1000;
 /// - After a response, every later request and list shows the change.
 /// - A listing is complete, or it fails. A short or empty page of the service does not end it.
 /// - A request that fails for a temporary reason is sent again a few times. After that it fails
-///   with [`zot_storage::Error::Unavailable`].
+///   with [`zot_ports::Error::Unavailable`].
 /// - A part of a multipart upload has an identifier that is derived from its bytes. A completed
 ///   object has the parts with the given identifiers, or the completion fails.
 /// - A completion never replaces an object that an earlier one made.

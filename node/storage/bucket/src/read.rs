@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use zot_oci::ByteRange;
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     blobs::{PIECE_BYTES, Pieces},
 };

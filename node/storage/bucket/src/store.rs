@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use zot_storage::Result;
+use zot_ports::Result;
 
 use crate::{
     BucketLimits, MultipartUpload, ObjectStore,

@@ -7,8 +7,8 @@ use aws_sdk_dynamodb::error::{ProvideErrorMetadata, SdkError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use zot_metrics::MeasuredStore;
+use zot_ports::{Error, Result};
 use zot_runtime::tasks::spawn;
-use zot_storage::{Error, Result};
 use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{

@@ -24,7 +24,7 @@ use aws_sdk_dynamodb::{
         update_item::{UpdateItemError, builders::UpdateItemFluentBuilder},
     },
 };
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{CommitOutcome, RowCondition, Transaction},
 };

@@ -12,7 +12,7 @@ use aws_sdk_dynamodb::{
 };
 use zot_config::storage::DynamoDb;
 use zot_http_client::SigningClock;
-use zot_storage::{Error, Result, metadata::OutageDetector};
+use zot_ports::{Error, Result, metadata::OutageDetector};
 
 use crate::{
     admission::CallAdmission, calls::DynamoCallCounters, options::DynamoOptions,

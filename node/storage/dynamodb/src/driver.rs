@@ -1,11 +1,15 @@
 //! The driver of `cacheDriver` with the name `dynamodb`: opens tables as the ports of
-//! [`zot_storage::drivers`].
+//! [`zot_ports::drivers`].
 
 use std::sync::Arc;
 
 use zot_config::storage::DynamoDb;
 use zot_macros::boxed;
-use zot_storage::{Progress, Result, drivers::DatabaseDriver, metadata::MetadataStore};
+use zot_ports::{
+    Result,
+    drivers::{DatabaseDriver, Progress},
+    metadata::MetadataStore,
+};
 
 use crate::{DynamoMetadata, DynamoOptions};
 

@@ -15,7 +15,7 @@ use aws_sdk_dynamodb::{
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
-use zot_storage::{Error, Progress, Result, metadata::RowKey};
+use zot_ports::{Error, Result, drivers::Progress, metadata::RowKey};
 
 use crate::{
     CHANGES_MAX, DynamoMetadata,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use aws_sdk_dynamodb::{primitives::Blob, types::AttributeValue};
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{Row, RowKey},
 };

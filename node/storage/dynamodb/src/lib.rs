@@ -58,19 +58,19 @@ mod walk;
 
 use zot_config::storage::DynamoDb;
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     Result,
     metadata::{
         CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Transaction,
     },
 };
 
+use connection::DynamoConnection;
+use tables::DynamoTableNames;
+
 pub use calls::{DynamoCallCounts, DynamoOperation};
 pub use driver::DynamoDriver;
 pub use options::{AccessKeys, DynamoOptions};
-
-use connection::DynamoConnection;
-use tables::DynamoTableNames;
 
 /// The most changes of one transaction. (DynamoDB, `TransactWriteItems`.)
 const CHANGES_MAX: usize = 100;

@@ -4,7 +4,7 @@ use aws_sdk_dynamodb::{
     error::ProvideErrorMetadata, operation::update_item::builders::UpdateItemFluentBuilder,
     primitives::Blob, types::AttributeValue,
 };
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::{
     DynamoMetadata,

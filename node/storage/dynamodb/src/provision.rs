@@ -14,7 +14,7 @@ use aws_sdk_dynamodb::{
 };
 use futures::future::try_join_all;
 use tokio::time::Instant;
-use zot_storage::{Error, Result, metadata::RowKey};
+use zot_ports::{Error, Result, metadata::RowKey};
 
 use crate::{
     DynamoMetadata,

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use aws_sdk_dynamodb::types::{AttributeValue, KeysAndAttributes};
 use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{Row, RowKey, RowRange},
 };

@@ -7,7 +7,7 @@ use aws_sdk_dynamodb::{
     primitives::Blob,
     types::{AttributeValue, Delete, TransactWriteItem, Update},
 };
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{RowChange, RowCondition, RowKey, RowWrite},
 };

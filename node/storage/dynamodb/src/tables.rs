@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use zot_config::storage::DynamoDb;
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::item_key::DynamoTable;
 

@@ -1,6 +1,6 @@
 //! Walks over all rows of a kind with a scan of their table. For background work.
 
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{Row, RowCursor, RowKey, RowKind},
 };

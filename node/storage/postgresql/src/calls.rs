@@ -10,8 +10,8 @@ use tokio_postgres::Row;
 use tokio_util::task::AbortOnDropHandle;
 use zot_config::postgresql::PostgresDeployment;
 use zot_metrics::MeasuredStore;
+use zot_ports::{Error, Result, metadata::OutageDetector};
 use zot_runtime::tasks::spawn;
-use zot_storage::{Error, Result, metadata::OutageDetector};
 use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{CommitOutcome, RowChange, RowCondition, RowWrite, Transaction},
 };

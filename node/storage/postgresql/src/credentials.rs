@@ -3,8 +3,8 @@
 
 use parking_lot::Mutex;
 use zot_config::{Secret, postgresql::PostgresDeployment};
+use zot_ports::{Error, Result};
 use zot_runtime::{tasks::spawn_blocking, telemetry::chain};
-use zot_storage::{Error, Result};
 
 use crate::tls::PostgresTlsConnector;
 

@@ -11,7 +11,7 @@ use tokio_postgres::{
 use zot_config::postgresql::{
     PostgresChannelBinding, PostgresDeployment, PostgresServer, PostgresTlsMode,
 };
-use zot_storage::Result;
+use zot_ports::Result;
 
 use crate::{
     credentials::{PostgresCredentialSource, PostgresCredentials},

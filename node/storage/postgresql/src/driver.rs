@@ -1,12 +1,14 @@
 //! The driver of `cacheDriver` with the name `postgresql`: opens tables as the ports of
-//! [`zot_storage::drivers`].
+//! [`zot_ports::drivers`].
 
 use std::{sync::Arc, time::Duration};
 
 use zot_config::postgresql::PostgresConfig;
 use zot_macros::boxed;
-use zot_storage::{
-    Progress, Result, drivers::DatabaseDriver, metadata::MetadataStore,
+use zot_ports::{
+    Result,
+    drivers::{DatabaseDriver, Progress},
+    metadata::MetadataStore,
     sessions::UploadSessionStore,
 };
 

@@ -30,8 +30,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use zot_config::postgresql::{PostgresConfig, PostgresDeployment};
 use zot_macros::boxed;
-use zot_storage::{
-    Error, Progress, Result,
+use zot_ports::{
+    Error, Result,
+    drivers::Progress,
     metadata::{
         CommitOutcome, MetadataStore, Row, RowCondition, RowCursor, RowKey, RowKind, RowRange,
         Transaction,
@@ -40,10 +41,11 @@ use zot_storage::{
 
 use calls::PostgresDatabase;
 use commit::CHANGES_MAX;
-pub use driver::PostgresDriver;
 use link::{PostgresCall, PostgresParameter, PostgresSql};
-pub use options::PostgresOptions;
 use rows::{PAGE_ROWS, range};
+
+pub use driver::PostgresDriver;
+pub use options::PostgresOptions;
 pub use sessions::PostgresSessions;
 
 /// Metadata in PostgreSQL tables.

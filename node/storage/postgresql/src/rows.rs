@@ -4,7 +4,7 @@ use std::{collections::HashMap, ops::Bound};
 
 use bytes::Bytes;
 use tokio_postgres::types::Type;
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::{Row, RowKey},
 };

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use zot_config::postgresql::{PostgresConfig, PostgresDeployment};
 use zot_contract::UploadId;
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::CommitOutcome,
     sessions::{SessionRecord, UploadSessionStore},

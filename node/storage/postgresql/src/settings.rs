@@ -1,6 +1,6 @@
 //! Checks whether the settings of a server suit metadata.
 
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::{
     calls::PostgresDatabase,

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::{
     PostgresMetadata,

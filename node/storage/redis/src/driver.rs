@@ -1,15 +1,17 @@
 //! The driver of `cacheDriver` with the name `redis`: opens rows and upload sessions as the ports
-//! of [`zot_storage::drivers`].
+//! of [`zot_ports::drivers`].
 
 use std::{sync::Arc, time::Duration};
 
 use zot_config::redis::RedisConfig;
 use zot_macros::boxed;
-use zot_redis::RedisConnection;
-use zot_storage::{
-    Error, Progress, Result, drivers::DatabaseDriver, metadata::MetadataStore,
+use zot_ports::{
+    Error, Result,
+    drivers::{DatabaseDriver, Progress},
+    metadata::MetadataStore,
     sessions::UploadSessionStore,
 };
+use zot_redis::RedisConnection;
 
 use crate::{RedisMetadata, RedisSessions};
 

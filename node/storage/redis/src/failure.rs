@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zot_storage::Error;
+use zot_ports::Error;
 
 /// When a client should try again after metadata was unavailable.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -7,14 +7,15 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use zot_macros::boxed;
-use zot_redis::{LuaScript, RedisConnection, RedisKeyGroup};
-use zot_storage::{
-    Error, Progress, Result,
+use zot_ports::{
+    Error, Result,
+    drivers::Progress,
     metadata::{
         CommitOutcome, MetadataStore, Row, RowChange, RowCondition, RowCursor, RowKey, RowKind,
         RowRange, RowWrite, Transaction,
     },
 };
+use zot_redis::{LuaScript, RedisConnection, RedisKeyGroup};
 
 use crate::{
     failure::{RETRY_AFTER, failed},

@@ -12,12 +12,12 @@ use futures::{StreamExt, TryStreamExt};
 use prost::Message;
 use zot_contract::UploadId;
 use zot_macros::boxed;
-use zot_redis::{RedisConnection, RedisKey, RedisKeyGroup, VersionedValue};
-use zot_storage::{
+use zot_ports::{
     Error, Result,
     metadata::CommitOutcome,
     sessions::{SessionRecord, UploadSessionStore},
 };
+use zot_redis::{RedisConnection, RedisKey, RedisKeyGroup, VersionedValue};
 
 /// How long an expired session is kept. The cleanup of the upload finds in it what to remove.
 const SLACK: Duration = Duration::from_secs(6 * 60 * 60);

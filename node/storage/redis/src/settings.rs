@@ -1,7 +1,7 @@
 //! Checks whether the settings of a server suit metadata.
 
+use zot_ports::{Error, Result};
 use zot_redis::RedisConnection;
-use zot_storage::{Error, Result};
 
 use crate::failure::failed;
 

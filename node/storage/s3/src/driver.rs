@@ -1,14 +1,14 @@
 //! The driver of `storageDriver` with the name `s3`: opens a bucket as the ports of
-//! [`zot_storage::drivers`].
+//! [`zot_ports::drivers`].
 
 use std::sync::Arc;
 
 use zot_bucket::{BucketBackups, BucketLimits};
 use zot_config::storage::S3Config;
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     Result,
-    backup::BackupFiles,
+    backups::BackupFiles,
     drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 

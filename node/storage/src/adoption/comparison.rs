@@ -5,36 +5,34 @@ use std::collections::{BTreeMap, HashMap};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zot_graph::{FindingKind, MigrationReport};
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::{
+    BlobKey,
+    distribution::{data_path, digest_of_data, fingerprint},
+    metadata::{RowKey, RowKind},
+};
 
 use super::{
     images::TreeBlob,
     listing::TreeRepository,
     pass::{AdoptionPass, REPOSITORIES_AT_A_TIME},
     sizes::TreeBytes,
-    tree::{data_path, digest_of_data, fingerprint},
 };
-use crate::{
-    BlobKey, ContentStore, Result,
-    metadata::{RowKey, RowKind, rows::BlobRow},
-};
+use crate::{Result, engine::Engine, tables::rows::BlobRow};
 
 const CHANGED: &str = "Distribution has changed it since it was read; run the command again";
 
 /// Compares the tree with the rows after a pass. Leaves out what the pass has reported.
-pub(super) async fn compare(
-    pass: &AdoptionPass<'_>,
-    content: &ContentStore,
-) -> Result<MigrationReport> {
+pub(super) async fn compare(pass: &AdoptionPass<'_>, engine: &Engine) -> Result<MigrationReport> {
     let names = pass.names(&mut MigrationReport::default()).await?;
     let (mut report, mut done, all) = (MigrationReport::default(), 0, names.len() as u64);
-    let comparing = stream::iter(names).map(|name| compare_repository(pass, content, name));
+    let comparing = stream::iter(names).map(|name| compare_repository(pass, engine, name));
     let mut comparing = comparing.buffer_unordered(REPOSITORIES_AT_A_TIME);
     while let Some(compared) = comparing.try_next().await? {
         report.merge(compared);
         done += 1;
         (pass.cx.progress)("comparing all tags and digests", done, all);
     }
-    check_bytes(pass, content, &mut report).await?;
+    check_bytes(pass, engine, &mut report).await?;
     Ok(report)
 }
 
@@ -42,13 +40,13 @@ pub(super) async fn compare(
 /// that a release never removes the last one.
 async fn check_bytes(
     pass: &AdoptionPass<'_>,
-    content: &ContentStore,
+    engine: &Engine,
     report: &mut MigrationReport,
 ) -> Result<()> {
     (pass.cx.progress)("checking the blobs", 0, 0);
     let (tree, mut after) = (pass.tree, None);
     loop {
-        let (rows, next) = content.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
+        let (rows, next) = engine.content.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
         let (mut blobs, mut stored) = (Vec::new(), Vec::new());
         for (key, row) in rows {
             let RowKey::Blob(digest) = key else { continue };
@@ -82,15 +80,15 @@ async fn check_bytes(
 
 async fn compare_repository(
     pass: &AdoptionPass<'_>,
-    content: &ContentStore,
+    engine: &Engine,
     name: RepositoryName,
 ) -> Result<MigrationReport> {
     let (mut report, adopted) = (MigrationReport::default(), pass.adopted(&name).await?);
     let found =
         TreeRepository::read(pass.tree, &name, &adopted, &mut MigrationReport::default()).await?;
-    content.compare_layout(&name).await;
-    let manifests = content.manifest_digests(&name).await?;
-    let tags = content.tag_times(&name, &HashMap::new()).await?;
+    engine.layouts.compare_layout(&name).await;
+    let manifests = engine.content.manifest_digests(&name).await?;
+    let tags = engine.content.tag_times(&name, &HashMap::new()).await?;
     let tags: BTreeMap<Tag, Digest> =
         tags.into_iter().filter_map(|it| Some((it.tag?, it.digest))).collect();
     let rejected = pass.rejected.lock();

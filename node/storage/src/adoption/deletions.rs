@@ -32,7 +32,7 @@ pub(super) async fn follow_deletions(
         let mut listed = Vec::new();
         for digest in &manifests {
             let row = engine.content.manifest_row(name, digest).await?;
-            if row.is_none_or(|(row, _)| row.arrival.is_none()) {
+            if row.is_none_or(|row| row.arrival.is_none()) {
                 adopted.manifests.remove(digest);
             } else if delete(engine, name, (*digest).into()).await? {
                 adopted.manifests.remove(digest);

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm};
-
-use super::{
-    AdoptionContext, DistributionTree, REPOSITORIES, REPOSITORY_PARTS, TreeFile, survey_tree,
-    tree::{BLOBS, data_path},
+use zot_ports::{
+    BlobKey,
+    distribution::{BLOBS, DistributionTree, REPOSITORIES, REPOSITORY_PARTS, TreeFile, data_path},
 };
-use crate::{BlobKey, Error, Result};
+
+use super::{AdoptionContext, survey_tree};
+use crate::{Error, Result};
 
 /// Files by their paths.
 #[derive(Debug, Default)]

@@ -6,13 +6,16 @@ use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
 use zot_graph::{FindingKind, GraphManifest, ManifestNeeds, MigrationReport};
 use zot_oci::{Digest, Manifest, MediaType, RepositoryName, Tag, media_types};
+use zot_ports::{
+    distribution::{DistributionTree, data_path},
+    metadata::INLINE_BYTES_MAX,
+};
 
 use super::{
     listing::{LayerLinks, TreeLink},
     sizes::{TreeBytes, TreeSizes},
-    tree::{DistributionTree, data_path},
 };
-use crate::{Result, metadata::INLINE_BYTES_MAX};
+use crate::Result;
 
 /// The largest manifest that Distribution accepts, in bytes.
 pub(super) const MANIFEST_BYTES_MAX: u64 = 4 << 20;

@@ -7,13 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
+use zot_ports::metadata::{MetadataStore, RawValue, RowCondition};
+use zot_runtime::telemetry::chain;
 
-use super::writer::put;
-use crate::{
-    Error, Result,
-    error::chain,
-    metadata::{CommitOutcome, MetadataStore, Row, RowCondition, RowKey, Transaction},
-};
+use crate::{Error, Result, tables::AdoptionLeaseTable};
 
 /// How often the holder renews the lease, and after what silence another process takes it.
 const RENEW_EVERY: Duration = Duration::from_secs(3);
@@ -22,16 +19,12 @@ const SILENT_MAX: Duration = Duration::from_secs(20);
 /// How often a waiting process reads the lease.
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
-fn lease_key() -> RowKey {
-    RowKey::Progress("distribution/lease".to_owned())
-}
-
 /// Does `work` while this process holds the lease.
 pub(super) async fn with_lease<T>(
     metadata: &dyn MetadataStore,
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
-    let holder = Bytes::copy_from_slice(Uuid::new_v4().as_bytes());
+    let holder = RawValue(Bytes::copy_from_slice(Uuid::new_v4().as_bytes()));
     acquire(metadata, &holder).await?;
     let done = tokio::select! {
         done = work => done,
@@ -40,20 +33,18 @@ pub(super) async fn with_lease<T>(
         }
     };
     // If this fails, the lease expires.
-    if let Ok(Some(row)) = metadata.get(&lease_key()).await
+    if let Ok(Some(row)) = metadata.read(AdoptionLeaseTable::key()).await
         && row.value == holder
     {
-        let mut release = Transaction::new();
-        release.delete(lease_key(), RowCondition::Version(row.version));
-        metadata.commit(release).await.ok();
+        metadata.apply([row.delete()]).await.ok();
     }
     done
 }
 
-async fn acquire(metadata: &dyn MetadataStore, holder: &Bytes) -> Result<()> {
+async fn acquire(metadata: &dyn MetadataStore, holder: &RawValue) -> Result<()> {
     let mut seen: Option<(u64, Instant)> = None;
     loop {
-        let row = metadata.get(&lease_key()).await?;
+        let row = metadata.read(AdoptionLeaseTable::key()).await?;
         let is_free = match (&row, seen) {
             (None, _) => true,
             (Some(row), Some((version, since))) if row.version == version => {
@@ -68,7 +59,8 @@ async fn acquire(metadata: &dyn MetadataStore, holder: &Bytes) -> Result<()> {
                 false
             }
         };
-        if is_free && write(metadata, row.as_ref(), holder).await? == CommitOutcome::Committed {
+        let unchanged = RowCondition::unchanged(row.map(|row| row.version));
+        if is_free && metadata.apply([AdoptionLeaseTable::key().put_if(unchanged, holder)]).await? {
             return Ok(());
         }
         sleep(POLL_EVERY).await;
@@ -76,11 +68,11 @@ async fn acquire(metadata: &dyn MetadataStore, holder: &Bytes) -> Result<()> {
 }
 
 /// Renews the lease. Returns once another process has it.
-async fn keep(metadata: &dyn MetadataStore, holder: &Bytes) {
+async fn keep(metadata: &dyn MetadataStore, holder: &RawValue) {
     loop {
         sleep(RENEW_EVERY).await;
-        let renewed = match metadata.get(&lease_key()).await {
-            Ok(Some(row)) if row.value == *holder => write(metadata, Some(&row), holder).await,
+        let renewed = match metadata.read(AdoptionLeaseTable::key()).await {
+            Ok(Some(row)) if row.value == *holder => metadata.apply([row.replace(holder)]).await,
             Ok(_) => return,
             Err(error) => Err(error),
         };
@@ -88,12 +80,4 @@ async fn keep(metadata: &dyn MetadataStore, holder: &Bytes) {
             tracing::warn!(error = %chain(&error), "could not renew the lease for the adoption, trying again");
         }
     }
-}
-
-async fn write(
-    metadata: &dyn MetadataStore,
-    found: Option<&Row>,
-    holder: &Bytes,
-) -> Result<CommitOutcome> {
-    metadata.commit(Transaction::of(vec![put(lease_key(), found, holder.clone())])).await
 }

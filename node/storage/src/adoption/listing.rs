@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use parking_lot::Mutex;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName, Tag};
-
-use super::{
-    notes::AdoptedContent,
-    tree::{
-        DistributionTree, REPOSITORIES, SHA256_LINK_BYTES, TreeFile, digest_of_link_path,
-        fingerprint, parse_link,
-    },
+use zot_ports::distribution::{
+    DistributionTree, REPOSITORIES, SHA256_LINK_BYTES, TreeFile, digest_of_link_path, fingerprint,
+    parse_link,
 };
+
+use super::notes::AdoptedContent;
 use crate::Result;
 
 /// Links read at a time.

@@ -15,19 +15,16 @@
 
 mod comparison;
 mod deletions;
-mod directory;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 mod images;
 mod lease;
 mod listing;
 mod notes;
-mod parallel;
 mod pass;
 mod recent_writes;
 mod release;
 mod sizes;
-mod tree;
 mod writer;
 
 use std::{
@@ -40,7 +37,6 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use prost::Message;
 use tokio::{
     sync::Mutex,
     time::{sleep, timeout},
@@ -49,27 +45,25 @@ use uuid::Uuid;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_ports::{
+    distribution::{AdoptionState, DistributionTree, TreeOwnership},
+    metadata::{CommitOutcome, RowCondition, RowKey, RowRange, Transaction},
+};
+use zot_runtime::telemetry::chain;
 
 use crate::{
     Engine, Error, Result,
-    content::AdoptionRow,
-    error::chain,
-    metadata::{
-        CommitOutcome, RowKey, RowRange, Transaction,
-        format::{
-            FormatCheck, FormatNeed, SCHEMA_WITH_LEASES, forget_pulls, may_have_older_users,
-            raise_format,
-        },
+    format::{
+        FormatCheck, FormatNeed, SCHEMA_WITH_LEASES, forget_pulls, may_have_older_users,
+        raise_format,
     },
+    tables::{AdoptionTable, rows::AdoptionRow},
 };
-pub use directory::DistributionDirectory;
-pub use notes::AdoptionState;
-use notes::TreeOwnership;
-pub use pass::AdoptionContext;
 use pass::AdoptionPass;
+use writer::ADOPTION_MARK;
+
+pub use pass::AdoptionContext;
 pub use release::{ReleaseOptions, ReleasedContent};
-pub use tree::{DistributionTree, NOTES, REPOSITORIES, REPOSITORY_PARTS, TreeFile, is_inside_tree};
-use writer::{ADOPTION_MARK, put};
 
 /// How long a later start looks for new images before it serves. A job finishes a longer pass.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(5);
@@ -207,9 +201,7 @@ impl DistributionAdoption {
             return Ok(());
         }
         while let Some(name) = self.marked_repository().await? {
-            if let Some(projector) = &self.engine.content.projector
-                && projector.is_obstructed(&name).await?
-            {
+            if self.engine.layouts.is_obstructed(&name).await? {
                 return Ok(());
             }
             sleep(PROJECTED_POLL_EVERY).await;
@@ -237,8 +229,7 @@ impl DistributionAdoption {
                 state.write(&*self.tree).await?;
                 self.update_row(&state).await?;
             }
-            let manifests =
-                release::unpin_all(&self.engine.content, &*self.tree, cx, is_dry_run).await?;
+            let manifests = release::unpin_all(&self.engine, &*self.tree, cx, is_dry_run).await?;
             Ok(Some(ReleasedContent { manifests, ..Default::default() }))
         };
         self.exclusively(Box::pin(releasing)).await
@@ -280,14 +271,14 @@ impl DistributionAdoption {
                 recent_writes::expect_none(tree, content.wall.unix_ms()).await?;
             }
             if is_dry_run {
-                return release::remove_tree(content, tree, cx, true).await.map(Some);
+                return release::remove_tree(&self.engine, tree, cx, true).await.map(Some);
             }
             content.expect_sole_writer().await?;
             let state = AdoptionState::read(tree).await?.unwrap_or_default();
             AdoptionState { storage: TreeOwnership::Releasing, ..state.clone() }
                 .write(tree)
                 .await?;
-            let released = release::remove_tree(content, tree, cx, false).await?;
+            let released = release::remove_tree(&self.engine, tree, cx, false).await?;
             // No later pass may take the removal for deletions by clients.
             AdoptionState { storage: TreeOwnership::Released, is_served: true, ..state }
                 .write(tree)
@@ -338,7 +329,7 @@ impl DistributionAdoption {
         cx: AdoptionContext<'_>,
         compares: bool,
     ) -> Result<Option<MigrationReport>> {
-        let (content, tree) = (&self.engine.content, &*self.tree);
+        let tree = &*self.tree;
         let before = AdoptionState::read(tree).await?.unwrap_or_default();
         if before.storage == TreeOwnership::Releasing {
             tracing::warn!(
@@ -367,11 +358,11 @@ impl DistributionAdoption {
         let mut report = pass.run().await?;
         (state.ended, state.lineage) = (state.begun, lineage);
         state.write(tree).await?;
-        if report.added_blobs > 0 {
-            content.recount_quotas(Duration::ZERO).await?;
+        if report.added_blobs > 0 && self.engine.layouts.is_indexed().await? {
+            self.engine.quotas.recount_quotas(Duration::ZERO).await?;
         }
         if compares {
-            report.merge(comparison::compare(&pass, content).await?);
+            report.merge(comparison::compare(&pass, &self.engine).await?);
             // A few dangling links are normal.
             if report.count(&[FindingKind::DanglingLink, FindingKind::MissingBlob])
                 > report.equal_manifests
@@ -385,7 +376,7 @@ impl DistributionAdoption {
 
     /// Writes the row of the adoption if it is absent or outdated. Returns the lineage of the rows.
     async fn update_row(&self, state: &AdoptionState) -> Result<u64> {
-        let (metadata, key) = (&*self.engine.content.metadata, AdoptionRow::key());
+        let (metadata, key) = (&*self.engine.content.metadata, AdoptionTable::key().raw);
         loop {
             let found = metadata.get(&key).await?;
             let known = found.as_ref().map(|row| row.read::<AdoptionRow>(&key)).transpose()?;
@@ -397,7 +388,8 @@ impl DistributionAdoption {
             // Earlier releases know neither the places of adopted bytes nor pins.
             let need = FormatNeed::Content(SCHEMA_WITH_LEASES, "content adopted from Distribution");
             raise_format(metadata, None, need).await?;
-            let change = put(key.clone(), found.as_ref(), row.encode_to_vec());
+            let change = AdoptionTable::key()
+                .put_if(RowCondition::unchanged(found.map(|it| it.version)), &row);
             if metadata.commit(Transaction::of(vec![change])).await? == CommitOutcome::Committed {
                 return Ok(lineage);
             }

@@ -9,62 +9,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use serde::{Deserialize, Serialize};
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::distribution::{DistributionTree, NOTES};
 
-use super::tree::{DistributionTree, NOTES};
-use crate::{Error, Result, metadata::rows::DigestField};
-
-const STATE: &str = "state.json";
-
-/// The progress of an adoption.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct AdoptionState {
-    /// The number of the last pass that began.
-    pub(super) begun: u32,
-    /// The number of the last pass that ended, and the lineage of its rows.
-    pub(super) ended: u32,
-    pub(super) lineage: u64,
-    /// The number of the last pass whose images are all in the image layouts.
-    pub(super) projected: u32,
-    /// Whether a registry has served the images.
-    pub(super) is_served: bool,
-    pub(super) are_untagged_released: bool,
-    pub(super) storage: TreeOwnership,
-}
-
-/// Whether the operator has given up the way back.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) enum TreeOwnership {
-    /// Nothing of the tree may be removed.
-    #[default]
-    Kept,
-    /// The tree is being removed, so it says nothing about images.
-    Releasing,
-    /// Only the bytes that rows refer to are left.
-    Released,
-}
-
-impl AdoptionState {
-    /// Reads the state; nothing if no adoption has begun.
-    pub async fn read(tree: &dyn DistributionTree) -> Result<Option<Self>> {
-        let Some(bytes) = tree.note(STATE).await? else { return Ok(None) };
-        let state = serde_json::from_slice(&bytes);
-        state.map(Some).map_err(|error| Error::damaged(format!("{NOTES}/{STATE}"), error))
-    }
-
-    /// Whether this registry may delete bytes of the tree.
-    pub fn is_released(&self) -> bool {
-        self.storage != TreeOwnership::Kept
-    }
-
-    pub(super) async fn write(&self, tree: &dyn DistributionTree) -> Result<()> {
-        let bytes = serde_json::to_vec_pretty(self).map_err(Error::metadata("encode"))?;
-        tree.set_notes(vec![(STATE.to_owned(), bytes.into())]).await
-    }
-}
+use crate::{Error, Result, tables::rows::DigestField};
 
 /// The tags and manifests of a repository that passes have handled. Later passes leave them alone,
 /// whatever has become of them.

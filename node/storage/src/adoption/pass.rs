@@ -11,18 +11,21 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::distribution::{
+    AdoptionState, CACHE_SIGN, DistributionTree, GITLAB_SIGN, data_path, fingerprint,
+    is_inside_tree,
+};
 use zot_timing::unix_ms;
 
 use super::{
     deletions::follow_deletions,
     images::{ImageReader, MANIFEST_BYTES_MAX, TreeImage, WantedManifest, WantedTag},
     listing::{LayerLinks, TreeRepository},
-    notes::{AdoptedContent, AdoptedManifest, AdoptedTag, AdoptionState},
+    notes::{AdoptedContent, AdoptedManifest, AdoptedTag},
     sizes::{TreeBytes, TreeSizes},
-    tree::{CACHE_SIGN, DistributionTree, GITLAB_SIGN, data_path, fingerprint, is_inside_tree},
     writer::AdoptionWriter,
 };
-use crate::{Engine, Error, Result, metadata::rows::ImageOrigin};
+use crate::{Engine, Error, Result, tables::rows::ImageOrigin};
 
 /// Repositories that are read at a time. The links of each are in memory.
 pub(super) const REPOSITORIES_AT_A_TIME: usize = 8;
@@ -138,7 +141,7 @@ impl<'a> AdoptionPass<'a> {
         if let Some(engine) = self.engine.filter(|_| self.follows_deletions() && !names.is_empty())
         {
             // Distribution has no other way to delete a repository than to remove its directory.
-            names.extend(engine.content.all_repository_names().await?);
+            names.extend(engine.content.repository_names().await?);
             names.sort_unstable();
             names.dedup();
         } else if let Some(engine) = self.engine.filter(|_| self.state.is_served) {
@@ -168,7 +171,7 @@ impl<'a> AdoptionPass<'a> {
         if !self.tree.is_local() {
             return Ok(());
         }
-        for name in engine.content.all_repository_names().await? {
+        for name in engine.content.repository_names().await? {
             if listed.binary_search(&name).is_err()
                 && !self.adopted(&name).await?.manifests.is_empty()
             {
@@ -185,7 +188,7 @@ impl<'a> AdoptionPass<'a> {
         let Some(engine) = self.engine.filter(|_| !notes.is_empty()) else { return Ok(()) };
         self.tree.sync().await?;
         self.tree.set_notes(notes).await?;
-        engine.content.wake();
+        engine.layouts.wake();
         Ok(())
     }
 
@@ -214,8 +217,8 @@ impl<'a> AdoptionPass<'a> {
         let (mut wanted, mut steps) = (wanted_manifests(&found, &adopted), STEPS);
         if !wanted.is_empty() {
             if let Some(engine) = self.engine {
-                engine.content.find_layout(&name).await?;
-                engine.content.compare_layout(&name).await;
+                engine.layouts.find_layout(&name).await?;
+                engine.layouts.compare_layout(&name).await;
             }
             let layers = match found.layers.take() {
                 Some(layers) => layers,
@@ -307,9 +310,17 @@ impl<'a> AdoptionPass<'a> {
                 let origin = if self.is_cache { ImageOrigin::Copied } else { ImageOrigin::Pushed };
                 let pins = !self.state.are_untagged_released;
                 let (content, tree, name) = (&engine.content, self.tree, reader.name);
-                AdoptionWriter { content, tree, name, origin, pins }
-                    .write(&images, &blobs, report)
-                    .await?;
+                AdoptionWriter {
+                    content,
+                    cache_size: &engine.cache_size,
+                    manifest_writer: engine.manifest_writer(),
+                    tree,
+                    name,
+                    origin,
+                    pins,
+                }
+                .write(&images, &blobs, report)
+                .await?;
             } else {
                 for blob in blobs.iter().filter(|it| reader.layers.count_once(&it.digest)) {
                     report.added_blobs += 1;

@@ -1,11 +1,9 @@
 //! Looks for signs that Distribution still runs. It takes no lock, so only its writes show it.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zot_ports::distribution::{DistributionTree, REPOSITORIES, REPOSITORY_PARTS};
 
-use super::{
-    pass::REPOSITORIES_AT_A_TIME,
-    tree::{DistributionTree, REPOSITORIES, REPOSITORY_PARTS},
-};
+use super::pass::REPOSITORIES_AT_A_TIME;
 use crate::{Error, Result};
 
 /// How long the tree must have been unchanged, in minutes.

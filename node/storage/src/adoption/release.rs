@@ -3,25 +3,27 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use prost::Message;
 use serde::{Deserialize, Serialize};
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::{
+    BlobKey,
+    distribution::{
+        DistributionTree, REPOSITORIES, REPOSITORY_PARTS, blob_shards, data_path, digest_of_data,
+        fingerprint,
+    },
+    metadata::{CommitOutcome, ConflictRetries, RowCondition, RowKey, RowKind, Transaction},
+};
 
 use super::{
     notes::AdoptedContent,
     pass::{AdoptionContext, REPOSITORIES_AT_A_TIME},
     sizes::list_shard,
-    tree::{
-        DistributionTree, REPOSITORIES, REPOSITORY_PARTS, blob_shards, data_path, digest_of_data,
-        fingerprint,
-    },
-    writer::put,
 };
 use crate::{
-    BlobKey, ContentStore, Result,
-    attempts::ConflictRetries,
-    metadata::{
-        CommitOutcome, RowKey, RowKind, Transaction,
+    Result,
+    engine::Engine,
+    tables::{
+        ManifestTable, projection_mark,
         rows::{BlobRow, ManifestRow},
     },
 };
@@ -61,28 +63,28 @@ pub struct ReleasedContent {
 
 /// Unpins the adopted manifests of all repositories. Returns their number.
 pub(super) async fn unpin_all(
-    content: &ContentStore,
+    engine: &Engine,
     tree: &dyn DistributionTree,
     cx: AdoptionContext<'_>,
     is_dry_run: bool,
 ) -> Result<u64> {
-    let (names, mut unpinned) = (content.all_repository_names().await?, 0);
+    let (names, mut unpinned) = (engine.content.repository_names().await?, 0);
     // Each manifest has a candidate too.
-    let at_a_time = MANIFESTS_AT_A_TIME.min(content.metadata.changes_max() / 2);
+    let at_a_time = MANIFESTS_AT_A_TIME.min(engine.content.metadata.changes_max() / 2);
     for (done, name) in names.iter().enumerate() {
         (cx.progress)("releasing untagged images", done as u64, names.len() as u64);
         let adopted = AdoptedContent::read(tree, name, 0, u32::MAX).await?;
         let digests: Vec<Digest> = adopted.manifests.into_keys().collect();
         for some in digests.chunks(at_a_time) {
-            unpinned += unpin(content, name, some, is_dry_run).await?;
+            unpinned += unpin(engine, name, some, is_dry_run).await?;
         }
     }
-    content.wake();
+    engine.layouts.wake();
     Ok(unpinned)
 }
 
 async fn unpin(
-    content: &ContentStore,
+    engine: &Engine,
     name: &RepositoryName,
     digests: &[Digest],
     is_dry_run: bool,
@@ -90,26 +92,29 @@ async fn unpin(
     let keys: Vec<RowKey> = digests.iter().map(|it| RowKey::Manifest(name.clone(), *it)).collect();
     let mut attempts = ConflictRetries::default();
     loop {
-        let rows = content.metadata.get_many(&keys).await?;
+        let rows = engine.content.metadata.get_many(&keys).await?;
         let (mut changes, mut pinned) = (Vec::new(), Vec::new());
         for ((digest, key), row) in digests.iter().zip(&keys).zip(rows) {
             let Some(row) = row else { continue };
             let manifest: ManifestRow = row.read(key)?;
             if manifest.is_pinned {
                 let unpinned = ManifestRow { is_pinned: false, ..manifest };
-                changes.push(put(key.clone(), Some(&row), unpinned.encode_to_vec()));
-                changes.extend(content.candidate(name, digest));
+                changes.push(
+                    ManifestTable::key(name, digest)
+                        .put_if(RowCondition::Version(row.version), &unpinned),
+                );
+                changes.extend(engine.content.candidate(name, digest));
                 pinned.push(*digest);
             }
         }
         let Some(first) = pinned.first().filter(|_| !is_dry_run) else {
             return Ok(pinned.len() as u64);
         };
-        if content.metadata.commit(Transaction::of(changes)).await? == CommitOutcome::Committed {
+        if engine.content.metadata.commit(Transaction::of(changes)).await?
+            == CommitOutcome::Committed
+        {
             // The image layout has the pins too, for a rebuild.
-            if let Some(projector) = &content.projector {
-                projector.changes.mark(name, &[*first]).await?;
-            }
+            engine.content.metadata.apply([projection_mark(name, first)]).await?;
             return Ok(pinned.len() as u64);
         }
         attempts.again().await?;
@@ -119,7 +124,7 @@ async fn unpin(
 /// Removes the tree, except the bytes that the store refers to. The links go first, so that
 /// Distribution never finds an image without its layers.
 pub(super) async fn remove_tree(
-    content: &ContentStore,
+    engine: &Engine,
     tree: &dyn DistributionTree,
     cx: AdoptionContext<'_>,
     is_dry_run: bool,
@@ -127,10 +132,10 @@ pub(super) async fn remove_tree(
     if !is_dry_run {
         (cx.progress)("removing Distribution's repositories", 0, 0);
         let names = stream::iter(tree.repositories(usize::MAX).await?);
-        let removals = names.map(|name| remove_repository(content, tree, name));
+        let removals = names.map(|name| remove_repository(engine, tree, name));
         removals.buffer_unordered(REPOSITORIES_AT_A_TIME).try_collect::<()>().await?;
     }
-    let (needed, shards) = (needed_bytes(content, tree).await?, blob_shards());
+    let (needed, shards) = (needed_bytes(engine, tree).await?, blob_shards());
     let (mut released, mut unneeded, all) = (ReleasedContent::default(), Vec::new(), shards.len());
     for (done, (directory, start)) in shards.into_iter().enumerate() {
         (cx.progress)("removing Distribution's blobs", done as u64, all as u64);
@@ -147,10 +152,10 @@ pub(super) async fn remove_tree(
         }
         if unneeded.len() >= FILES_AT_A_TIME || done + 1 == all {
             let some = std::mem::take(&mut unneeded);
-            linked.extend(unreferenced(content, tree, some, &mut released).await?);
+            linked.extend(unreferenced(engine, tree, some, &mut released).await?);
         }
         if !is_dry_run {
-            content.expect_sole_writer().await?;
+            engine.content.expect_sole_writer().await?;
             tree.remove_files(linked).await?;
         }
     }
@@ -158,11 +163,11 @@ pub(super) async fn remove_tree(
 }
 
 async fn remove_repository(
-    content: &ContentStore,
+    engine: &Engine,
     tree: &dyn DistributionTree,
     name: String,
 ) -> Result<()> {
-    content.expect_sole_writer().await?;
+    engine.content.expect_sole_writer().await?;
     for part in REPOSITORY_PARTS.into_iter().rev() {
         tree.remove_directory(&format!("{REPOSITORIES}/{name}/{part}")).await?;
     }
@@ -170,14 +175,11 @@ async fn remove_repository(
 }
 
 /// Returns the bytes of the tree that rows refer to.
-async fn needed_bytes(
-    content: &ContentStore,
-    tree: &dyn DistributionTree,
-) -> Result<HashSet<u128>> {
-    content.compare_layouts().await?;
+async fn needed_bytes(engine: &Engine, tree: &dyn DistributionTree) -> Result<HashSet<u128>> {
+    engine.layouts.compare_layouts().await?;
     let (mut needed, mut after) = (HashSet::new(), None);
     loop {
-        let (rows, next) = content.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
+        let (rows, next) = engine.content.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
         for (key, row) in rows {
             let stored_as = match &key {
                 RowKey::Blob(digest) if tree.is_local() => Some(*digest),
@@ -194,20 +196,20 @@ async fn needed_bytes(
 
 /// Returns the paths of those bytes that no image layout points to either, and counts all.
 async fn unreferenced(
-    content: &ContentStore,
+    engine: &Engine,
     tree: &dyn DistributionTree,
     bytes: Vec<(Digest, u64)>,
     released: &mut ReleasedContent,
 ) -> Result<Vec<String>> {
     let mut referenced = HashSet::new();
-    if let Some(projector) = content.projector.as_ref().filter(|_| !tree.is_local()) {
+    if let Some(layouts) = engine.layouts.store().filter(|_| !tree.is_local()) {
         // In a bucket, this only names the places.
         let files: Vec<_> =
             bytes.iter().map(|(it, _)| (data_path(it), BlobKey::shared(it))).collect();
         let places = tree.keep(files).await?;
         let sizes: BTreeMap<String, u64> =
             places.into_iter().zip(bytes.iter().map(|(_, size)| *size)).collect();
-        let places = projector.layouts.referenced_places(&sizes).await?;
+        let places = layouts.referenced_places(&sizes).await?;
         referenced.extend(places.iter().filter_map(|place| digest_of_data(place)));
     }
     let mut paths = Vec::new();

@@ -5,8 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::OnceCell;
 use zot_oci::Digest;
+use zot_ports::distribution::{
+    DistributionTree, blob_shards, data_path, digest_of_data, fingerprint,
+};
 
-use super::tree::{DistributionTree, blob_shards, data_path, digest_of_data, fingerprint};
 use crate::Result;
 
 /// A later pass lists the bucket only if it needs more sizes than this.

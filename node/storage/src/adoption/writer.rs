@@ -3,28 +3,33 @@
 //! The store may be in use. Blobs come first and are renewed, as for a push. Every write is
 //! conditional, and after a conflict the batch is read and decided again.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use bytes::Bytes;
-use prost::Message;
 use zot_contract::CallContext;
 use zot_graph::{FindingKind, MigrationReport};
-use zot_oci::{Digest, RepositoryName, Tag};
-
-use super::{
-    images::{TreeBlob, TreeImage, WantedTag},
-    tree::{DistributionTree, data_path},
-};
-use crate::{
-    BlobKey, ContentStore, ImageArrival, Result,
-    attempts::ConflictRetries,
-    content::uncondemned,
-    engine::PushRows,
+use zot_oci::RepositoryName;
+use zot_ports::{
+    BlobKey,
+    distribution::{DistributionTree, data_path},
     metadata::{
-        CommitOutcome, INLINE_BYTES_MAX, Row, RowChange, RowCondition, RowKey, RowWrite,
-        Transaction,
+        CommitOutcome, ConflictRetries, INLINE_BYTES_MAX, RawValue, RowChange, RowCondition,
+        RowKey, RowSet, Stored, Table, Transaction,
+    },
+};
+
+use super::images::{TreeBlob, TreeImage, WantedTag};
+use crate::{
+    ContentStore, Result,
+    changes::{ChangeOrigin, PushRows, TagError, TagTarget, packed},
+    content::uncondemned,
+    engine::ManifestWriter,
+    quota::CacheSize,
+    tables::{
+        BlobTable, DeletedManifestTable, HolderTable, LinkTable, ManifestTable,
+        ProjectionMarkTable, RepositoryTable, TagTable,
         rows::{
-            BlobRow, BytesLocation, DeletedRow, ImageOrigin, LinkRow, ManifestRow, RepositoryRow,
+            BlobRow, BytesLocation, ImageArrival, ImageOrigin, LinkRow, ManifestRow, RepositoryRow,
             TagRow,
         },
     },
@@ -39,6 +44,8 @@ const ROWS_AT_A_TIME: usize = 4000;
 /// Writes the images of one repository.
 pub(super) struct AdoptionWriter<'a> {
     pub(super) content: &'a ContentStore,
+    pub(super) cache_size: &'a CacheSize,
+    pub(super) manifest_writer: ManifestWriter,
     pub(super) tree: &'a dyn DistributionTree,
     pub(super) name: &'a RepositoryName,
     pub(super) origin: ImageOrigin,
@@ -88,22 +95,11 @@ impl AdoptionWriter<'_> {
     }
 
     async fn create_repository(&self) -> Result<()> {
-        let key = RowKey::Repository(self.name.clone());
-        if self.content.metadata.get(&key).await?.is_none() {
-            let row = RepositoryRow { created_unix_ms: self.content.wall.unix_ms(), index: None };
-            let creation = vec![put(key, None, row.encode_to_vec())];
-            // After a conflict, a client has created it.
-            self.content.metadata.commit(Transaction::of(creation)).await?;
-        }
-        Ok(())
-    }
-
-    async fn read(&self, keys: &[RowKey]) -> Result<Vec<Option<Row>>> {
-        let mut rows = Vec::with_capacity(keys.len());
-        for some in keys.chunks(ROWS_AT_A_TIME) {
-            rows.extend(self.content.metadata.get_many(some).await?);
-        }
-        Ok(rows)
+        let row = RepositoryRow { created_unix_ms: self.content.wall.unix_ms(), index: None };
+        self.content
+            .metadata
+            .update(RepositoryTable::key(self.name), |found| found.is_none().then(|| row.clone()))
+            .await
     }
 
     /// Returns the rows that blobs lack. With `renews`, also those of links that could be removed soon.
@@ -113,17 +109,22 @@ impl AdoptionWriter<'_> {
         places: &[String],
         renews: bool,
     ) -> Result<Vec<ChangeGroup>> {
-        let keys_of = |digest| [RowKey::Blob(digest), RowKey::Link(self.name.clone(), digest)];
-        let keys: Vec<RowKey> = blobs.iter().flat_map(|blob| keys_of(blob.digest)).collect();
-        let mut rows = self.read(&keys).await?.into_iter();
+        let keys = blobs.iter().flat_map(|blob| {
+            [BlobTable::key(&blob.digest).raw, LinkTable::key(self.name, &blob.digest).raw]
+        });
+        let rows = self.content.metadata.read_set(keys.collect()).await?;
         let (now, mut groups) = (self.content.wall.unix_ms(), Vec::new());
         for (&TreeBlob { digest, size, .. }, place) in blobs.iter().zip(places) {
-            let ([blob_key, link_key], mut group) = (keys_of(digest), ChangeGroup::default());
-            let (stored, linked) = (rows.next().flatten(), rows.next().flatten());
-            let link = linked.as_ref().map(|row| row.read::<LinkRow>(&link_key)).transpose()?;
+            let (blob_key, link_key) =
+                (BlobTable::key(&digest), LinkTable::key(self.name, &digest));
+            let (blob_unchanged, link_unchanged) =
+                (rows.unchanged(&blob_key.raw), rows.unchanged(&link_key.raw));
+            let stored = rows.get(blob_key.clone())?;
+            let link = rows.get(link_key.clone())?.map(|row| row.value);
+            let mut group = ChangeGroup::default();
             let is_own = link.as_ref().is_some_and(|link| link.location() == BytesLocation::Own);
             let blob = match &stored {
-                Some(row) => row.read(&blob_key)?,
+                Some(row) => row.value.clone(),
                 None if size == 0 => {
                     BlobRow { location: BytesLocation::Inline.into(), ..Default::default() }
                 }
@@ -131,22 +132,20 @@ impl AdoptionWriter<'_> {
             };
             if !is_own && (stored.is_none() || blob.leaving) {
                 let staying = BlobRow { leaving: false, ..blob.clone() };
-                group.changes.push(put(blob_key, stored.as_ref(), staying.encode_to_vec()));
+                group.changes.push(blob_key.put_if(blob_unchanged, &staying));
                 group.new_bytes = if stored.is_none() { size } else { 0 };
             }
             match link.filter(|_| is_own || stored.is_some()) {
                 Some(link) if renews && !self.content.is_fresh(link.touched_unix_ms) => {
                     let renewed = LinkRow { touched_unix_ms: now, ..link };
-                    group.changes.push(put(link_key, linked.as_ref(), renewed.encode_to_vec()));
+                    group.changes.push(link_key.put_if(link_unchanged, &renewed));
                 }
                 Some(_) => {}
                 None => {
                     let BlobRow { size, location, place, damaged, .. } = blob;
                     let link = LinkRow { size, location, touched_unix_ms: now, place, damaged };
-                    group.changes.push(put(link_key, linked.as_ref(), link.encode_to_vec()));
-                    group
-                        .changes
-                        .push(set(RowKey::Holder(digest, self.name.clone()), Bytes::new()));
+                    group.changes.push(link_key.put_if(link_unchanged, &link));
+                    group.changes.push(HolderTable::key(&digest, self.name).put(&()));
                     (group.added.added_blobs, group.added.added_bytes) = (1, size);
                 }
             }
@@ -163,93 +162,68 @@ impl AdoptionWriter<'_> {
     ) -> Result<bool> {
         let mut keys = Vec::new();
         for TreeImage { wanted, .. } in images {
-            keys.push(RowKey::Manifest(self.name.clone(), wanted.digest));
-            keys.push(RowKey::Deleted(self.name.clone(), wanted.digest));
-            keys.extend(
-                wanted.tags.iter().map(|it| RowKey::Tag(self.name.clone(), it.tag.clone())),
-            );
+            keys.extend([
+                ManifestTable::key(self.name, &wanted.digest).raw,
+                DeletedManifestTable::key(self.name, &wanted.digest).raw,
+            ]);
+            keys.extend(wanted.tags.iter().map(|it| TagTable::key(self.name, &it.tag).raw));
         }
-        let mut rows = self.read(&keys).await?.into_iter();
-        let (mut groups, mut untagged) = (Vec::new(), BTreeSet::new());
+        let rows = self.content.metadata.read_set(keys).await?;
+        let cx = CallContext::internal();
+        let mut planner = self.manifest_writer.tag_planner(&cx, self.name, ChangeOrigin::Adoption);
+        let mut groups = Vec::new();
         for image in images {
-            let (stored, deleted) = (rows.next().flatten(), rows.next().flatten());
+            let stored = rows.get(ManifestTable::key(self.name, &image.wanted.digest))?;
             let mut tags = Vec::new();
-            for tag in &image.wanted.tags {
-                let current = rows.next().flatten();
-                let moves = current.is_some();
-                let Some(changes) = self.tag_changes(image, tag, current, &mut untagged)? else {
+            for wanted in &image.wanted.tags {
+                let current = rows.get(TagTable::key(self.name, &wanted.tag))?;
+                let Some(target) = self.tag_target(image, wanted, current.as_deref())? else {
                     continue;
                 };
-                self.content.refresh_tag_rules(moves).await?;
-                if !self.is_immutable(image, &tag.tag, report).await? {
-                    tags.push(changes);
+                let subject = format!("{}:{}", self.name, wanted.tag);
+                match planner.set(&wanted.tag, current, &target).await {
+                    Ok(changes) => tags.push(changes),
+                    Err(TagError::Immutable { digest, .. }) => report.note(
+                        FindingKind::ChangedHere,
+                        subject,
+                        format!("it is immutable, and can only point to {digest}"),
+                    ),
+                    Err(TagError::Store(error)) => return Err(error),
                 }
             }
             // The image layout needs the blobs that an incomplete image has got since.
             let is_repaired = image.wanted.was_adopted && !image.is_incomplete;
             let is_needless = match &stored {
                 Some(_) => tags.is_empty() && !is_repaired,
-                None => self.stays_deleted(image, deleted, !tags.is_empty())?,
+                None => self.stays_deleted(image, &rows, !tags.is_empty())?,
             };
             if !is_needless {
                 groups.extend(self.manifest_changes(image, stored, tags).await?);
             }
         }
-        let candidates = untagged.iter().filter_map(|it| self.content.candidate(self.name, it));
-        let candidates = Transaction::of(candidates.collect());
-        let is_committed = self.commit(groups, report).await?;
-        self.content.commit_each(candidates).await?;
-        Ok(is_committed)
-    }
-
-    /// Whether a tag must not point to an image, which the report then says.
-    async fn is_immutable(
-        &self,
-        image: &TreeImage,
-        tag: &Tag,
-        report: &mut MigrationReport,
-    ) -> Result<bool> {
-        if !self.content.protection_by_name(self.name, tag)?.prevents_move {
-            return Ok(false);
-        }
-        let current = self.content.tagged_digest(self.name, tag).await?;
-        let fixed = self.content.fixed_digest(self.name, tag, current).await?;
-        let Some(fixed) = fixed.filter(|it| *it != image.wanted.digest) else { return Ok(false) };
-        let detail = format!("it is immutable, and can only point to {fixed}");
-        report.note(FindingKind::ChangedHere, format!("{}:{tag}", self.name), detail);
-        Ok(true)
+        self.commit(groups, report).await
     }
 
     /// Whether an absent manifest was deleted here after Distribution last got it.
-    fn stays_deleted(
-        &self,
-        image: &TreeImage,
-        deleted: Option<Row>,
-        has_new_tags: bool,
-    ) -> Result<bool> {
+    fn stays_deleted(&self, image: &TreeImage, rows: &RowSet, has_new_tags: bool) -> Result<bool> {
         let wanted = &image.wanted;
-        let key = RowKey::Deleted(self.name.clone(), wanted.digest);
-        let deleted = deleted.map(|row| row.read::<DeletedRow>(&key)).transpose()?;
+        let deleted = rows.get(DeletedManifestTable::key(self.name, &wanted.digest))?;
         let tagged = wanted.tags.iter().map(|tag| tag.modified_unix_ms);
         let pushed = tagged.fold(wanted.link.modified_unix_ms, u64::max);
         Ok((wanted.was_adopted && !has_new_tags)
             || deleted.is_some_and(|it| it.deleted_unix_ms > pushed))
     }
 
-    /// Returns the rows that point a tag to an image, unless it does, or a newer push here has set it.
-    fn tag_changes(
+    /// Returns the new value of a tag, unless it has it, or a newer push here has set it.
+    fn tag_target<'i>(
         &self,
-        image: &TreeImage,
+        image: &'i TreeImage,
         wanted: &WantedTag,
-        stored: Option<Row>,
-        untagged: &mut BTreeSet<Digest>,
-    ) -> Result<Option<Vec<RowChange>>> {
-        let (key, digest) =
-            (RowKey::Tag(self.name.clone(), wanted.tag.clone()), image.wanted.digest);
-        let mut changes = Vec::new();
-        if let Some(stored) = &stored {
-            let current: TagRow = stored.read(&key)?;
-            let before = Digest::try_from(&current.digest)?;
+        current: Option<&TagRow>,
+    ) -> Result<Option<TagTarget<'i>>> {
+        let digest = image.wanted.digest;
+        if let Some(current) = current {
+            let before = current.target()?;
             let is_pushed_here =
                 current.provenance() == ImageOrigin::Pushed && current.arrival.is_none();
             let is_as_adopted = wanted.adopted == Some(before) && !is_pushed_here;
@@ -258,9 +232,6 @@ impl AdoptionWriter<'_> {
             {
                 return Ok(None);
             }
-            untagged.insert(before);
-            let cx = CallContext::internal();
-            changes.push(self.content.past_tag(&cx, self.name, &wanted.tag, current, false));
         }
         let (pushed_unix_ms, arrival) = self.times(wanted.modified_unix_ms);
         let provenance = self.origin.into();
@@ -271,8 +242,12 @@ impl AdoptionWriter<'_> {
             arrival,
             ..Default::default()
         };
-        changes.push(put(key, stored.as_ref(), row.encode_to_vec()));
-        Ok(Some(changes))
+        Ok(Some(TagTarget {
+            digest,
+            media_type: image.manifest.media_type.as_str(),
+            manifest: Some(&image.parsed),
+            row,
+        }))
     }
 
     /// Returns the push time and the arrival for the time of a link.
@@ -287,24 +262,27 @@ impl AdoptionWriter<'_> {
     async fn manifest_changes(
         &self,
         image: &TreeImage,
-        stored: Option<Row>,
+        stored: Option<Stored<ManifestTable>>,
         tags: Vec<Vec<RowChange>>,
     ) -> Result<Vec<ChangeGroup>> {
         let digest = image.wanted.digest;
-        let key = RowKey::Manifest(self.name.clone(), digest);
+        let key = ManifestTable::key(self.name, &digest);
         let row: ManifestRow = match &stored {
-            Some(stored) => stored.read(&key)?,
+            Some(stored) => stored.value.clone(),
             None => self.new_manifest_row(image).await?,
         };
-        let manifest = put(key.clone(), stored.as_ref(), row.encode_to_vec());
-        let mark =
-            set(RowKey::Unprojected(self.name.clone(), digest), Bytes::from_static(ADOPTION_MARK));
+        let manifest =
+            key.put_if(RowCondition::unchanged(stored.as_ref().map(|it| it.version)), &row);
+        let mark = ProjectionMarkTable::key(self.name, &digest)
+            .put(&RawValue(Bytes::from_static(ADOPTION_MARK)));
         let mut head =
             ChangeGroup { changes: vec![manifest.clone(), mark.clone()], ..Default::default() };
         let mut references = Vec::new();
         if stored.is_none() {
-            let rows = PushRows::new(self.name, &image.parsed, &image.manifest.to_push(), &row)?;
-            for change in rows.into_transaction().changes.into_iter().filter(|it| it.key != key) {
+            let rows = PushRows::new(self.name, &image.parsed, &digest, &row);
+            for change in
+                rows.into_transaction().changes.into_iter().filter(|it| it.key != manifest.key)
+            {
                 let is_reference = matches!(change.key, RowKey::Reference(..));
                 if is_reference { references.push(change) } else { head.changes.push(change) }
             }
@@ -325,9 +303,10 @@ impl AdoptionWriter<'_> {
         groups.push(head);
         groups.extend(references.chunks(room).map(group));
         let present = [RowChange { expect: RowCondition::Present, ..manifest }, mark];
-        for some in tags.chunks((room - present.len()) / 2) {
-            let mut tagging = group(&[present.to_vec(), some.concat()].concat());
-            tagging.added.added_tags = some.len() as u64;
+        for some in packed(tags, room - present.len()) {
+            let mut tagging = group(&[&present[..], &some.changes].concat());
+            tagging.added.added_tags =
+                some.changes.iter().filter_map(|change| TagTable::id(&change.key)).count() as u64;
             groups.push(tagging);
         }
         Ok(groups)
@@ -384,19 +363,9 @@ impl AdoptionWriter<'_> {
             }
             report.merge(all.added);
             if self.origin == ImageOrigin::Copied {
-                self.content.count_copied(all.new_bytes);
+                self.cache_size.count_copied(all.new_bytes);
             }
         }
         Ok(true)
     }
-}
-
-/// Writes a row on the condition that it is as it was `found`.
-pub(super) fn put(key: RowKey, found: Option<&Row>, value: impl Into<Bytes>) -> RowChange {
-    let expect = found.map_or(RowCondition::Absent, |row| RowCondition::Version(row.version));
-    RowChange { key, expect, write: RowWrite::Put(value.into()) }
-}
-
-fn set(key: RowKey, value: Bytes) -> RowChange {
-    RowChange { key, expect: RowCondition::Anything, write: RowWrite::Put(value) }
 }

@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, HashSet};
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_macros::boxed;
 use zot_oci::{Digest, DigestHasher};
+use zot_ports::{backups::BackupFiles, drivers::Progress};
+use zot_runtime::telemetry::chain;
 
 use super::{
-    BackupFiles, BackupName, BackupRecord,
+    BackupName, BackupRecord,
     record::{content_file, read_repository},
     shown::image_name,
 };
-use crate::{Error, Progress, Result, error::chain};
+use crate::{Error, Result};
 
 /// Files read at a time.
 const READS_AT_A_TIME: usize = 4;
@@ -125,7 +127,7 @@ async fn needed(
                 }
                 Err(error @ Error::Damaged { .. }) => checked.damaged.push(DamagedCopy {
                     digest: repository.record.digest,
-                    reason: chain(&error),
+                    reason: chain(&error).to_string(),
                     backup: name.clone(),
                     of: repository.name.to_string(),
                 }),
@@ -156,7 +158,7 @@ async fn flaw(files: &dyn BackupFiles, digest: &Digest, size: u64) -> Result<Opt
                     .then(|| "its content does not match its digest".to_owned()));
             }
             Err(error @ (Error::Damaged { .. } | Error::File { .. })) => {
-                return Ok(Some(chain(&error)));
+                return Ok(Some(chain(&error).to_string()));
             }
             Err(error) => return Err(error),
         }

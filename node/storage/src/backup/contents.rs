@@ -18,6 +18,7 @@ use tokio::sync::mpsc::Sender;
 use zot_graph::{GraphManifest, GraphOptions, GraphSource, walk_graph};
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName, Tag};
+use zot_ports::metadata::{MetadataStore, Row, RowKey, RowRange};
 
 use super::{
     ContentPart, KeptBytes,
@@ -27,13 +28,10 @@ use super::{
 };
 use crate::{
     ContentStore, Error, Result,
-    metadata::{
-        MetadataStore, Row, RowKey, RowRange,
-        private_mark::PrivateMark,
-        rows::{
-            BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, SchemaRow, TagRow,
-            is_push_time_exact,
-        },
+    private_marks::PrivateMarks,
+    tables::rows::{
+        BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, SchemaRow, TagRow,
+        is_push_time_exact,
     },
 };
 
@@ -105,7 +103,7 @@ async fn send(parts: &Sender<ContentPart>, part: ContentPart) -> Result<()> {
 
 impl RepositoryListing<'_> {
     async fn send_all(mut self) -> Result<()> {
-        let private_upstream = PrivateMark::read(self.rows, self.name).await?;
+        let private_upstream = PrivateMarks(self.rows).upstream(self.name).await?;
         send(self.parts, ContentPart::Repository { name: self.name.clone(), private_upstream })
             .await?;
         let tags = self.tags().await?;

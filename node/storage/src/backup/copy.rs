@@ -13,25 +13,27 @@ use futures::{
     stream::{self, FuturesUnordered},
 };
 use zot_oci::{Descriptor, Digest, DigestAlgorithm, RepositoryName};
-use zot_runtime::tasks::spawn;
+use zot_ports::{
+    backups::{
+        BackupFiles, FORMAT_VERSION, FORMAT_WITH_BLAKE3, FORMAT_WITHOUT_BLAKE3, encode, from_bytes,
+    },
+    blobs::{BlobStore, in_memory},
+    drivers::Progress,
+};
+use zot_runtime::{tasks::spawn, telemetry::chain};
 
 use super::{
-    BackupFiles, ContentPart, KeptBytes,
-    files::{Flaw, checked, from_bytes},
+    ContentPart, KeptBytes,
+    files::{Flaw, checked},
     gathered::GatheredRepository,
     incomplete::find_incomplete,
     part::FoundBytes,
     record::{
-        BackedUpRepository, BackupName, BackupRecord, FORMAT_VERSION, FORMAT_WITH_BLAKE3,
-        FORMAT_WITHOUT_BLAKE3, UserRows, content_file, described, encode, names,
+        BackedUpRepository, BackupName, BackupRecord, UserRows, content_file, described, names,
     },
     shown::write_index,
 };
-use crate::{
-    Error, Progress, Result,
-    blobs::{BlobStore, in_memory},
-    error::chain,
-};
+use crate::{Error, Result};
 
 /// Files copied at a time. Disks make several durable at once, and remote stores serve many
 /// requests as fast as one.
@@ -350,7 +352,7 @@ async fn copy_content(
         if !matches!(failure, Error::Damaged { .. } | Error::File { .. }) {
             return Err(failure);
         }
-        last = Some(chain(&failure));
+        last = Some(chain(&failure).to_string());
     }
     Ok(CopiedFile { digest, size, flaw: last })
 }

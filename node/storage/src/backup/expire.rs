@@ -4,9 +4,11 @@ use std::{collections::HashSet, num::NonZeroUsize};
 
 use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm};
+use zot_ports::backups::BackupFiles;
+use zot_runtime::telemetry::chain;
 
 use super::{
-    BackupFiles, BackupName, BackupOwner, BackupRecord, group_by_owner,
+    BackupName, BackupOwner, BackupRecord, group_by_owner,
     record::{content_file, read_backups, read_repository},
 };
 use crate::{Error, Result};
@@ -88,7 +90,7 @@ async fn needed(files: &dyn BackupFiles, backups: &[&BackupRecord]) -> Result<Ha
                 let record = read_repository(files, repository).await.map_err(|error| {
                     Error::backups(
                         files.place(),
-                        format!("old backups stay, because {}", crate::error::chain(&error)),
+                        format!("old backups stay, because {}", chain(&error)),
                     )
                 })?;
                 needed.extend(record.contents().map(|content| content.digest));

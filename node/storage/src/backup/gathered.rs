@@ -7,12 +7,13 @@ use std::{
 
 use zot_graph::ManifestNeeds;
 use zot_oci::{Descriptor, Digest, Manifest, RepositoryName, Tag};
+use zot_ports::blobs::BlobStore;
 
 use super::{
     part::{FoundBytes, KeptBytes},
     record::{PushOrigin, RepositoryRecord, media_type},
 };
-use crate::{Result, blobs::BlobStore};
+use crate::Result;
 
 /// The parts of a repository that have come so far.
 pub(super) struct GatheredRepository {

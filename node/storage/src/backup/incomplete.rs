@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use zot_oci::{Descriptor, Digest, Manifest};
+use zot_ports::backups::BackupFiles;
 
 use super::{
-    files::BackupFiles,
     record::{BackedUpRepository, IncompleteImage, media_type, read_content, read_repository},
     shown::image_name,
     tagged::reachable_from_tags,

@@ -30,12 +30,10 @@
 mod check;
 mod contents;
 mod copy;
-mod directory;
 mod expire;
 mod files;
 mod gathered;
 mod incomplete;
-mod mark;
 mod origin;
 mod part;
 mod projects;
@@ -48,10 +46,7 @@ mod tests;
 
 pub use check::{CheckedBackups, DamagedCopy};
 pub use copy::{BackupWriter, BlobsOf, CopiedContent};
-pub use directory::BackupDirectory;
 pub use expire::ExpiredBackups;
-pub use files::BackupFiles;
-pub use mark::{begin_backups, has_backups};
 pub use origin::{BackupOwner, group_by_owner};
 pub use part::{ContentPart, KeptBytes};
 pub use projects::read_projects;

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zot_contract::UserName;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
+use zot_ports::{BlobAddress, BlobKey};
 
 use super::record::{PushOrigin, text};
-use crate::{BlobAddress, BlobKey, Error, Result, metadata::rows::BytesLocation};
+use crate::{Error, Result, tables::rows::BytesLocation};
 
 /// A part of a registry's content. Parts after [`ContentPart::Repository`] belong to that
 /// repository.

@@ -3,16 +3,17 @@
 use tokio::sync::mpsc::Sender;
 use zot_contract::ProjectRow;
 use zot_macros::boxed;
-
-use super::{
-    BackupFiles, BackupRecord, ContentPart,
-    part::{decoded, encoded},
-    record::{UserRows, decode, read_content},
-};
-use crate::{
-    Error, Result,
+use zot_ports::{
+    backups::{BackupFiles, decode},
     metadata::{MetadataStore, RowKey, RowRange},
 };
+
+use super::{
+    BackupRecord, ContentPart,
+    part::{decoded, encoded},
+    record::{UserRows, read_content},
+};
+use crate::{Error, Result};
 
 /// Rows read at a time. Each may have 300 KiB.
 const PAGE: usize = 200;

@@ -8,26 +8,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use zot_graph::GraphManifest;
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, MediaType, RepositoryName, Tag, media_types};
+use zot_ports::backups::{BACKUPS, BackupFiles, FORMAT_VERSION, VersionedFile, decode, newer};
+use zot_runtime::telemetry::chain;
 use zot_timing::{printable_time, unix_ms};
 
-use super::BackupFiles;
-use crate::{Error, Result, projection::REFERENCE_NAME};
-
-/// The newest version of the format that this release reads: that of backups with projects.
-pub(super) const FORMAT_VERSION: u32 = 3;
-
-/// The version of backups with BLAKE3 digests and without projects.
-pub(super) const FORMAT_WITH_BLAKE3: u32 = 2;
-
-/// The version of other backups, which earlier releases read too.
-pub(super) const FORMAT_WITHOUT_BLAKE3: u32 = 1;
-
-/// The folder with a file for each backup.
-pub(super) const BACKUPS: &str = "backups";
+use crate::{Error, Result, image_layouts::REFERENCE_NAME};
 
 /// The annotations that say when and by whom a tag or manifest was pushed, and that it is a copy
 /// from an upstream.
@@ -271,10 +260,6 @@ pub(super) fn described(digest: Digest, size: u64) -> Descriptor {
     }
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Result<Bytes> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(Error::metadata("encode"))
-}
-
 /// Reads the descriptions of all backups, the oldest first.
 ///
 /// # Errors
@@ -305,7 +290,7 @@ pub async fn find_backups(files: &dyn BackupFiles) -> Result<FoundBackups> {
         match read_backup(files, &name).await {
             Ok(record) => found.readable.push((name, record)),
             Err(error @ Error::Damaged { .. }) => {
-                let (reason, file) = (crate::error::chain(&error), name.file());
+                let (reason, file) = (chain(&error).to_string(), name.file());
                 let reason = format!("{reason}; to give this backup up, delete `{file}`");
                 found.unreadable.push((name, reason));
             }
@@ -376,26 +361,6 @@ pub(super) async fn read_manifest(
 ) -> Result<GraphManifest> {
     let bytes = read_content(files, &entry.digest).await?;
     Ok(GraphManifest::new(entry.digest, media_type(entry)?, bytes)?)
-}
-
-/// The part of a file that stays the same in later versions.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct VersionedFile {
-    pub(super) version: u32,
-}
-
-/// The reason why this release cannot read a file.
-pub(super) fn newer(version: u32) -> String {
-    format!(
-        "a newer release wrote it: its format has version {version}, this release reads up to {FORMAT_VERSION}"
-    )
-}
-
-pub(super) fn decode<T: DeserializeOwned>(
-    bytes: &[u8],
-    what: impl FnOnce() -> String,
-) -> Result<T> {
-    serde_json::from_slice(bytes).map_err(|error| Error::damaged(what(), error))
 }
 
 /// The media type of an entry, if it is valid.

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::OnceCell;
 use zot_contract::{
-    Blobs as _, CallContext, CallSubject, RequestId, UploadChunk, Uploads as _, UserName,
+    Blobs as _, CallContext, CallSubject, ManifestPush, OriginalPush, RegistryError, RequestId,
+    TagPush, TagRule, UploadChunk, Uploads as _, UserName,
 };
 use zot_graph::{
     DestinationState, GraphDestination, GraphError, GraphManifest, GraphOptions, GraphSource,
@@ -20,22 +21,24 @@ use zot_graph::{
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName, Tag};
+use zot_ports::{
+    backups::{BackupFiles, decode},
+    metadata::{CommitOutcome, RowCondition, RowKey, Transaction},
+};
+use zot_runtime::telemetry::chain;
 
 use super::{
-    BackupFiles, BackupRecord, PushOrigin, RepositoryRecord,
+    BackupRecord, PushOrigin, RepositoryRecord,
     part::decoded,
-    record::{UserRows, content_file, decode, media_type, read_content, read_manifest, tag_of},
+    record::{UserRows, content_file, media_type, read_content, read_manifest, tag_of},
     tagged::reachable_from_tags,
 };
 use crate::{
     Engine, Error, Result,
     cleanup::AUDITED,
-    error::chain,
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, Transaction,
-        rows::user::{UserRow, record},
-    },
+    private_marks::PrivateMarks,
     scrub::ContentPresence,
+    tables::rows::{ImageOrigin, UserRow, user_record},
 };
 
 /// The user who restored content, in the history of tags and in logs.
@@ -113,7 +116,7 @@ impl Engine {
         options: RestoreOptions,
     ) -> Result<RestoredContent> {
         if let Some(host) = backup.private_upstream.as_ref().filter(|_| !options.is_dry_run) {
-            self.content.mark_private(name, host).await?;
+            PrivateMarks(&*self.content.metadata).mark(name, host).await?;
         }
         let mut manifests: HashMap<Digest, (Vec<&Descriptor>, OnceCell<()>)> = HashMap::new();
         for entry in &backup.manifests {
@@ -139,8 +142,8 @@ impl Engine {
             (restored.failures, restored.untagged_failures) =
                 restored.failures.into_iter().partition(|(digest, _)| reachable.contains(digest));
         }
-        if let Some(projector) = self.content.projector.as_ref().filter(|_| !options.is_dry_run) {
-            projector.repair_layout(name).await?;
+        if !options.is_dry_run {
+            self.layouts.repair(name).await?;
         }
         Ok(restored)
     }
@@ -169,7 +172,7 @@ impl Engine {
             }
             let row = UserRow::decode(decoded(&row)?)
                 .map_err(|error| Error::damaged(format!("row of {key:?} in the backup"), error))?;
-            let mut user = record(row, &key)?;
+            let mut user = user_record(row, &key)?;
             (user.sessions, user.sessions_valid_from_unix_ms) =
                 (Vec::new(), self.content.wall.unix_ms());
             let mut addition = Transaction::new();
@@ -179,12 +182,6 @@ impl Engine {
             );
         }
         Ok(restored)
-    }
-
-    /// Whether other processes can have the same repositories, because the metadata is in a
-    /// service.
-    pub fn is_shared(&self) -> bool {
-        !self.content.has_local_metadata()
     }
 }
 
@@ -242,18 +239,20 @@ impl RepositoryRestore<'_> {
         manifest: &GraphManifest,
         entries: &[&Descriptor],
     ) -> Attempt<()> {
-        let presence = self.engine.content.manifest_presence(self.name, &manifest.digest).await?;
+        let presence =
+            self.engine.scrubber().manifest_presence(self.name, &manifest.digest).await?;
         let mut restored = RestoredContent::default();
         for entry in entries {
             let Some(tag) = tag_of(entry) else { continue };
-            let (content, next) = (&self.engine.content, Some(manifest.digest));
-            let current = content.tagged_digest(self.name, &tag).await?;
+            let rules = &self.engine.immutable_tags;
+            let next = Some(manifest.digest);
+            let current = self.engine.content.tagged_digest(self.name, &tag).await?;
             if current == next {
                 continue;
             }
-            content.refresh_tag_rules(false).await?;
+            rules.refresh_tag_rules(false).await?;
             let is_free = (current.is_none() || self.options.replaces_tags)
-                && !content.forbids_tag_change(self.name, &tag, current, next).await?;
+                && !rules.forbids_tag_change(self.name, &tag, current, next).await?;
             let is_restored = is_free
                 && (self.options.is_dry_run || self.push(manifest, entry, Some(&tag)).await?);
             if is_restored { &mut restored.tags } else { &mut restored.kept }.push(tag);
@@ -275,35 +274,46 @@ impl RepositoryRestore<'_> {
         entry: &Descriptor,
         tag: Option<&Tag>,
     ) -> Attempt<bool> {
-        let with_rule = tag.map(|tag| (tag, self.options.replaces_tags));
-        let is_pushed = self
+        let rule = if self.options.replaces_tags { TagRule::Any } else { TagRule::New };
+        let tags = Vec::from_iter(tag.map(|tag| TagPush { tag: tag.clone(), rule }));
+        let PushOrigin { unix_ms, is_exact, is_pinned, is_copied, user } = PushOrigin::of(entry);
+        let push = ManifestPush {
+            tags,
+            original: Some(OriginalPush { unix_ms, is_exact, is_pinned }),
+            ..manifest.to_push()
+        };
+        let provenance = if is_copied { ImageOrigin::Copied } else { ImageOrigin::Pushed };
+        match self
             .engine
-            .push_restored(
-                &self.cx,
-                self.name,
-                manifest.to_push(),
-                &PushOrigin::of(entry),
-                with_rule,
-            )
-            .await?;
-        if let Some(tag) = tag.filter(|_| is_pushed) {
+            .manifest_writer()
+            .push_restored(&self.cx, self.name, push, &user, provenance)
+            .await
+        {
+            Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. }) => {
+                return Ok(false);
+            }
+            pushed => pushed?,
+        }
+        if let Some(tag) = tag {
             tracing::info!(target: AUDITED, repository = %self.name, %tag, digest = %manifest.digest, "restored a tag from a backup");
         }
-        Ok(is_pushed)
+        Ok(true)
     }
 
     /// Restores a blob of the backup, unless the repository has it.
     async fn restore_blob(&self, digest: Digest, size: u64) -> Attempt<()> {
-        let presence = self.engine.content.blob_presence(self.name, &digest).await?;
-        // `has_blob` also keeps garbage collection from removing it before the manifest is there.
-        if presence == ContentPresence::Stored && self.engine.has_blob(self.name, &digest).await? {
+        let presence = self.engine.scrubber().blob_presence(self.name, &digest).await?;
+        // Renewing the link keeps garbage collection from removing it before the manifest is there.
+        if presence == ContentPresence::Stored
+            && self.engine.content.renewed_link(self.name, &digest).await?.is_some()
+        {
             return Ok(());
         }
         let is_lost = presence == ContentPresence::Lost;
         if !self.options.is_dry_run {
             if is_lost {
                 self.upload(digest, size).await?;
-                self.engine.content.settle_repaired(self.name, &digest).await?;
+                self.engine.scrubber().settle_repaired(self.name, &digest).await?;
             } else if !self.engine.mount_blob(&self.cx, self.name, &digest, None).await? {
                 self.upload(digest, size).await?;
             }
@@ -366,7 +376,7 @@ impl<S: GraphSource<Error = RestoreFailure>> GraphDestination<S> for RepositoryR
         let is_present = match blob.or_else(|| self.manifests.get(digest).map(|(_, done)| done)) {
             Some(done) => done.initialized(),
             None => {
-                self.engine.content.blob_presence(self.name, digest).await?
+                self.engine.scrubber().blob_presence(self.name, digest).await?
                     == ContentPresence::Stored
             }
         };
@@ -408,7 +418,7 @@ impl From<Error> for RestoreFailure {
     fn from(error: Error) -> Self {
         match error {
             // Only the backup is read as files here.
-            Error::Damaged { .. } | Error::File { .. } => Self::Image(chain(&error)),
+            Error::Damaged { .. } | Error::File { .. } => Self::Image(chain(&error).to_string()),
             error => Self::Store(error),
         }
     }
@@ -418,7 +428,7 @@ impl From<GraphError> for RestoreFailure {
     fn from(error: GraphError) -> Self {
         match error {
             GraphError::BlobMissing { blob, .. } => not_in_backup(&blob).into(),
-            error => Self::Image(chain(&error)),
+            error => Self::Image(chain(&error).to_string()),
         }
     }
 }
@@ -429,7 +439,7 @@ impl From<zot_contract::RegistryError> for RestoreFailure {
             zot_contract::RegistryError::Unavailable { what, retry_after, source } => {
                 Self::Store(Error::Unavailable { what, retry_after, source })
             }
-            error => Self::Image(chain(&error)),
+            error => Self::Image(chain(&error).to_string()),
         }
     }
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_oci::{Descriptor, RepositoryName, media_types};
-
-use super::{
-    BackupFiles, BackupRecord,
-    record::{encode, read_repository},
+use zot_ports::{
+    backups::{BackupFiles, encode},
+    layouts::INDEX_FILE,
 };
-use crate::{Result, layout::INDEX_FILE, projection::REFERENCE_NAME};
+
+use super::{BackupRecord, record::read_repository};
+use crate::{Result, image_layouts::REFERENCE_NAME};
 
 /// The name of an image for people, like `apps/web:v1`.
 pub(super) fn image_name(repository: &RepositoryName, entry: &Descriptor) -> String {

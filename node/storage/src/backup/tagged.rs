@@ -5,9 +5,10 @@ use std::collections::HashSet;
 
 use zot_graph::ManifestSet;
 use zot_oci::Digest;
+use zot_ports::backups::BackupFiles;
 
-use super::{BackupFiles, RepositoryRecord, record::read_manifest};
-use crate::{Error, Result, projection::REFERENCE_NAME};
+use super::{RepositoryRecord, record::read_manifest};
+use crate::{Error, Result, image_layouts::REFERENCE_NAME};
 
 /// Returns the tagged manifests of a repository, the manifests that they list, and the referrers of
 /// all these, such as signatures.

@@ -16,6 +16,7 @@ use std::collections::{HashMap, HashSet};
 
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_ports::metadata::{RowKey, RowRange};
 
 use super::{
     AUDITED,
@@ -23,11 +24,8 @@ use super::{
 };
 use crate::{
     GarbageCollector, Result,
-    engine::PullStatistics,
-    metadata::{
-        RowKey, RowRange,
-        rows::{ImageOrigin, ManifestRow, TagRow},
-    },
+    pulls::PullStatistics,
+    tables::rows::{ImageOrigin, ManifestRow, TagRow},
 };
 
 /// Rows read at a time. Those of manifests may have 16 KiB each.
@@ -96,7 +94,7 @@ impl GarbageCollector {
     /// [sweep](Self::sweep) has completed a store of an older release.
     #[boxed]
     pub async fn trim_copies(&self) -> Result<TrimmedCopies> {
-        let Some(copies) = self.content.copies.load_full() else {
+        let Some(copies) = self.cache_size.copies.load_full() else {
             return Ok(TrimmedCopies::default());
         };
         let Some((counter, limit)) = copies.only() else { return Ok(TrimmedCopies::default()) };
@@ -104,12 +102,12 @@ impl GarbageCollector {
             .used(counter, self.content.metadata.as_ref())
             .await
             .is_some_and(|used| used <= limit);
-        if is_within || self.content.kept_for.is_none() || !self.content.is_indexed().await? {
+        if is_within || self.content.kept_for.is_none() || !self.layouts.is_indexed().await? {
             return Ok(TrimmedCopies::default());
         }
         let before = counter.stored(self.content.metadata.as_ref()).await?.0;
         // If this fails, the order lacks the last seconds.
-        self.pulls.save(self.content.metadata.as_ref()).await.ok();
+        self.pulls.save_pulls().await.ok();
         let (used, oldest) = self.inventory().await?.oldest(limit);
         let mut trimmed = TrimmedCopies::default();
         for (repository, decisions, bytes) in oldest {
@@ -118,7 +116,7 @@ impl GarbageCollector {
             // One that was pulled meanwhile stays. The next count finds that.
             trimmed.bytes += if removed == decisions.len() { bytes } else { 0 };
         }
-        self.content.correct(counter, before, used - trimmed.bytes).await?;
+        self.quotas.correct(counter, before, used - trimmed.bytes).await?;
         Ok(trimmed)
     }
 
@@ -127,7 +125,9 @@ impl GarbageCollector {
         let (tags, untagged): (Vec<_>, Vec<_>) =
             decisions.iter().cloned().partition(|decision| decision.tag.is_some());
         for TagDecision { digest, pulled_unix_ms, .. } in &untagged {
-            self.content.evict_copy(name, digest, pulled_unix_ms.unwrap_or_default()).await?;
+            self.untagged_copies
+                .evict_copy(name, digest, pulled_unix_ms.unwrap_or_default())
+                .await?;
             tracing::info!(target: AUDITED, module = "retention", repository = %name, %digest, decision = "delete", reason = REASON, "evicted a cached image without a tag");
         }
         Ok(untagged.len() + self.remove_tags(REMOVED_BY, name, &tags).await?)
@@ -150,7 +150,7 @@ impl GarbageCollector {
         inventory: &mut ImageInventory,
     ) -> Result<()> {
         let (manifests, pulls) =
-            (self.manifests_with_needs(name).await?, self.content.pulls(name).await?);
+            (self.manifests_with_needs(name).await?, self.pulls.pulls(name).await?);
         let mut tags = Vec::new();
         let mut rows = self.content.metadata.scan_all(RowRange::Tags(name.clone(), None), PAGE);
         while let Some((key, row)) = rows.next().await? {
@@ -174,7 +174,7 @@ impl GarbageCollector {
             })
             .collect();
         inventory.add_untagged(name, &manifests, &pulls, &used);
-        let former = self.content.former_tags(name).await?;
+        let former = self.cooldowns.former_tags(name).await?;
         for (tag, digest, tagged, _, _, blobs) in tags {
             let blobs: Vec<usize> =
                 blobs.into_iter().map(|(blob, size)| inventory.number(blob, size)).collect();
@@ -183,7 +183,7 @@ impl GarbageCollector {
                 continue;
             }
             if former.contains(&tag)
-                || self.content.tag_protection(name, &tag, &digest).await?.prevents_delete
+                || self.immutable_tags.tag_protection(name, &tag, &digest).await?.prevents_delete
             {
                 inventory.hold(&blobs);
                 continue;

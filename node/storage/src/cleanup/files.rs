@@ -4,13 +4,10 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
+use zot_ports::{blobs::StoredFile, metadata::RowKey};
 
 use super::{AUDITED, sweep::SweepResult};
-use crate::{
-    GarbageCollector, Result,
-    blobs::StoredFile,
-    metadata::{RowKey, rows::BlobRow},
-};
+use crate::{GarbageCollector, Result, tables::rows::BlobRow};
 
 /// How long a push takes at most, as a rule, from putting a file in place to committing its row.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
@@ -107,7 +104,7 @@ mod tests {
         let client = SuiteClient::new(&(Arc::new(engine.clone()) as Arc<dyn Registry>), "a");
         client.push_blob("abc").await;
         let content = blob_of(1, 300_000);
-        let file = root.path().join(crate::BlobKey::shared(&Digest::sha256(&content)).as_str());
+        let file = root.path().join(zot_ports::BlobKey::shared(&Digest::sha256(&content)).as_str());
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(file, &content).unwrap();
         let collector = engine.collector();
@@ -125,7 +122,7 @@ mod tests {
         });
         assert!(swept.unwrap().seen > 0);
         let later =
-            engine.with_wall_clock(WallClock::of(|| std::time::SystemTime::now() + DELAY * 2));
+            engine.with_wall_clock(WallClock::new(|| std::time::SystemTime::now() + DELAY * 2));
         later.collector().sweep(HOUR, u32::MAX).await.unwrap().seen > 0
     }
 

@@ -14,15 +14,12 @@ use tokio::{
 };
 use uuid::Uuid;
 use zot_macros::boxed;
+use zot_ports::metadata::{CommitOutcome, ConflictRetries, RowCondition, RowKey, Transaction};
+use zot_runtime::telemetry::chain;
 
 use crate::{
     ContentStore, Result,
-    attempts::ConflictRetries,
-    error::chain,
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, Transaction,
-        rows::{HoldField, HoldsRow},
-    },
+    tables::rows::{HoldField, HoldsRow},
 };
 
 /// The name of the row.
@@ -163,7 +160,7 @@ mod tests {
         engine.content.release_collection(other).await.unwrap();
         assert!(!engine.content.is_collection_held().await.unwrap());
         engine.content.hold_collection(one).await.unwrap();
-        let later = engine.with_wall_clock(WallClock::of(|| SystemTime::now() + HELD_FOR));
+        let later = engine.with_wall_clock(WallClock::new(|| SystemTime::now() + HELD_FOR));
         assert!(!later.content.is_collection_held().await.unwrap(), "its process was killed");
     }
 }

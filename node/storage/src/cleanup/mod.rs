@@ -40,10 +40,20 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use zot_ports::sessions::UploadSessionStore;
+
 use crate::{
     ContentStore, Engine,
-    engine::{PullCounts, UploadActivity},
-    sessions::UploadSessionStore,
+    client_deletions::ClientDeletions,
+    cooldowns::Cooldowns,
+    engine::{ManifestWriter, UploadActivity},
+    events::EventOutbox,
+    image_layouts::ImageLayouts,
+    immutable_tags::ImmutableTags,
+    pulls::PullLog,
+    quota::{CacheSize, Quotas},
+    replication::ReplicationLog,
+    untagged_copies::UntaggedCopies,
 };
 
 /// The target of log lines about removals, which the audit log gets too:
@@ -57,10 +67,10 @@ pub use copies::TrimmedCopies;
 pub use garbage::{GarbageCollectionResult, UntaggedRules};
 pub use hold::CollectionHold;
 pub use retention::{
-    ImageTimes, KnownTimes, RETENTION, RetentionDecision, RetentionHold, RetentionResult,
-    RetentionRules, RulesInForce, TagDecision, rules_id,
+    KnownTimes, RetentionDecision, RetentionHold, RetentionResult, RetentionRules, RulesInForce,
+    TagDecision, rules_id,
 };
-pub use round::{ListedBytes, UnreferencedBytes};
+pub use round::UnreferencedBytes;
 pub use sweep::SweepResult;
 
 /// Removes the content of a store that nothing needs: what retention does not keep, copies of
@@ -71,7 +81,17 @@ pub use sweep::SweepResult;
 pub struct GarbageCollector {
     content: ContentStore,
     /// The pulls that this process has counted. They may keep an image that looks unused.
-    pulls: Arc<PullCounts>,
+    pulls: Arc<PullLog>,
+    layouts: Arc<ImageLayouts>,
+    quotas: Arc<Quotas>,
+    cache_size: Arc<CacheSize>,
+    replication: Arc<ReplicationLog>,
+    immutable_tags: Arc<ImmutableTags>,
+    manifest_writer: ManifestWriter,
+    cooldowns: Cooldowns,
+    client_deletions: ClientDeletions,
+    untagged_copies: UntaggedCopies,
+    events: Arc<EventOutbox>,
     /// The uploads in progress, which keep the earlier blobs of their pushes.
     activity: Arc<UploadActivity>,
     sessions: Arc<dyn UploadSessionStore>,
@@ -90,6 +110,16 @@ impl Engine {
         GarbageCollector {
             content: self.content.clone(),
             pulls: Arc::clone(&self.pulls),
+            layouts: self.layouts.clone(),
+            quotas: self.quotas.clone(),
+            cache_size: self.cache_size.clone(),
+            replication: self.replication.clone(),
+            immutable_tags: self.immutable_tags.clone(),
+            events: self.events.clone(),
+            manifest_writer: self.manifest_writer(),
+            cooldowns: self.cooldowns(),
+            client_deletions: self.client_deletions(),
+            untagged_copies: self.untagged_copies(),
             activity: Arc::clone(&self.activity),
             sessions: Arc::clone(&self.sessions),
             remembers_deletions: Arc::default(),
@@ -100,7 +130,7 @@ impl Engine {
 }
 
 impl GarbageCollector {
-    /// Remembers what clients deleted after its images are gone: see [`ContentStore::was_deleted`].
+    /// Remembers what clients deleted after its images are gone: see [`ClientDeletions::was_deleted`].
     #[must_use]
     pub fn with_deletions(self, remembers_deletions: bool) -> Self {
         Self { remembers_deletions: Arc::new(remembers_deletions.into()), ..self }

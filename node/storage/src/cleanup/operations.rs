@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use zot_macros::boxed;
+use zot_ports::metadata::{RowCondition, RowKey, RowRange, Transaction};
 use zot_timing::milliseconds;
 
-use crate::{
-    GarbageCollector, Result,
-    metadata::{RowCondition, RowKey, RowRange, Transaction, rows::OperationRow},
-};
+use crate::{GarbageCollector, Result, tables::rows::OperationRow};
 
 /// How long the row of an operation is kept after it ended. No process pauses for so long and then
 /// continues the operation.

@@ -28,13 +28,15 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
+use zot_ports::{
+    BlobAddress,
+    metadata::{CommitOutcome, Row, RowCondition, RowKey, RowKind, RowRange, Transaction},
+};
 
 use crate::{
-    BlobAddress, Error, GarbageCollector, Result,
-    metadata::{
-        CommitOutcome, Row, RowCondition, RowKey, RowKind, RowRange, Transaction,
-        rows::{BlobRow, CondemnedRow, DeletedRow, LinkRow, ManifestRow},
-    },
+    Error, GarbageCollector, Result,
+    format::complete_version,
+    tables::rows::{BlobRow, CondemnedRow, DeletedRow, LinkRow, ManifestRow},
 };
 
 /// Rows of condemned places read at a time.
@@ -72,8 +74,10 @@ impl GarbageCollector {
         places: impl IntoIterator<Item = String> + Send,
     ) -> Result<usize> {
         self.content.expect_sole_writer().await?;
-        self.content.compare_layouts().await?;
-        let Some(rows) = self.content.complete_rows().await? else { return Ok(0) };
+        self.layouts.compare_layouts().await?;
+        let Some(rows) = complete_version(self.content.metadata.as_ref()).await? else {
+            return Ok(0);
+        };
         if self.content.is_collection_held().await? {
             return Ok(0);
         }
@@ -87,7 +91,9 @@ impl GarbageCollector {
             self.drop_referenced_by_layouts(&mut unreferenced).await?;
         }
         // A rebuild may have started meanwhile: its rows do not refer to everything yet.
-        if self.content.complete_rows().await? != Some(rows) || !self.content.has_all_rows() {
+        if complete_version(self.content.metadata.as_ref()).await? != Some(rows)
+            || !self.layouts.has_all_rows()
+        {
             return Ok(0);
         }
         let mut emptied = 0;
@@ -157,7 +163,7 @@ impl GarbageCollector {
     /// Removes from `places` those that an image layout points to. The rows may be an old copy, and
     /// a writer that has no heartbeat may have pushed the images.
     async fn drop_referenced_by_layouts(&self, places: &mut BTreeSet<String>) -> Result<()> {
-        let Some(projector) = self.content.projector.as_ref().filter(|_| !places.is_empty()) else {
+        let Some(layouts) = self.layouts.store().filter(|_| !places.is_empty()) else {
             return Ok(());
         };
         let measuring = stream::iter(places.clone()).map(|place| async move {
@@ -166,7 +172,7 @@ impl GarbageCollector {
         });
         let sizes: Vec<_> = measuring.buffer_unordered(SIZES_AT_A_TIME).try_collect().await?;
         let sizes = sizes.into_iter().flatten().collect();
-        let kept = projector.layouts.referenced_places(&sizes).await?;
+        let kept = layouts.referenced_places(&sizes).await?;
         if let Some(example) = kept.first() {
             tracing::warn!(
                 objects = kept.len(),

@@ -6,22 +6,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zot_contract::UploadId;
+use zot_ports::drivers::ListedBytes;
 
 use crate::{Engine, Error, GarbageCollector, Result};
 
 /// Places and keys of bytes held at a time, once as listed and once to look for them in the rows:
 /// 26 MB at some 130 bytes each.
 const PLACES_PAGE: usize = 100_000;
-
-/// Old bytes that a remote store lists.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListedBytes {
-    /// Their place, or their key if they have no place.
-    pub place: String,
-    /// The upload that stored them, if it is known.
-    pub upload: Option<UploadId>,
-}
 
 /// The bytes in a remote store that no row refers to.
 ///
@@ -68,7 +59,8 @@ impl UnreferencedBytes {
         loop {
             let after = self.0.lock().after.clone();
             let (listed, next) = list(after, PLACES_PAGE).await?;
-            let is_open = |upload| open.contains(&upload) || engine.has_open_upload(upload);
+            let is_open =
+                |upload| open.contains(&upload) || engine.upload_manager().has_open_upload(upload);
             let left = listed.into_iter().filter(|bytes| !bytes.upload.is_some_and(is_open));
             match collector.reap_places(left.map(|bytes| bytes.place)).await {
                 Ok(reaped) => removed += reaped,

@@ -17,14 +17,15 @@ use bytes::Bytes;
 use prost::Message;
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_ports::metadata::{Row, RowCondition, RowCursor, RowKey, RowKind, Transaction};
 use zot_timing::milliseconds;
 
 use super::{AUDITED, collect::BytesRemovalOutcome};
 use crate::{
     Error, GarbageCollector, Result,
-    metadata::{
-        CommitOutcome, Row, RowCondition, RowCursor, RowKey, RowKind, Transaction,
-        format::{SCHEMA_VERSION, SCHEMA_WITH_LEASES, SWEEP, upgrade},
+    format::{SCHEMA_VERSION, SCHEMA_WITH_LEASES, upgrade},
+    tables::{
+        SchemaTable, SweepTable,
         rows::{BytesLocation, DeletedRow, LinkRow, ManifestRow, SchemaRow},
     },
 };
@@ -55,12 +56,13 @@ impl GarbageCollector {
     #[boxed]
     pub async fn sweep(&self, every: Duration, format: u32) -> Result<SweepResult> {
         let mut swept = SweepResult::default();
-        self.content.compare_layouts().await?;
+        self.layouts.compare_layouts().await?;
         if self.content.is_collection_held().await? {
             return Ok(swept);
         }
         let Some(schema) = self.swept_schema(format).await? else { return Ok(swept) };
-        let mut progress = self.content.progress(SWEEP).await?;
+        let mut progress =
+            self.content.metadata.value(SweepTable::key()).await?.unwrap_or_default();
         let is_over = progress.cursor.is_empty() && progress.step == 0;
         let since_ms = self.content.wall.unix_ms().saturating_sub(progress.ended_unix_ms);
         if schema.is_indexed && is_over && u128::from(since_ms) < every.as_millis() {
@@ -81,7 +83,7 @@ impl GarbageCollector {
                 Some(next) => progress.cursor = Bytes::copy_from_slice(next.as_bytes()),
                 None => (progress.cursor, progress.step) = (Bytes::new(), progress.step + 1),
             }
-            self.content.save_progress(SWEEP, &progress).await?;
+            self.content.metadata.apply([SweepTable::key().put(&progress)]).await?;
         }
         let has_newer = self.sweep_files(&mut swept).await?;
         if !schema.is_indexed {
@@ -96,15 +98,17 @@ impl GarbageCollector {
         let pause_ms = milliseconds(pause);
         (progress.step, progress.ended_unix_ms) =
             (0, self.content.wall.unix_ms().saturating_sub(pause_ms));
-        self.content.save_progress(SWEEP, &progress).await?;
+        self.content.metadata.apply([SweepTable::key().put(&progress)]).await?;
         Ok(swept)
     }
 
     /// Returns the schema's row if the store may be swept. Begins the upgrade of a store of
     /// version 1.
     async fn swept_schema(&self, format: u32) -> Result<Option<SchemaRow>> {
-        let Some(row) = self.content.metadata.get(&RowKey::Schema).await? else { return Ok(None) };
-        let schema: SchemaRow = row.read(&RowKey::Schema)?;
+        let Some(row) = self.content.metadata.read(SchemaTable::key()).await? else {
+            return Ok(None);
+        };
+        let schema = row.value.clone();
         // While a process fills the store, the rows do not refer to everything.
         if !schema.filler.is_empty() || schema.version > SCHEMA_WITH_LEASES {
             return Ok(None);
@@ -116,8 +120,7 @@ impl GarbageCollector {
             return Ok(None);
         }
         let (upgraded, upgrade) = upgrade(&row, schema, SCHEMA_VERSION);
-        Ok((self.content.metadata.commit(upgrade).await? == CommitOutcome::Committed)
-            .then_some(upgraded))
+        Ok(self.content.metadata.apply(upgrade).await?.then_some(upgraded))
     }
 
     async fn complete_index(&self, schema: &SchemaRow) -> Result<()> {
@@ -200,9 +203,9 @@ impl GarbageCollector {
             }
         }
         let count = if self.content.kept_for.is_some() { candidates.len() } else { 0 };
-        self.content.commit_each(index).await?;
+        self.content.metadata.apply_each(index.changes).await?;
         if count > 0 {
-            self.content.commit_each(candidates).await?;
+            self.content.metadata.apply_each(candidates.changes).await?;
         }
         Ok(count)
     }

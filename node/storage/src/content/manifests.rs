@@ -1,97 +1,73 @@
 //! The rows of manifests and tags, and the bytes of manifests.
 
 use bytes::Bytes;
-use prost::Message;
-use zot_contract::CallContext;
-use zot_oci::{Digest, Manifest, RepositoryName, Tag};
+use zot_contract::{PAST_TAGS_MAX, RegistryError};
+use zot_macros::boxed;
+use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
+use zot_ports::{blobs::read_to_bytes, metadata::Stored};
 
-use super::{ContentStore, TagDeletion};
+use super::ContentStore;
 use crate::{
     Error, Result,
-    blobs::read_to_bytes,
-    metadata::{
-        Row, RowChange, RowCondition, RowKey, RowWrite, Transaction,
-        rows::{DeletedRow, ManifestRow, PastTagRow, TagRow},
-    },
-    replication::OwnChange,
+    tables::{DeletedManifestTable, ManifestTable, TagHistoryTable, TagTable, rows::ManifestRow},
 };
 
+/// Tags read at a time.
+const TAGS_AT_A_TIME: usize = 1000;
+
 impl ContentStore {
-    pub(crate) async fn manifest_row(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<(ManifestRow, u64)>> {
-        let key = RowKey::Manifest(repository.clone(), *digest);
-        let Some(row) = self.metadata.get(&key).await? else {
-            return Ok(None);
-        };
-        Ok(Some((row.read(&key)?, row.version)))
-    }
-
-    /// Returns the deletion of a tag in the version of `row`; nothing if the tag is immutable.
-    pub(crate) async fn untagging(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        tag: &Tag,
-        row: &Row,
-    ) -> Result<Option<Transaction>> {
-        let key = RowKey::Tag(repository.clone(), tag.clone());
-        let tagged: TagRow = row.read(&key)?;
-        let digest = Digest::try_from(&tagged.digest)?;
-        let TagDeletion::Allowed(tombstone) =
-            self.decide_tag_deletion(repository, tag, &digest).await?
-        else {
-            return Ok(None);
-        };
-        let mut transaction = Transaction::new();
-        transaction.delete(key, RowCondition::Version(row.version));
-        transaction.changes.extend(tombstone);
-        transaction.put(
-            RowKey::Unprojected(repository.clone(), digest),
-            RowCondition::Anything,
-            Bytes::new(),
-        );
-        transaction.changes.push(self.past_tag(cx, repository, tag, tagged, true));
-        transaction.changes.extend(self.candidate(repository, &digest));
-        transaction
-            .changes
-            .extend(self.image_deleted(cx, repository, tag.as_str(), &digest).await?);
-        let (reference, deletion) = ([tag.clone().into()], OwnChange::Deletion(cx, None));
-        transaction.changes.extend(self.stamps(repository, &reference, deletion).await?.concat());
-        Ok(Some(transaction))
-    }
-
-    pub(crate) async fn deleted_manifest(
+    /// Returns the row of a manifest.
+    pub async fn manifest_row(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<ManifestRow>> {
-        let key = RowKey::Deleted(repository.clone(), *digest);
-        let Some(row) = self.metadata.get(&key).await? else { return Ok(None) };
-        Ok(Some(row.read::<DeletedRow>(&key)?.manifest))
+        self.metadata.value(ManifestTable::key(repository, digest)).await
     }
 
-    /// The row that remembers a value of a tag which is being replaced or deleted.
-    pub(crate) fn past_tag(
+    /// Returns the row that a manifest had when a client deleted it.
+    pub async fn deleted_manifest(
         &self,
-        cx: &CallContext,
         repository: &RepositoryName,
-        tag: &Tag,
-        row: TagRow,
-        was_deleted: bool,
-    ) -> RowChange {
-        let past = PastTagRow { tag: row, replaced_by: cx.subject.name().to_owned(), was_deleted };
-        let key = RowKey::PastTag(repository.clone(), tag.clone(), self.wall.unix_ms());
-        RowChange {
-            key,
-            expect: RowCondition::Anything,
-            write: RowWrite::Put(past.encode_to_vec().into()),
+        digest: &Digest,
+    ) -> Result<Option<ManifestRow>> {
+        Ok(self
+            .metadata
+            .value(DeletedManifestTable::key(repository, digest))
+            .await?
+            .map(|row| row.manifest))
+    }
+
+    /// Returns the row of a manifest that the repository has, or that a client can still restore.
+    pub(crate) async fn restorable_manifest(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<ManifestRow>> {
+        match self.manifest_row(repository, digest).await? {
+            None => self.deleted_manifest(repository, digest).await,
+            row => Ok(row),
         }
     }
 
-    pub(crate) async fn manifest_bytes(
+    /// Returns the bytes of such a manifest; nothing if it was removed or is damaged.
+    #[boxed]
+    pub async fn restorable_bytes(
+        &self,
+        repository: &RepositoryName,
+        digest: &Digest,
+    ) -> Result<Option<Bytes>> {
+        let Some(row) = self.restorable_manifest(repository, digest).await? else {
+            return Ok(None);
+        };
+        match self.manifest_bytes(repository, digest, &row).await {
+            Err(Error::Damaged { .. }) => Ok(None),
+            bytes => bytes.map(Some),
+        }
+    }
+
+    /// Reads the bytes of a manifest.
+    pub async fn manifest_bytes(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -108,7 +84,7 @@ impl ContentStore {
     }
 
     /// Reads and parses a manifest.
-    pub(crate) async fn parsed_manifest(
+    pub async fn parsed_manifest(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -121,13 +97,55 @@ impl ContentStore {
     }
 
     /// The manifest that a tag points to.
-    pub(crate) async fn tagged_digest(
+    pub async fn tagged_digest(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
     ) -> Result<Option<Digest>> {
-        let key = RowKey::Tag(repository.clone(), tag.clone());
-        let Some(row) = self.metadata.get(&key).await? else { return Ok(None) };
-        Digest::try_from(&row.read::<TagRow>(&key)?.digest).map(Some)
+        self.metadata
+            .value(TagTable::key(repository, tag))
+            .await?
+            .map(|row| row.target())
+            .transpose()
+    }
+
+    /// Returns all tags of a repository with their manifests.
+    pub async fn tags(&self, repository: &RepositoryName) -> Result<Vec<(Tag, Digest)>> {
+        let mut tags = Vec::new();
+        let mut rows = self.metadata.rows(TagTable::in_repository(repository), TAGS_AT_A_TIME);
+        while let Some(((_, tag), row)) = rows.next().await? {
+            tags.push((tag, row.target()?));
+        }
+        Ok(tags)
+    }
+
+    /// Returns the history of a tag, the oldest entry first.
+    pub(crate) async fn tag_history(
+        &self,
+        repository: &RepositoryName,
+        tag: &Tag,
+    ) -> Result<Vec<Stored<TagHistoryTable>>> {
+        let mut history = Vec::new();
+        let mut rows = self
+            .metadata
+            .rows(TagHistoryTable::after(repository, Some((tag.clone(), 0))), PAST_TAGS_MAX);
+        while let Some((_, row)) = rows.next().await?.filter(|((_, found, _), _)| found == tag) {
+            history.push(row);
+        }
+        Ok(history)
+    }
+
+    /// The error for a missing manifest: the repository may be missing too.
+    pub(crate) async fn manifest_unknown(
+        &self,
+        repository: &RepositoryName,
+        reference: &ManifestReference,
+    ) -> Result<RegistryError> {
+        let repository = repository.clone();
+        Ok(if self.repository_exists(&repository).await? {
+            RegistryError::ManifestUnknown { repository, reference: reference.clone() }
+        } else {
+            RegistryError::NameUnknown { repository }
+        })
     }
 }

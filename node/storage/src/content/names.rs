@@ -12,7 +12,7 @@ const LOCKS: usize = 256;
 
 /// Locks for the names of blobs.
 #[derive(Debug)]
-pub(crate) struct NameLocks([RwLock<()>; LOCKS]);
+pub struct NameLocks([RwLock<()>; LOCKS]);
 
 impl Default for NameLocks {
     fn default() -> Self {
@@ -23,16 +23,16 @@ impl Default for NameLocks {
 impl NameLocks {
     /// Keeps the name of a blob from being removed, until the guard is dropped.
     pub(crate) async fn store(&self, digest: &Digest) -> RwLockReadGuard<'_, ()> {
-        self.of(digest).read().await
+        self.lock_for(digest).read().await
     }
 
     /// Keeps pushes from using the name of a blob, until the guard is dropped. Returns nothing if a
     /// push is using it.
-    pub(crate) fn remove(&self, digest: &Digest) -> Option<RwLockWriteGuard<'_, ()>> {
-        self.of(digest).try_write().ok()
+    pub fn remove(&self, digest: &Digest) -> Option<RwLockWriteGuard<'_, ()>> {
+        self.lock_for(digest).try_write().ok()
     }
 
-    fn of(&self, digest: &Digest) -> &RwLock<()> {
+    fn lock_for(&self, digest: &Digest) -> &RwLock<()> {
         let [first, ..] = &self.0;
         digest.value().first().and_then(|byte| self.0.get(usize::from(*byte))).unwrap_or(first)
     }

@@ -3,16 +3,31 @@
 use std::collections::{BTreeSet, HashSet};
 
 use zot_macros::boxed;
-use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_oci::{Digest, Manifest, RepositoryName, Tag};
 
 use super::ContentStore;
 use crate::{
-    Error, ImageTimes, Result,
-    metadata::{RowKey, RowRange, rows::ManifestRow},
+    Error, Result,
+    tables::{ManifestTable, rows::ImageArrival},
 };
 
 /// Rows read at a time. Each may have 16 KiB.
 const MANIFESTS_AT_A_TIME: usize = 500;
+
+/// When an image was pushed and pulled. Times are in milliseconds since the Unix epoch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageTimes {
+    /// The tag; nothing for a manifest without tags.
+    pub tag: Option<Tag>,
+    /// The manifest.
+    pub digest: Digest,
+    /// When the tag was pushed, or the manifest if it has none.
+    pub pushed_unix_ms: u64,
+    /// When the tag or its manifest was pulled or used last; nothing if neither was counted.
+    pub pulled_unix_ms: Option<u64>,
+    /// Its arrival, if it was first pushed to another registry.
+    pub arrival: Option<ImageArrival>,
+}
 
 impl ContentStore {
     /// Returns the manifests of a repository that are not `tagged` and match a filter. Without
@@ -33,12 +48,12 @@ impl ContentStore {
             candidates.into_iter().filter(|digest| !tagged.contains(digest)).collect();
         let mut found = Vec::new();
         for digests in untagged.chunks(MANIFESTS_AT_A_TIME) {
-            let keys: Vec<RowKey> =
-                digests.iter().map(|digest| RowKey::Manifest(name.clone(), *digest)).collect();
-            let rows = self.metadata.get_many(&keys).await?;
-            for ((digest, key), row) in digests.iter().zip(&keys).zip(rows) {
+            let rows = self
+                .metadata
+                .read_many(digests.iter().map(|digest| ManifestTable::key(name, digest)))
+                .await?;
+            for (digest, row) in digests.iter().zip(rows) {
                 let Some(row) = row else { continue };
-                let row: ManifestRow = row.read(key)?;
                 match self.parsed_manifest(name, digest, &row).await {
                     Ok(manifest) if filter(&manifest) => found.push(ImageTimes {
                         tag: None,
@@ -56,14 +71,10 @@ impl ContentStore {
         Ok(found)
     }
 
-    pub(crate) async fn manifest_digests(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>> {
-        let mut digests = BTreeSet::new();
-        let mut keys =
-            self.metadata.all_keys(RowRange::Manifests(name.clone(), None), MANIFESTS_AT_A_TIME);
-        while let Some(key) = keys.next().await? {
-            let RowKey::Manifest(_, digest) = key else { continue };
-            digests.insert(digest);
-        }
-        Ok(digests)
+    /// Returns the digests of all manifests of a repository.
+    pub async fn manifest_digests(&self, name: &RepositoryName) -> Result<BTreeSet<Digest>> {
+        let manifests =
+            self.metadata.ids(ManifestTable::after(name, None), MANIFESTS_AT_A_TIME).all().await?;
+        Ok(manifests.into_iter().map(|(_, digest)| digest).collect())
     }
 }

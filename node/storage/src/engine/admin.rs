@@ -46,7 +46,7 @@ impl RegistryAdministration for Engine {
         webhook: u64,
         page: &PageRequest,
     ) -> Result<ListPage<WebhookDelivery>> {
-        let mut entries = self.content.recent_deliveries(webhook).await?;
+        let mut entries = self.events.recent_deliveries(webhook).await?;
         entries.truncate(page.entries_max);
         Ok(ListPage { entries, more: false })
     }
@@ -87,7 +87,7 @@ impl RegistryAdministration for Engine {
         if tags.len() > DESCRIBED_TAGS_MAX {
             return Err(RegistryError::internal("too many tags in one call"));
         }
-        Ok(self.content.tag_statuses(repository, tags).await?)
+        Ok(self.immutable_tags.tag_statuses(repository, tags).await?)
     }
 
     async fn preview_retention(
@@ -104,6 +104,6 @@ impl RegistryAdministration for Engine {
         _: &CallContext,
         repository: &RepositoryName,
     ) -> Result<Vec<QuotaStatus>> {
-        Ok(self.content.quota_statuses(repository).await?)
+        Ok(self.quotas.quota_statuses(repository).await?)
     }
 }

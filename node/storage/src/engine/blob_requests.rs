@@ -7,9 +7,9 @@ use zot_contract::{
     BlobInfo, BlobRequest, BlobUrl, Blobs as _, CallContext, FetchedBlob, Result, SegmentRole,
 };
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::{BlobAddress, blobs::SegmentSource};
 
 use super::{Engine, blobs::body};
-use crate::{BlobAddress, blobs::SegmentSource};
 
 /// The owner of a repository sends blobs of up to this size itself. Spreading them would cost more
 /// in calls and row reads than it saves in bandwidth.
@@ -28,7 +28,7 @@ impl Engine {
         let is_spread = request.role != SegmentRole::Alone && blobs.is_cached();
         let is_for_repair = request.role == SegmentRole::CachedOnly;
         let has_choice = valid_for.is_some() || is_spread || is_for_repair;
-        let link = if has_choice { self.link(repository, digest).await? } else { None };
+        let link = if has_choice { self.content.link(repository, digest).await? } else { None };
         let Some(link) = link else {
             return self.read_blob(cx, repository, digest, range).await.map(FetchedBlob::Here);
         };

@@ -7,13 +7,12 @@ use zot_contract::{
     CachedPulls, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, StoredManifest,
 };
 use zot_oci::{ManifestReference, RepositoryName};
-use zot_runtime::tasks::spawn;
+use zot_runtime::{tasks::spawn, telemetry::chain};
 
 use super::Engine;
 use crate::{
     Result,
-    error::chain,
-    metadata::{CachedReads, MetadataCache},
+    metadata_cache::{CachedReads, MetadataCache},
 };
 
 /// The longest time for which a gateway reuses a response.
@@ -82,7 +81,7 @@ impl Engine {
         CachedPulls { reference, digest, count, last_by }: CachedPulls,
     ) -> Result<()> {
         let found = self.content.manifest_row(repository, &digest).await?;
-        let Some((row, _)) = found.filter(|(row, _)| row.subject.is_none()) else { return Ok(()) };
+        let Some(row) = found.filter(|row| row.subject.is_none()) else { return Ok(()) };
         // Only a signature under one of cosign's tags is recognised by its content.
         let bytes = match &reference {
             ManifestReference::Tag(tag) if tag.digest_in_name().is_some() => {
@@ -91,7 +90,7 @@ impl Engine {
             _ => Bytes::new(),
         };
         let manifest = StoredManifest { info: row.info(digest)?, bytes };
-        self.count_pulls(&last_by, repository, &reference, &manifest, count);
+        self.pulls.count_pulls(&last_by, repository, &reference, &manifest, count);
         Ok(())
     }
 }

@@ -6,9 +6,10 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
+use zot_ports::metadata::{Range, Table};
 
 use super::Engine;
-use crate::metadata::{RowKey, RowRange};
+use crate::tables::{ReferrerTable, RepositoryTable, TagTable, rows::ReferrerRow};
 
 /// The most referrers read at a time: at most 8 MiB of rows, and more than most images have.
 const REFERRERS_AT_A_TIME: usize = 128;
@@ -20,13 +21,13 @@ impl Catalog for Engine {
         _cx: &CallContext,
         page: &PageRequest,
     ) -> Result<ListPage<RepositoryName>> {
-        let keys = self
-            .page(&RowRange::Repositories(page.after.as_deref().map(str::to_owned)), page)
-            .await?;
-        Ok(entries(keys, page, |key| match key {
-            RowKey::Repository(name) => Some(name),
-            _ => None,
-        }))
+        Ok(self
+            .list_page(
+                RepositoryTable::after(page.after.as_deref().map(str::to_owned)),
+                page,
+                |name| name,
+            )
+            .await?)
     }
 
     async fn list_tags(
@@ -35,12 +36,7 @@ impl Catalog for Engine {
         repository: &RepositoryName,
         page: &PageRequest,
     ) -> Result<ListPage<Tag>> {
-        let keys =
-            self.content.in_rows_or_layout(repository, || self.tag_keys(repository, page)).await?;
-        Ok(entries(keys, page, |key| match key {
-            RowKey::Tag(_, tag) => Some(tag),
-            _ => None,
-        }))
+        self.layouts.in_rows_or_layout(repository, || self.tag_page(repository, page)).await
     }
 
     async fn list_referrers(
@@ -51,11 +47,11 @@ impl Catalog for Engine {
         page: &PageRequest<Digest>,
     ) -> Result<ListPage<Descriptor>> {
         let mut gathered = ReferrersPage::new(page.entries_max);
-        let range = RowRange::Referrers(repository.clone(), *subject, page.after);
+        let range = ReferrerTable::after(repository, subject, page.after);
         let rows_max = page.entries_max.saturating_add(1).min(REFERRERS_AT_A_TIME);
-        let mut rows = self.content.metadata.scan_all(range, rows_max);
-        while let Some((key, row)) = rows.next().await? {
-            let entry = self.referrer(repository, &key, &row).await?;
+        let mut rows = self.content.metadata.rows(range, rows_max);
+        while let Some((_, row)) = rows.next().await? {
+            let entry = self.referrer(repository, row.value).await?;
             if entry.is_some_and(|entry| !gathered.take(entry)) {
                 break;
             }
@@ -65,39 +61,48 @@ impl Catalog for Engine {
 }
 
 impl Engine {
-    async fn tag_keys(
+    async fn tag_page(
         &self,
         repository: &RepositoryName,
         page: &PageRequest,
-    ) -> Result<Vec<RowKey>> {
-        let keys = self
-            .page(
-                &RowRange::Tags(repository.clone(), page.after.as_deref().map(str::to_owned)),
-                page,
-            )
-            .await?;
-        if keys.is_empty() && !self.repository_exists(repository).await? {
+    ) -> Result<ListPage<Tag>> {
+        let range = TagTable::after(repository, page.after.as_deref().map(str::to_owned));
+        let tags = self.list_page(range, page, |(_, tag)| tag).await?;
+        if tags.entries.is_empty()
+            && !tags.more
+            && !self.content.repository_exists(repository).await?
+        {
             return Err(RegistryError::NameUnknown { repository: repository.clone() });
         }
-        Ok(keys)
+        Ok(tags)
     }
 
     /// Reads one row more than the result page holds, to see whether there is another page.
-    pub(super) async fn page(
+    pub(super) async fn list_page<T: Table, E>(
         &self,
-        scan: &RowRange,
+        range: Range<T>,
         page: &PageRequest,
-    ) -> crate::Result<Vec<RowKey>> {
-        self.content.metadata.keys(scan, page.entries_max.saturating_add(1)).await
+        entry: fn(T::Id) -> E,
+    ) -> crate::Result<ListPage<E>> {
+        let ids =
+            self.content.metadata.ids(range, page.entries_max.saturating_add(1)).page().await?;
+        let more = ids.len() > page.entries_max;
+        Ok(ListPage { entries: ids.into_iter().take(page.entries_max).map(entry).collect(), more })
     }
-}
 
-pub(super) fn entries<T>(
-    keys: Vec<RowKey>,
-    page: &PageRequest,
-    entry: impl Fn(RowKey) -> Option<T>,
-) -> ListPage<T> {
-    let more = keys.len() > page.entries_max;
-    let entries = keys.into_iter().take(page.entries_max).filter_map(entry).collect();
-    ListPage { entries, more }
+    /// Returns the entry of a row; nothing if its manifest was deleted meanwhile.
+    async fn referrer(
+        &self,
+        repository: &RepositoryName,
+        ReferrerRow { entry, abridged }: ReferrerRow,
+    ) -> crate::Result<Option<Descriptor>> {
+        if !abridged {
+            return Ok(Some(entry));
+        }
+        let Some(row) = self.content.manifest_row(repository, &entry.digest).await? else {
+            return Ok(None);
+        };
+        let manifest = self.content.parsed_manifest(repository, &entry.digest, &row).await?;
+        Ok(Some(manifest.referrer_entry(entry.digest, &row.media_type, row.size)))
+    }
 }

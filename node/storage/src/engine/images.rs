@@ -1,7 +1,7 @@
 //! Image descriptions for the search index: tag rows, and the content of manifests and configs.
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use zot_contract::{
     CallContext, Catalog, DESCRIBED_BYTES_MAX, DESCRIBED_INDEXES_MAX, DESCRIBED_MAX,
     DESCRIBED_REFERRERS_MAX, DESCRIPTIONS_BYTES_MAX, DescribedImage, Images, ListPage,
@@ -9,18 +9,12 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
+use zot_ports::metadata::{Row, RowKey};
 
 use super::Engine;
-use crate::{
-    blobs::in_memory,
-    content::referring_manifest,
-    metadata::{
-        Row, RowKey, RowRange,
-        rows::{
-            BlobRow, BytesLocation, DeletedRow, FindingsRow, ImageArrival, LinkRow, ManifestRow,
-            PullsRow, SchemaRow, TagRow, is_push_time_exact,
-        },
-    },
+use crate::tables::{
+    DeletedManifestTable, FindingsTable, ManifestTable, PullsTable, SchemaTable, TagTable,
+    rows::{ManifestRow, TagRow, is_push_time_exact},
 };
 
 /// The most result pages of earlier values of tags that one request reads. The newest may be
@@ -41,30 +35,45 @@ impl Images for Engine {
         repository: &RepositoryName,
         page: &PageRequest,
     ) -> Result<ListPage<TaggedImage>> {
-        let (after, name) = (page.after.as_deref(), repository.clone());
-        let (scan, entries_max) = if page.by_digest {
+        let after = page.after.as_deref();
+        let metadata = &self.content.metadata;
+        let entries_max =
+            if page.by_digest { page.entries_max.min(MANIFESTS_MAX) } else { page.entries_max };
+        let mut listed = Vec::new();
+        if page.by_digest {
             let after = after.map(str::parse).transpose().map_err(RegistryError::internal)?;
-            (RowRange::Manifests(name, after), page.entries_max.min(MANIFESTS_MAX))
+            for ((_, digest), row) in metadata
+                .rows(ManifestTable::after(repository, after), entries_max + 1)
+                .page()
+                .await?
+            {
+                let ManifestRow { pushed_unix_ms, pushed_by, arrival, is_pinned, .. } = row.value;
+                let image = TaggedImage::new(Tag::of_digest(&digest), digest);
+                listed
+                    .push((TaggedImage { pushed_unix_ms, pushed_by, is_pinned, ..image }, arrival));
+            }
         } else {
-            (RowRange::Tags(name, after.map(str::to_owned)), page.entries_max)
-        };
-        let mut rows = self.content.metadata.scan(&scan, entries_max.saturating_add(1)).await?;
-        if rows.is_empty() && !self.repository_exists(repository).await? {
+            let range = TagTable::after(repository, after.map(str::to_owned));
+            for ((_, tag), row) in
+                metadata.rows(range, entries_max.saturating_add(1)).page().await?
+            {
+                let image = TaggedImage::new(tag, row.target()?);
+                let TagRow { pushed_unix_ms, pushed_by, arrival, .. } = row.value;
+                listed.push((TaggedImage { pushed_unix_ms, pushed_by, ..image }, arrival));
+            }
+        }
+        if listed.is_empty() && !self.content.repository_exists(repository).await? {
             return Err(RegistryError::NameUnknown { repository: repository.clone() });
         }
-        let more = rows.len() > entries_max;
-        rows.truncate(entries_max);
-        let listed = rows.into_iter().filter_map(|(key, row)| listed_image(&key, &row).transpose());
-        let listed = listed.collect::<crate::Result<Vec<_>>>()?;
-        let keys =
-            listed.iter().map(|(image, _)| RowKey::Pulls(repository.clone(), image.digest.into()));
-        let keys: Vec<RowKey> = keys.chain([RowKey::Schema]).collect();
-        let mut rows = self.content.metadata.get_many(&keys).await?;
-        let schema = rows.pop().flatten().map(|row| row.read::<SchemaRow>(&RowKey::Schema));
-        let since = schema.transpose()?.unwrap_or_default().tags_since_unix_ms;
+        let more = listed.len() > entries_max;
+        listed.truncate(entries_max);
+        let pulls_key = |image: &TaggedImage| PullsTable::key(repository, &image.digest.into());
+        let keys = listed.iter().map(|(image, _)| pulls_key(image).raw);
+        let rows = metadata.read_set(keys.chain([SchemaTable::key().raw]).collect()).await?;
+        let since = rows.get(SchemaTable::key())?.map_or(0, |schema| schema.tags_since_unix_ms);
         let mut entries = Vec::with_capacity(listed.len());
-        for (((image, arrival), key), row) in listed.into_iter().zip(&keys).zip(rows) {
-            let pulls: PullsRow = row.map(|row| row.read(key)).transpose()?.unwrap_or_default();
+        for (image, arrival) in listed {
+            let pulls = rows.get(pulls_key(&image))?.map(|row| row.value).unwrap_or_default();
             entries.push(TaggedImage {
                 pulls: pulls.count,
                 pulled_unix_ms: pulls.last_unix_ms,
@@ -85,7 +94,7 @@ impl Images for Engine {
     ) -> Result<Vec<PastTag>> {
         let (mut newest, mut after) = (Vec::new(), tag.map(|tag| (tag.clone(), 0)));
         for _ in 0..PAST_PAGES_MAX {
-            let page = self.past_tags(repository, after).await?;
+            let page = self.tag_history().past_tags(repository, after).await?;
             let is_asked_for = |past: &PastTag| tag.is_none_or(|tag| past.tag == *tag);
             let next = page.last().filter(|last| page.len() == PAST_TAGS_MAX && is_asked_for(last));
             after = next.map(|last| (last.tag.clone(), last.replaced_unix_ms));
@@ -107,26 +116,19 @@ impl Images for Engine {
         whole: bool,
     ) -> Result<Vec<Option<Bytes>>> {
         let digests = digests.get(..DESCRIBED_MAX).unwrap_or(digests);
-        let keys: Vec<RowKey> = digests
-            .iter()
-            .flat_map(|digest| {
-                [RowKey::Findings(*digest), RowKey::Manifest(repository.clone(), *digest)]
-            })
-            .collect();
-        let rows = if keys.is_empty() {
-            Vec::new()
-        } else {
-            self.content.metadata.get_many(&keys).await?
-        };
-        let (mut found, mut bytes) = (Vec::with_capacity(digests.len()), 0);
-        for (keys, rows) in keys.chunks(2).zip(rows.chunks(2)) {
-            let findings = match (keys, rows) {
-                // The findings of a manifest that only other repositories have are not for the
-                // readers of this one.
-                ([key, _], [Some(row), Some(_)]) => Some(row.read::<FindingsRow>(key)?)
-                    .map(|row| if whole { row.full } else { row.brief }),
-                _ => None,
-            };
+        let keys = digests.iter().flat_map(|digest| {
+            [FindingsTable::key(digest).raw, ManifestTable::key(repository, digest).raw]
+        });
+        let rows = self.content.metadata.read_set(keys.collect()).await?;
+        let mut found = Vec::with_capacity(digests.len());
+        let mut bytes = 0;
+        for digest in digests {
+            // The findings of a manifest that only other repositories have are not for the
+            // readers of this one.
+            let findings = rows
+                .get(FindingsTable::key(digest))?
+                .filter(|_| rows.contains(ManifestTable::key(repository, digest)));
+            let findings = findings.map(|row| if whole { row.value.full } else { row.value.brief });
             let findings = findings.filter(|findings| !findings.is_empty());
             bytes += findings.as_ref().map_or(0, Bytes::len);
             if bytes > DESCRIPTIONS_BYTES_MAX && !found.is_empty() {
@@ -145,11 +147,10 @@ impl Images for Engine {
     ) -> Result<Vec<Option<DescribedImage>>> {
         let digests = digests.get(..DESCRIBED_MAX).unwrap_or(digests);
         let keys: Vec<RowKey> =
-            digests.iter().map(|digest| RowKey::Manifest(repository.clone(), *digest)).collect();
+            digests.iter().map(|digest| ManifestTable::key(repository, digest).raw).collect();
         let rows = self.content.metadata.get_many(&keys).await?;
-        let asked = stream::iter(digests.iter().copied().zip(keys).zip(rows));
-        let mut described = asked
-            .map(|((digest, key), row)| self.describe(cx, repository, digest, key, row))
+        let mut described = stream::iter(digests.iter().copied().zip(rows))
+            .map(|(digest, row)| self.describe(cx, repository, digest, row))
             .buffered(AT_A_TIME);
         let (mut images, mut bytes) = (Vec::with_capacity(digests.len()), 0);
         while let Some(image) = described.next().await {
@@ -169,37 +170,15 @@ impl Images for Engine {
     }
 }
 
-/// Reads the row of a tag or a manifest.
-fn listed_image(
-    key: &RowKey,
-    row: &Row,
-) -> crate::Result<Option<(TaggedImage, Option<ImageArrival>)>> {
-    Ok(Some(match key {
-        RowKey::Tag(_, tag) => {
-            let TagRow { digest, pushed_unix_ms, pushed_by, arrival, .. } = row.read(key)?;
-            let image = TaggedImage::new(tag.clone(), Digest::try_from(&digest)?);
-            (TaggedImage { pushed_unix_ms, pushed_by, ..image }, arrival)
-        }
-        RowKey::Manifest(_, digest) => {
-            let ManifestRow { pushed_unix_ms, pushed_by, arrival, is_pinned, .. } =
-                row.read(key)?;
-            let image = TaggedImage::new(Tag::of_digest(digest), *digest);
-            (TaggedImage { pushed_unix_ms, pushed_by, is_pinned, ..image }, arrival)
-        }
-        _ => return Ok(None),
-    }))
-}
-
 impl Engine {
     async fn describe(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
         digest: Digest,
-        key: RowKey,
         row: Option<Row>,
     ) -> Result<Option<DescribedImage>> {
-        let row = row.map(|row| row.read::<ManifestRow>(&key)).transpose()?;
+        let row = row.map(|row| ManifestTable::key(repository, &digest).decode(row)).transpose()?;
         let Some(row) = row.filter(|row| row.size <= DESCRIBED_BYTES_MAX as u64) else {
             return Ok(None);
         };
@@ -211,7 +190,7 @@ impl Engine {
                 .as_ref()
                 .and_then(zot_oci::Manifest::config)
             {
-                Some(config) => self.small_blob(repository, &config.digest).await?,
+                Some(config) => self.content.small_blob(repository, &config.digest).await?,
                 None => Bytes::new(),
             };
             crate::Result::Ok((bytes, config))
@@ -248,14 +227,14 @@ impl Engine {
         if manifests.len() < 2 {
             return Ok(manifests);
         }
-        let key = |manifest: &Descriptor| RowKey::Manifest(repository.clone(), manifest.digest);
-        let keys: Vec<RowKey> = manifests.iter().map(key).collect();
-        let rows = self.content.metadata.get_many(&keys).await?;
-        let mut timed = Vec::with_capacity(manifests.len());
-        for ((manifest, key), row) in manifests.into_iter().zip(&keys).zip(rows) {
-            let row = row.map(|row| row.read::<ManifestRow>(key)).transpose()?;
-            timed.push((row.map_or(0, |row| row.pushed_unix_ms), manifest));
-        }
+        let keys =
+            manifests.iter().map(|manifest| ManifestTable::key(repository, &manifest.digest));
+        let rows = self.content.metadata.read_many(keys).await?;
+        let mut timed: Vec<_> = rows
+            .iter()
+            .map(|row| row.as_ref().map_or(0, |row| row.pushed_unix_ms))
+            .zip(manifests)
+            .collect();
         timed.sort_by_key(|(pushed_unix_ms, _)| *pushed_unix_ms);
         Ok(timed.into_iter().map(|(_, manifest)| manifest).collect())
     }
@@ -267,60 +246,25 @@ impl Engine {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<(Vec<Digest>, u64)> {
-        let keys = self
+        let indexes =
+            self.content.referring_page(repository, digest, None, DESCRIBED_INDEXES_MAX).await?;
+        // An interrupted push may have left a reference without its manifest.
+        let rows = self
             .content
             .metadata
-            .keys(&RowRange::References(repository.clone(), *digest, None), DESCRIBED_INDEXES_MAX)
+            .read_many(indexes.iter().map(|index| ManifestTable::key(repository, index)))
             .await?;
-        let indexes: Vec<Digest> = keys.iter().filter_map(referring_manifest).collect();
-        // An interrupted push may have left a reference without its manifest.
-        let keys: Vec<RowKey> =
-            indexes.iter().map(|index| RowKey::Manifest(repository.clone(), *index)).collect();
-        let rows = if keys.is_empty() {
-            Vec::new()
-        } else {
-            self.content.metadata.get_many(&keys).await?
-        };
         let (mut present, mut deleted_unix_ms) = (Vec::new(), 0);
         for (index, row) in indexes.into_iter().zip(rows) {
-            let key = RowKey::Deleted(repository.clone(), index);
             if row.is_some() {
                 present.push(index);
-            } else if let Some(deleted) = self.content.metadata.get(&key).await? {
-                deleted_unix_ms =
-                    deleted.read::<DeletedRow>(&key)?.deleted_unix_ms.max(deleted_unix_ms);
+            } else if let Some(deleted) =
+                self.content.metadata.value(DeletedManifestTable::key(repository, &index)).await?
+            {
+                deleted_unix_ms = deleted.deleted_unix_ms.max(deleted_unix_ms);
             }
         }
         Ok((present, deleted_unix_ms))
-    }
-
-    /// Returns the bytes of a blob; none if the repository does not have it, or if it is large.
-    pub(super) async fn small_blob(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> crate::Result<Bytes> {
-        let keys = [RowKey::Link(repository.clone(), *digest), RowKey::Blob(*digest)];
-        let [link, blob] = &self.content.metadata.get_many(&keys).await?[..] else {
-            return Ok(Bytes::new());
-        };
-        let [link_key, blob_key] = &keys;
-        let link: Option<LinkRow> = link.as_ref().map(|row| row.read(link_key)).transpose()?;
-        let Some(link) =
-            link.filter(|link| link.size <= DESCRIBED_BYTES_MAX as u64 && !link.damaged)
-        else {
-            return Ok(Bytes::new());
-        };
-        if link.location() == BytesLocation::Inline {
-            let blob: Option<BlobRow> = blob.as_ref().map(|row| row.read(blob_key)).transpose()?;
-            return Ok(blob.map(|blob| blob.inline).unwrap_or_default());
-        }
-        let mut bytes = Vec::with_capacity(link.size as usize);
-        let mut pieces = in_memory(self.read_linked(repository, digest, &link, None).await?);
-        while let Some(piece) = pieces.try_next().await? {
-            bytes.extend_from_slice(&piece);
-        }
-        Ok(bytes.into())
     }
 }
 
@@ -343,16 +287,15 @@ mod tests {
             content::{CONFIG, ManifestBuilder, blob_of, describe},
         },
     };
-
-    use super::*;
-    use crate::{
-        WallClock,
-        blobs::{FilesystemBlobs, MemoryBlobs},
-        layout::StoragePaths,
-        metadata::INLINE_BYTES_MAX,
-        metadata::MemoryMetadata,
+    use zot_local::{StoragePaths, blobs::FilesystemBlobs};
+    use zot_ports::{
+        blobs::MemoryBlobs,
+        metadata::{INLINE_BYTES_MAX, MemoryMetadata},
         sessions::MemorySessions,
     };
+
+    use super::*;
+    use crate::WallClock;
 
     #[tokio::test]
     async fn descriptions_end_before_an_image_that_cannot_be_read() {
@@ -373,7 +316,7 @@ mod tests {
             images.push(image.digest);
             client.put(image).await.unwrap();
         }
-        let file = StoragePaths::new(root.path()).blob(&crate::BlobKey::shared(&configs[1]));
+        let file = StoragePaths::new(root.path()).blob(&zot_ports::BlobKey::shared(&configs[1]));
         fs::remove_file(&file).unwrap();
         // A link to itself exists, but cannot be opened.
         symlink(&file, &file).unwrap();
@@ -396,7 +339,7 @@ mod tests {
             Arc::<MemorySessions>::default(),
             true,
         )
-        .with_wall_clock(WallClock::of(move || begun + seconds()));
+        .with_wall_clock(WallClock::new(move || begun + seconds()));
         let client = SuiteClient::new(&(Arc::new(engine) as Arc<dyn Registry>), "app");
         client.push_blob(b"{}".to_vec()).await;
         let image = ManifestBuilder::image(&describe(CONFIG, b"{}"), &[]);

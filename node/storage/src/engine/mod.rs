@@ -2,17 +2,20 @@
 
 mod admin;
 mod blob_requests;
+mod blob_writer;
 mod blobs;
 mod cached;
 mod catalog;
-mod findings;
+
 mod images;
-pub(crate) mod links;
+
 mod manifests;
-mod operations;
+
 mod projects;
-mod pulls;
+
 mod referenced;
+mod scans;
+mod services;
 #[cfg(test)]
 mod tests;
 mod uploads;
@@ -22,27 +25,37 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, timeout};
 use zot_macros::boxed;
+use zot_ports::{
+    blobs::{BlobStore, MemoryBlobs},
+    metadata::{MemoryMetadata, MetadataStore},
+    sessions::{MemorySessions, UploadSessionStore},
+};
+use zot_runtime::telemetry::chain;
 
 use crate::{
     ContentStore, Result, WallClock,
-    blobs::{BlobStore, MemoryBlobs},
-    error::chain,
-    metadata::{ChangeWatchers, MemoryMetadata, MetadataCache, MetadataStore},
-    projection::Projector,
-    quota::{QuotaCounters, RepositoryLimit},
-    replication::OwnSite,
-    sessions::{MemorySessions, UploadSessionStore},
+    events::EventOutbox,
+    image_layouts::{ImageLayouts, projection::Projector},
+    immutable_tags::ImmutableTags,
+    metadata_cache::MetadataCache,
+    pulls::PullLog,
+    quota::{CacheSize, QuotaCounters, Quotas, RepositoryLimit},
+    replication::{OwnSite, ReplicationLog},
+    watched::ChangeWatchers,
     writers::WriterGuard,
 };
-pub(crate) use findings::scan_of;
-pub use findings::{SCANNER, ScannedImage};
-pub(crate) use manifests::PushRows;
-pub use manifests::{ReceivedChange, ReceivedOutcome, RestoredTags};
-pub use projects::ProjectWriteCheck;
-pub(crate) use pulls::PullCounts;
-pub use pulls::PullStatistics;
 use uploads::{OpenUploads, save_all};
-pub(crate) use uploads::{UploadActivity, remove_unsaved};
+
+pub use self::{
+    manifests::{
+        ManifestWriter, RESTORED_FOR, ReceivedChange, ReceivedOutcome, RestoredTags, SiteChanges,
+        TagHistory,
+    },
+    projects::ProjectWriteCheck,
+    scans::{SCANNER, ScanResults, ScannedImage},
+    uploads::{UploadActivity, UploadManager},
+};
+pub(crate) use uploads::remove_unsaved;
 
 /// How long a stop waits for stores that may be unreachable, to delete its heartbeat.
 const HEARTBEAT_DELETED_WITHIN: Duration = Duration::from_secs(2);
@@ -56,17 +69,32 @@ const FILES_COMPARED_WITHIN: Duration = Duration::from_secs(3);
 /// A clone is another handle on the same registry.
 #[derive(Debug, Clone)]
 pub struct Engine {
-    /// The content of the repositories, for jobs that need nothing else.
+    /// The rows and bytes of the repositories.
     pub content: ContentStore,
-    pub(crate) sessions: Arc<dyn UploadSessionStore>,
+    /// The image layouts.
+    pub layouts: Arc<ImageLayouts>,
+    /// The space that repositories may use.
+    pub quotas: Arc<Quotas>,
+    /// The space that the pull-through cache may use.
+    pub cache_size: Arc<CacheSize>,
+    /// The events for webhooks and NATS.
+    pub events: Arc<EventOutbox>,
+    /// The changes for other sites.
+    pub replication: Arc<ReplicationLog>,
+    /// The rules for immutable tags.
+    pub immutable_tags: Arc<ImmutableTags>,
+    /// The pull statistics.
+    pub pulls: Arc<PullLog>,
+    /// The saved state of uploads.
+    pub sessions: Arc<dyn UploadSessionStore>,
     uploads: Arc<OpenUploads>,
-    pub(crate) activity: Arc<UploadActivity>,
+    /// The repositories that clients are uploading to.
+    pub activity: Arc<UploadActivity>,
     /// How long a client may use a link to a blob; without it, clients get no links.
     links_valid_for: Option<Duration>,
     /// Serves the reads of clients, if the rows are in a database.
     metadata_cache: Option<Arc<MetadataCache>>,
-    /// Pulls that are not in rows yet.
-    pub(crate) pulls: Arc<PullCounts>,
+
     /// The most repositories that may exist; any number without it.
     repository_limit: Option<RepositoryLimit>,
     /// Decides whether the rows of projects may be written; always without it.
@@ -87,19 +115,46 @@ impl Engine {
         sessions: Arc<dyn UploadSessionStore>,
         dedupe: bool,
     ) -> Self {
+        Self::assemble(
+            ContentStore::new(metadata, blobs, dedupe, None),
+            sessions,
+            None,
+            ChangeWatchers::default(),
+        )
+    }
+
+    /// Creates an engine whose metadata store reports to `watchers`.
+    pub(crate) fn assemble(
+        content: ContentStore,
+        sessions: Arc<dyn UploadSessionStore>,
+        projector: Option<Arc<Projector>>,
+        watchers: ChangeWatchers,
+    ) -> Self {
+        // The rules apply to changes in image layouts too.
+        let immutable_tags = projector.as_ref().map_or_else(
+            || ImmutableTags::new(content.clone()),
+            |projector| projector.importer.immutable_tags.clone(),
+        );
         Self {
-            content: ContentStore::new(metadata, blobs, dedupe),
+            layouts: Arc::new(ImageLayouts::new(content.clone(), projector)),
+            quotas: Arc::new(Quotas::new(content.clone(), None)),
+            cache_size: Arc::new(CacheSize::new(content.clone(), None)),
+            events: Arc::new(EventOutbox::new(content.clone())),
+            replication: Arc::new(ReplicationLog { content: content.clone(), site: None }),
+            immutable_tags: Arc::new(immutable_tags),
+            pulls: Arc::new(PullLog::new(content.clone())),
+            content,
             sessions,
             uploads: Arc::default(),
             activity: Arc::default(),
             links_valid_for: None,
             metadata_cache: None,
-            pulls: Arc::default(),
+
             repository_limit: None,
             project_check: None,
             mandatory_annotations: Arc::default(),
             imitates_distribution: false,
-            watchers: ChangeWatchers::default(),
+            watchers,
         }
     }
 
@@ -125,7 +180,7 @@ impl Engine {
     #[must_use]
     pub fn with_collection(mut self, kept_for: Duration) -> Self {
         self.content.kept_for = Some(kept_for);
-        self
+        self.with_shared_content()
     }
 
     /// Rejects pushes that would create more repositories than the limit allows.
@@ -136,19 +191,20 @@ impl Engine {
 
     /// Limits the space that groups of repositories use.
     #[must_use]
-    pub fn with_quotas(mut self, quotas: Option<QuotaCounters>) -> Self {
-        (self.content.quotas, self.content.open_uploads) = Default::default();
-        self.content.swap_quotas(quotas);
-        self
+    pub fn with_quotas(self, quotas: Option<QuotaCounters>) -> Self {
+        Self { quotas: Arc::new(Quotas::new(self.content.clone(), quotas)), ..self }
     }
 
-    /// Limits the space that copies of upstream images use, in bytes: see
-    /// [`GarbageCollector::trim_copies`](crate::GarbageCollector::trim_copies).
+    /// Limits the space that copies of upstream images use, in bytes.
     #[must_use]
-    pub fn with_size_of_copies(mut self, size: Option<u64>) -> Self {
-        self.content.copies = Arc::default();
-        self.content.swap_size_of_copies(size);
-        self
+    pub fn with_size_of_copies(self, size: Option<u64>) -> Self {
+        Self { cache_size: Arc::new(CacheSize::new(self.content.clone(), size)), ..self }
+    }
+
+    /// Writes the rows of projects only if `check` allows it.
+    #[must_use]
+    pub fn with_project_check(self, check: ProjectWriteCheck) -> Self {
+        Self { project_check: Some(check), ..self }
     }
 
     /// Refuses images that lack one of these annotations.
@@ -165,18 +221,18 @@ impl Engine {
     }
 
     /// Writes an event about each change for each of these sinks: see
-    /// [`ContentStore::waiting_events`].
+    /// [`EventOutbox::waiting_events`].
     #[must_use]
     pub fn with_events(mut self, sinks: Vec<u64>) -> Self {
-        self.content.events = Arc::default();
-        self.content.replace_event_router(Some(Arc::new(sinks)));
+        self.events = Arc::new(EventOutbox::new(self.content.clone()));
+        self.events.replace_event_router(Some(Arc::new(sinks)));
         self
     }
 
     /// Stamps the changes of replicated repositories, and queues them for sites and targets.
     #[must_use]
     pub fn with_site(mut self, site: Option<OwnSite>) -> Self {
-        self.content.site = site.map(Arc::new);
+        Arc::make_mut(&mut self.replication).site = site.map(Arc::new);
         self
     }
 
@@ -184,12 +240,7 @@ impl Engine {
     #[must_use]
     pub fn with_writer_guard(mut self, guard: Option<Arc<WriterGuard>>) -> Self {
         self.content.writer_guard = guard;
-        self
-    }
-
-    /// Reports the changes that the metadata store publishes to `watchers`.
-    pub(crate) fn with_watchers(self, watchers: ChangeWatchers) -> Self {
-        Self { watchers, ..self }
+        self.with_shared_content()
     }
 
     /// Returns those who follow the changes that this process makes.
@@ -201,13 +252,34 @@ impl Engine {
     #[must_use]
     pub fn with_wall_clock(mut self, wall: WallClock) -> Self {
         self.content.wall = wall;
+        self.with_shared_content()
+    }
+
+    /// Gives all parts the options of `self.content`.
+    fn with_shared_content(mut self) -> Self {
+        for content in [
+            &mut Arc::make_mut(&mut self.layouts).content,
+            &mut Arc::make_mut(&mut self.quotas).content,
+            &mut Arc::make_mut(&mut self.cache_size).content,
+            &mut Arc::make_mut(&mut self.events).content,
+            &mut Arc::make_mut(&mut self.replication).content,
+            &mut Arc::make_mut(&mut self.immutable_tags).content,
+            &mut Arc::make_mut(&mut self.pulls).content,
+        ] {
+            content.clone_from(&self.content);
+        }
         self
     }
 
-    /// Keeps image layouts up to date with what the engine stores.
-    pub(crate) fn with_projector(mut self, projector: Arc<Projector>) -> Self {
-        self.content.projector = Some(projector);
-        self
+    /// Whether other processes can have the same repositories, because the metadata is in a
+    /// service.
+    pub fn is_shared(&self) -> bool {
+        !self.content.has_local_metadata()
+    }
+
+    /// Whether images are refused for their annotations, which only a push finds out.
+    pub fn requires_annotations(&self) -> bool {
+        !self.mandatory_annotations.is_empty()
     }
 
     /// Saves uploads and pull statistics that are only in memory, updates image layouts, and
@@ -218,24 +290,24 @@ impl Engine {
         let begun = Instant::now();
         // Each step has to end after a share of the time, so that it leaves time for the next ones.
         let until = |hundredths| (within / 100 * hundredths).saturating_sub(begun.elapsed());
-        let saved = in_time(until(30), save_all(self)).await;
+        let saved = in_time(until(30), save_all(&self.upload_manager())).await;
         // If one step fails, the others still run.
-        if let Err(error) = in_time(until(40), self.save_pulls()).await {
+        if let Err(error) = in_time(until(40), self.pulls.save_pulls()).await {
             tracing::warn!(error = %chain(&error), "could not write the last pull statistics");
         }
-        let projected = timeout(until(70), self.content.project()).await.unwrap_or(Ok(()));
+        let projected = timeout(until(70), self.layouts.project()).await.unwrap_or(Ok(()));
         // A store with very many images is not compared whole.
         let completed =
-            timeout(until(80).min(FILES_COMPARED_WITHIN), self.content.complete_layouts()).await;
+            timeout(until(80).min(FILES_COMPARED_WITHIN), self.layouts.complete_layouts()).await;
         if let Ok(Err(error)) = completed {
             tracing::warn!(error = %chain(&error), "could not put missing files back into image layouts");
         }
         if self.content.blobs.staging().reuses_names && saved.is_ok() {
             // If this fails, the next start looks for leftovers in vain.
-            timeout(until(90), self.content.end_use()).await.ok();
+            timeout(until(90), self.in_use_record().end_use()).await.ok();
         }
         // If this fails, the next recount corrects the usage.
-        timeout(until(95), self.content.save_usage()).await.ok();
+        timeout(until(95), self.quotas.save_usage()).await.ok();
         if let Some(guard) = &self.content.writer_guard {
             timeout(until(98).min(HEARTBEAT_DELETED_WITHIN), guard.leave()).await.ok();
         }

@@ -9,12 +9,13 @@ use zot_contract::{
     ProjectRowWrite, ProjectStorage, Result, UserName, project_rows_that_fit,
 };
 use zot_macros::boxed;
+use zot_ports::metadata::{RawValue, RowCondition, RowKey};
 use zot_timing::ExponentialBackoff;
 
 use super::Engine;
-use crate::metadata::{
-    CommitOutcome, RowCondition, RowKey, RowRange, Transaction,
+use crate::{
     format::{FormatNeed, raise_format},
+    tables::ProjectTable,
 };
 
 /// How long a write waits for a check that cannot decide yet. A new cluster needs a moment to learn
@@ -51,14 +52,6 @@ impl fmt::Debug for ProjectWriteCheck {
     }
 }
 
-impl Engine {
-    /// Writes the rows of projects only if `check` allows it.
-    #[must_use]
-    pub fn with_project_check(self, check: ProjectWriteCheck) -> Self {
-        Self { project_check: Some(check), ..self }
-    }
-}
-
 #[boxed]
 impl ProjectStorage for Engine {
     async fn get_project_rows(
@@ -68,7 +61,7 @@ impl ProjectStorage for Engine {
         keys: &[String],
     ) -> Result<Vec<Option<Bytes>>> {
         let keys: Vec<RowKey> =
-            keys.iter().take(PROJECT_READS_MAX).cloned().map(RowKey::Project).collect();
+            keys.iter().take(PROJECT_READS_MAX).map(|key| ProjectTable::key(key).raw).collect();
         let rows = match keys.as_slice() {
             [] => Vec::new(),
             [key] => vec![self.content.metadata.get(key).await?],
@@ -85,12 +78,9 @@ impl ProjectStorage for Engine {
         _keeper: &UserName,
         range: &ProjectRowRange,
     ) -> Result<ListPage<ProjectRow>> {
-        let scan = RowRange::Projects(range.prefix.clone(), range.after.clone());
-        let rows = self.content.metadata.scan(&scan, range.limit() + 1).await?;
-        let rows = rows.into_iter().filter_map(|(key, row)| match key {
-            RowKey::Project(key) => Some(ProjectRow { key, value: row.value }),
-            _ => None,
-        });
+        let scan = ProjectTable::after(range.prefix.clone(), range.after.clone());
+        let rows = self.content.metadata.rows(scan, range.limit() + 1).page().await?;
+        let rows = rows.into_iter().map(|(key, row)| ProjectRow { key, value: row.value.0 });
         Ok(range.page(rows.collect()))
     }
 
@@ -107,24 +97,25 @@ impl ProjectStorage for Engine {
             // An earlier release must not start on this database: it would enforce no rule.
             raise_format(self.content.metadata.as_ref(), None, FormatNeed::Projects).await?;
         }
-        let mut transaction = Transaction::new();
+        let mut changes = Vec::new();
         for write in writes {
-            let key = RowKey::Project(write.key.clone());
+            let key = ProjectTable::key(&write.key);
             let expect = match &write.expect {
                 ProjectRowCondition::Anything => RowCondition::Anything,
                 ProjectRowCondition::Absent => RowCondition::Absent,
-                ProjectRowCondition::Value(value) => match self.content.metadata.get(&key).await? {
-                    Some(row) if row.value == *value => RowCondition::Version(row.version),
-                    _ => return Ok(false),
-                },
+                ProjectRowCondition::Value(value) => {
+                    match self.content.metadata.read(key.clone()).await? {
+                        Some(row) if row.0 == *value => RowCondition::Version(row.version),
+                        _ => return Ok(false),
+                    }
+                }
             };
-            match &write.value {
-                Some(value) => transaction.put(key, expect, value.clone()),
-                None => transaction.delete(key, expect),
-            }
+            changes.push(match &write.value {
+                Some(value) => key.put_if(expect, &RawValue(value.clone())),
+                None => key.delete_if(expect),
+            });
         }
-        Ok(transaction.is_empty()
-            || self.content.metadata.commit(transaction).await? == CommitOutcome::Committed)
+        Ok(changes.is_empty() || self.content.metadata.apply(changes).await?)
     }
 }
 

@@ -8,29 +8,36 @@
 //! manifest rewrites the rows of what that lists, so it is either seen here or makes the deletion
 //! start over.
 
-use zot_contract::{CallContext, Result};
+use std::sync::Arc;
+
+use zot_contract::Result;
 use zot_oci::{Digest, RepositoryName};
 
-use super::{Engine, manifests::undeletable};
 use crate::{
-    metadata::{RowKey, RowRange, rows::TagRow},
-    replication::ChangeSource,
+    changes::{ChangeOrigin, undeletable},
+    content::ContentStore,
+    immutable_tags::ImmutableTags,
 };
 
-/// Tags read at a time.
-const TAGS_AT_A_TIME: usize = 1000;
+/// Checks deletions against the references of manifests.
+#[derive(Debug, Clone)]
+pub(crate) struct ReferenceCheck {
+    pub(crate) content: ContentStore,
+    pub(crate) immutable_tags: Arc<ImmutableTags>,
+    pub(crate) imitates_distribution: bool,
+}
 
-impl Engine {
+impl ReferenceCheck {
     /// Returns a manifest whose reference to `target` prevents its deletion. Fails if an immutable
     /// tag prevents it.
     pub(super) async fn blocking_manifest(
         &self,
-        cx: &CallContext,
+        origin: ChangeOrigin<'_>,
         repository: &RepositoryName,
         target: &Digest,
     ) -> Result<Option<Digest>> {
         let manifest = self.content.referencing_manifest(repository, target).await?;
-        let is_of_client = !cx.is_internal && matches!(self.content.source, ChangeSource::Here);
+        let is_of_client = matches!(origin, ChangeOrigin::Client);
         if manifest.is_none() || !self.imitates_distribution || !is_of_client {
             return Ok(manifest);
         }
@@ -44,27 +51,26 @@ impl Engine {
         repository: &RepositoryName,
         target: &Digest,
     ) -> Result<()> {
-        let content = &self.content;
-        content.refresh_tag_rules(true).await?;
+        self.immutable_tags.refresh_tag_rules(true).await?;
         let mut immutable = Vec::new();
-        let mut rows =
-            content.metadata.scan_all(RowRange::Tags(repository.clone(), None), TAGS_AT_A_TIME);
-        while let Some((key, row)) = rows.next().await? {
-            let RowKey::Tag(_, tag) = &key else { continue };
-            let digest = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
+        for (tag, digest) in self.content.tags(repository).await? {
             // The deletion of a manifest checks its own tags.
             if digest != *target
-                && content.tag_protection(repository, tag, &digest).await?.is_protected()
+                && self
+                    .immutable_tags
+                    .tag_protection(repository, &tag, &digest)
+                    .await?
+                    .is_protected()
             {
-                immutable.push((tag.clone(), digest));
+                immutable.push((tag, digest));
             }
         }
         if immutable.is_empty() {
             return Ok(());
         }
-        let (images, _) = content.manifests_with(repository, target).await?;
+        let (images, _) = self.content.manifests_with(repository, target).await?;
         match immutable.iter().find(|(_, digest)| images.contains(digest)) {
-            Some((tag, digest)) => Err(undeletable(repository, tag, digest)),
+            Some((tag, digest)) => Err(undeletable(repository, tag, digest).into()),
             None => Ok(()),
         }
     }

@@ -1,24 +1,22 @@
 //! User records. Each has a row, which is replaced only if it has not changed since it was read.
 
-use prost::Message;
 use zot_contract::{
     CallContext, FoundUser, ListPage, PageRequest, RegistryError, Result, UserName, UserRecord,
     UserRevision, Users,
 };
 use zot_macros::boxed;
+use zot_ports::metadata::RowCondition;
 
-use super::{Engine, catalog::entries};
-use crate::metadata::{
-    CommitOutcome, RowCondition, RowKey, RowRange, Transaction,
-    rows::user::{UserRow, record},
-};
+use super::Engine;
+use crate::tables::{UserTable, rows::user_record};
 
 #[boxed]
 impl Users for Engine {
     async fn find_user(&self, _cx: &CallContext, user: &UserName) -> Result<Option<FoundUser>> {
-        let key = RowKey::User(user.clone());
-        let Some(row) = self.content.metadata.get(&key).await? else { return Ok(None) };
-        let record = record(row.read::<UserRow>(&key)?, &key)?;
+        let Some(row) = self.content.metadata.read(UserTable::key(user)).await? else {
+            return Ok(None);
+        };
+        let record = user_record(row.value, &row.key.raw)?;
         Ok(Some(FoundUser { revision: UserRevision(row.version), record }))
     }
 
@@ -27,12 +25,11 @@ impl Users for Engine {
         _cx: &CallContext,
         page: &PageRequest,
     ) -> Result<ListPage<UserName>> {
-        let keys =
-            self.page(&RowRange::Users(page.after.as_deref().map(str::to_owned)), page).await?;
-        Ok(entries(keys, page, |key| match key {
-            RowKey::User(name) => Some(name),
-            _ => None,
-        }))
+        Ok(self
+            .list_page(UserTable::after(page.after.as_deref().map(str::to_owned)), page, |name| {
+                name
+            })
+            .await?)
     }
 
     async fn save_user(
@@ -43,13 +40,15 @@ impl Users for Engine {
         record: &UserRecord,
     ) -> Result<()> {
         record.check_size(user)?;
-        let mut transaction = Transaction::new();
-        let expect = expected
-            .map_or(RowCondition::Absent, |UserRevision(version)| RowCondition::Version(version));
-        transaction.put(RowKey::User(user.clone()), expect, UserRow::from(record).encode_to_vec());
-        match self.content.metadata.commit(transaction).await? {
-            CommitOutcome::Committed => Ok(()),
-            CommitOutcome::Conflict => Err(RegistryError::UserChanged { user: user.clone() }),
+        let expect = RowCondition::unchanged(expected.map(|UserRevision(version)| version));
+        if self
+            .content
+            .metadata
+            .apply([UserTable::key(user).put_if(expect, &record.into())])
+            .await?
+        {
+            return Ok(());
         }
+        Err(RegistryError::UserChanged { user: user.clone() })
     }
 }

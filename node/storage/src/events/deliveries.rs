@@ -3,60 +3,26 @@
 
 use std::time::Duration;
 
-use prost::Message;
 use uuid::Builder;
 use zot_contract::{CallContext, DeliveryOutcome, WEBHOOK_DELIVERIES_MAX, WebhookDelivery};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{ConflictRetries, Key};
 
+use super::EventOutbox;
 use crate::{
-    ContentStore, Result,
-    attempts::ConflictRetries,
-    metadata::{CommitOutcome, RowCondition, RowKey, RowRange, Transaction},
+    Result,
+    tables::{
+        EventRecordTable,
+        rows::{DeliveryField, EventRecordRow},
+    },
 };
-
-/// The start of the names of these rows.
-const PREFIX: &str = "events/";
 
 /// How long a record stays after the last delivery, or after the robot account has expired.
 const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Rows read at a time.
 const PAGE: usize = 100;
-
-/// Row of [`RowKey::Progress`] for a webhook or a robot account.
-#[derive(Clone, PartialEq, Message)]
-struct EventRecordRow {
-    /// The time of the last delivery, or of the expiry.
-    #[prost(uint64, tag = "1")]
-    unix_ms: u64,
-    /// The newest first.
-    #[prost(message, repeated, tag = "2")]
-    deliveries: Vec<DeliveryField>,
-}
-
-/// A [`WebhookDelivery`] within a row.
-#[derive(Clone, PartialEq, Message)]
-struct DeliveryField {
-    #[prost(uint64, tag = "1")]
-    unix_ms: u64,
-    #[prost(string, tag = "2")]
-    event_id: String,
-    #[prost(string, tag = "3")]
-    event_type: String,
-    #[prost(string, tag = "4")]
-    repository: String,
-    #[prost(string, tag = "5")]
-    reference: String,
-    #[prost(string, tag = "6")]
-    outcome: String,
-    #[prost(uint32, tag = "7")]
-    attempts: u32,
-    #[prost(uint32, tag = "8")]
-    duration_ms: u32,
-    #[prost(string, tag = "9")]
-    response: String,
-}
 
 impl From<WebhookDelivery> for DeliveryField {
     fn from(delivery: WebhookDelivery) -> Self {
@@ -90,20 +56,19 @@ impl From<DeliveryField> for WebhookDelivery {
     }
 }
 
-impl ContentStore {
+impl EventOutbox {
     /// Returns the recent deliveries of a sink or webhook, newest first.
     #[boxed]
     pub async fn recent_deliveries(&self, webhook: u64) -> Result<Vec<WebhookDelivery>> {
-        Ok(self.read_deliveries(&deliveries_key(webhook)).await?.0)
+        Ok(deliveries_in(self.content.metadata.value(deliveries_key(webhook)).await?))
     }
 
     /// Adds attempts, oldest first, to the recent deliveries. One replaces the entry of an earlier
     /// attempt at the same event.
     #[boxed]
     pub async fn record_deliveries(&self, webhook: u64, new: &[WebhookDelivery]) -> Result<()> {
-        let (key, mut retries) = (deliveries_key(webhook), ConflictRetries::default());
-        loop {
-            let (mut deliveries, expect) = self.read_deliveries(&key).await?;
+        let add = |row| {
+            let mut deliveries = deliveries_in(row);
             for delivery in new {
                 let earlier = deliveries.iter().position(|it| it.event_id == delivery.event_id);
                 let before = earlier.map_or(0, |earlier| deliveries.remove(earlier).attempts);
@@ -113,22 +78,9 @@ impl ContentStore {
             deliveries.sort_unstable();
             deliveries.truncate(WEBHOOK_DELIVERIES_MAX);
             let deliveries = deliveries.into_iter().map(DeliveryField::from).collect();
-            let row = EventRecordRow { unix_ms: self.wall.unix_ms(), deliveries };
-            let mut save = Transaction::new();
-            save.put(key.clone(), expect, row.encode_to_vec());
-            if self.metadata.commit(save).await? == CommitOutcome::Committed {
-                return Ok(());
-            }
-            retries.again().await?;
-        }
-    }
-
-    async fn read_deliveries(&self, key: &RowKey) -> Result<(Vec<WebhookDelivery>, RowCondition)> {
-        let Some(row) = self.metadata.get(key).await? else {
-            return Ok((Vec::new(), RowCondition::Absent));
+            Some(EventRecordRow { unix_ms: self.content.wall.unix_ms(), deliveries })
         };
-        let deliveries = row.read::<EventRecordRow>(key)?.deliveries;
-        Ok((deliveries.into_iter().map(Into::into).collect(), RowCondition::Version(row.version)))
+        self.content.metadata.update(deliveries_key(webhook), add).await
     }
 
     /// Writes the event that a robot account of a project expires soon, unless a process has done
@@ -142,26 +94,27 @@ impl ContentStore {
         created_revision: u64,
         expires_unix_ms: u64,
     ) -> Result<bool> {
-        let name = format!("{PREFIX}robots/{robot}/{created_revision}/{expires_unix_ms}");
+        let name = format!("robots/{robot}/{created_revision}/{expires_unix_ms}");
         // A node with local storage that takes the project over repeats the event, with this ID.
-        let hash = Digest::sha256(name.as_bytes());
+        let hash = Digest::sha256(format!("events/{name}").as_bytes());
         let id = Builder::from_random_bytes(
             hash.value().first_chunk::<16>().copied().unwrap_or_default(),
         );
-        let (key, id) = (RowKey::Progress(name), id.into_uuid());
+        let id = id.into_uuid();
+        let key = EventRecordTable::key(&name);
         let mut retries = ConflictRetries::default();
         loop {
             let events = self.new_events(&CallContext::internal(), project).await?;
-            let mut save = Transaction::of(events.robot_expiring(id, robot, expires_unix_ms));
+            let mut save = events.robot_expiring(id, robot, expires_unix_ms);
             if save.is_empty() {
                 return Ok(false);
             }
-            if self.metadata.get(&key).await?.is_some() {
+            if self.content.metadata.exists(key.clone()).await? {
                 return Ok(true);
             }
             let row = EventRecordRow { unix_ms: expires_unix_ms, deliveries: Vec::new() };
-            save.put(key.clone(), RowCondition::Absent, row.encode_to_vec());
-            if self.metadata.commit(save).await? == CommitOutcome::Committed {
+            save.push(key.clone().create(&row));
+            if self.content.metadata.apply(save).await? {
                 self.wake();
                 return Ok(true);
             }
@@ -172,20 +125,22 @@ impl ContentStore {
     /// Removes the records that are 30 days old, such as those of deleted webhooks.
     #[boxed]
     pub async fn prune_event_records(&self) -> Result<()> {
-        let oldest = self.wall.unix_ms().saturating_sub(KEPT_FOR.as_secs() * 1000);
-        let mut rows = self.metadata.scan_all(RowRange::Progress(PREFIX.to_owned(), None), PAGE);
-        while let Some((key, row)) = rows.next().await? {
-            if row.read::<EventRecordRow>(&key)?.unix_ms < oldest {
-                let mut removal = Transaction::new();
-                removal.delete(key, RowCondition::Version(row.version));
+        let oldest = self.content.wall.unix_ms().saturating_sub(KEPT_FOR.as_secs() * 1000);
+        let mut rows = self.content.metadata.rows(EventRecordTable::starting_with("", None), PAGE);
+        while let Some((_, row)) = rows.next().await? {
+            if row.unix_ms < oldest {
                 // After a conflict, the record is in use again.
-                self.metadata.commit(removal).await?;
+                self.content.metadata.apply([row.delete()]).await?;
             }
         }
         Ok(())
     }
 }
 
-fn deliveries_key(webhook: u64) -> RowKey {
-    RowKey::Progress(format!("{PREFIX}deliveries/{webhook:016x}"))
+fn deliveries_key(webhook: u64) -> Key<EventRecordTable> {
+    EventRecordTable::key(&format!("deliveries/{webhook:016x}"))
+}
+
+fn deliveries_in(row: Option<EventRecordRow>) -> Vec<WebhookDelivery> {
+    row.unwrap_or_default().deliveries.into_iter().map(Into::into).collect()
 }

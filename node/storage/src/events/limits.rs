@@ -3,13 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use zot_macros::boxed;
+use zot_oci::RepositoryName;
 use zot_timing::milliseconds;
 
-use super::at;
-use crate::{
-    ContentStore, Result,
-    metadata::{RowCondition, RowKey, RowRange, Transaction},
-};
+use super::{EventOutbox, at};
+use crate::{Result, tables::EventTable};
 
 /// The most events that wait for a sink in one store, for each process that is responsible for its
 /// repositories.
@@ -45,7 +43,7 @@ impl Default for EventLimits {
     }
 }
 
-impl ContentStore {
+impl EventOutbox {
     /// Drops the oldest events of each sink as far as there are too many, and those that are too
     /// old for its `limits`. It counts the events of repositories that this process is responsible
     /// for. Returns the result by the sink's identifier, also for sinks that no longer exist.
@@ -73,7 +71,7 @@ impl ContentStore {
     /// Returns the smallest number of an event that may stay.
     fn oldest_kept(&self, numbers: &mut [u64], EventLimits { events, age }: EventLimits) -> u64 {
         let age = milliseconds(age);
-        let by_age = at(self.wall.unix_ms().saturating_sub(age));
+        let by_age = at(self.content.wall.unix_ms().saturating_sub(age));
         numbers.sort_unstable();
         let by_count = match numbers.len().saturating_sub(events) {
             0 => 0,
@@ -82,34 +80,33 @@ impl ContentStore {
         by_age.max(by_count)
     }
 
-    /// Calls `see` for the events of a sink that this process is responsible for. Returns the next
+    /// Calls `visit` for the events of a sink that this process is responsible for. Returns the next
     /// sink that has events.
     async fn each_event(
         &self,
         sink: u64,
-        mut see: impl FnMut(&RowKey, u64),
+        mut visit: impl FnMut(&RepositoryName, u64),
     ) -> Result<Option<u64>> {
-        let mut keys = self.metadata.all_keys(RowRange::Events(sink, None), PAGE);
-        while let Some(key) = keys.next().await? {
-            let RowKey::Event(of, repository, number) = &key else { continue };
-            if *of != sink {
-                return Ok(Some(*of));
+        let mut events = self.content.metadata.ids(EventTable::after(sink, None), PAGE);
+        while let Some((queue, repository, number)) = events.next().await? {
+            if queue != sink {
+                return Ok(Some(queue));
             }
-            if self.is_responsible_for(repository) {
-                see(&key, *number);
+            if self.content.is_responsible_for(&repository) {
+                visit(&repository, number);
             }
         }
         Ok(None)
     }
 
     async fn drop_events(&self, sink: u64, oldest_kept: u64) -> Result<()> {
-        let mut removal = Transaction::new();
-        self.each_event(sink, |key, number| {
+        let mut removal = Vec::new();
+        self.each_event(sink, |repository, number| {
             if number < oldest_kept {
-                removal.delete(key.clone(), RowCondition::Anything);
+                removal.push(EventTable::key(&sink, repository, &number).delete());
             }
         })
         .await?;
-        self.commit_each(removal).await
+        self.content.metadata.apply_each(removal).await
     }
 }

@@ -26,6 +26,7 @@ use std::{
     },
 };
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -33,9 +34,11 @@ use zot_contract::{BoxError, ClientRequest};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
-pub use crate::metadata::rows::event::EventType;
+use crate::content::ContentStore;
+
+pub use crate::tables::rows::EventType;
 pub use limits::{EVENT_AGE_MAX, EVENTS_MAX, EventLimits, LimitedEvents};
-pub use waiting::EventPlace;
+pub use waiting::EventPosition;
 pub(crate) use write::NewEvents;
 
 /// The low bits of an event's number, which are random. The others are the time in milliseconds.
@@ -50,7 +53,7 @@ pub struct Event {
     pub unix_ms: u64,
     /// The repository.
     pub repository: RepositoryName,
-    /// Its place among the events of the repository.
+    /// Its position among the events of the repository.
     pub number: u64,
     /// The kind of change.
     pub kind: EventKind,
@@ -126,6 +129,27 @@ pub struct EventImage {
     pub digest: Digest,
     /// The media type of its manifest.
     pub media_type: String,
+}
+
+/// The event queues of a store. Clones share the sinks.
+#[derive(Debug, Clone)]
+pub struct EventOutbox {
+    pub(crate) content: ContentStore,
+    /// Changes write no events without them.
+    sinks: Arc<ArcSwapOption<EventSinks>>,
+}
+
+impl EventOutbox {
+    pub(crate) fn new(content: ContentStore) -> Self {
+        Self { content, sinks: Arc::default() }
+    }
+
+    /// Signals that there may be new events.
+    pub(crate) fn wake(&self) {
+        if let Some(sinks) = &*self.sinks.load() {
+            sinks.wake();
+        }
+    }
 }
 
 /// The sinks for which changes write events.

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use zot_contract::ClientRequest;
 use zot_macros::boxed;
-use zot_oci::{Digest, RepositoryName};
+use zot_oci::RepositoryName;
+use zot_ports::metadata::Stored;
 
-use super::{Event, EventImage, EventKind, ScanSummary};
+use super::{Event, EventImage, EventKind, EventOutbox, EventType, ScanSummary};
 use crate::{
-    ContentStore, Error, Result,
-    metadata::{
-        Row, RowCondition, RowKey, RowRange, Transaction,
-        rows::event::{ClientField, EventRow, EventType, ScanField},
+    Error, Result,
+    tables::{
+        EventTable,
+        rows::{ClientField, EventRow, ScanField},
     },
 };
 
@@ -23,28 +23,29 @@ const PAGE: usize = 100;
 /// Keys read at a time to find the queues that have events.
 const QUEUE_PAGE: usize = 20;
 
-/// The place of an event among those that wait for a sink.
-pub type EventPlace = (RepositoryName, u64);
+/// The position of an event among those that wait for a sink.
+pub type EventPosition = (RepositoryName, u64);
 
-impl ContentStore {
+impl EventOutbox {
     /// Returns a receiver that changes when this process has written events; nothing if it writes
     /// none.
     pub fn new_event_signal(&self) -> Option<watch::Receiver<()>> {
-        self.events.load_full().map(|sinks| sinks.signal())
+        self.sinks.load_full().map(|sinks| sinks.signal())
     }
 
     /// Returns the identifiers of the queues that have events. It reads few keys of each.
     #[boxed]
     pub async fn waiting_queues(&self) -> Result<BTreeSet<u64>> {
-        let (mut queues, mut from) = (BTreeSet::new(), Some(0));
+        let (mut queues, mut from) = (BTreeSet::<u64>::new(), Some(0));
         while let Some(first) = from {
-            let keys = self.metadata.keys(&RowRange::Events(first, None), QUEUE_PAGE).await?;
-            let is_full = keys.len() == QUEUE_PAGE;
-            for key in keys {
-                if let RowKey::Event(queue, ..) = key {
-                    queues.insert(queue);
-                }
-            }
+            let events = self
+                .content
+                .metadata
+                .ids(EventTable::after(first, None), QUEUE_PAGE)
+                .page()
+                .await?;
+            let is_full = events.len() == QUEUE_PAGE;
+            queues.extend(events.iter().map(|(queue, ..)| queue));
             from = queues.last().filter(|_| is_full).and_then(|last| last.checked_add(1));
         }
         Ok(queues)
@@ -56,18 +57,17 @@ impl ContentStore {
     pub async fn waiting_events(
         &self,
         sink: u64,
-        after: Option<EventPlace>,
-    ) -> Result<(Vec<Event>, Option<EventPlace>)> {
-        let rows = self.metadata.scan(&RowRange::Events(sink, after), PAGE).await?;
+        after: Option<EventPosition>,
+    ) -> Result<(Vec<Event>, Option<EventPosition>)> {
+        let rows = self.content.metadata.rows(EventTable::after(sink, after), PAGE).page().await?;
         let is_full = rows.len() == PAGE;
         let (mut events, mut next) = (Vec::with_capacity(rows.len()), None);
-        for (key, row) in rows {
-            let RowKey::Event(of, repository, number) = &key else { continue };
-            if *of != sink {
+        for ((queue, repository, number), row) in rows {
+            if queue != sink {
                 return Ok((events, None));
             }
-            next = Some((repository.clone(), *number));
-            events.extend(read(&key, &row, repository, *number)?);
+            next = Some((repository.clone(), number));
+            events.extend(read(row, &repository, number)?);
         }
         Ok((events, next.filter(|_| is_full)))
     }
@@ -80,59 +80,33 @@ impl ContentStore {
         repository: &RepositoryName,
         numbers: &[u64],
     ) -> Result<()> {
-        let mut removal = Transaction::new();
-        numbers.iter().for_each(|number| {
-            removal.delete(RowKey::Event(sink, repository.clone(), *number), RowCondition::Anything)
-        });
-        self.commit_each(removal).await
-    }
-
-    /// Returns the bytes of a manifest, even if a client has deleted it; nothing if it was removed
-    /// or is damaged.
-    #[boxed]
-    pub async fn event_manifest(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Option<Bytes>> {
-        let row = match self.manifest_row(repository, digest).await? {
-            Some((row, _)) => Some(row),
-            None => self.deleted_manifest(repository, digest).await?,
-        };
-        let Some(row) = row else { return Ok(None) };
-        match self.manifest_bytes(repository, digest, &row).await {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(Error::Damaged { .. }) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let removals =
+            numbers.iter().map(|number| EventTable::key(&sink, repository, number).delete());
+        self.content.metadata.apply_each(removals.collect()).await
     }
 }
 
 /// Reads an event. Returns nothing for a kind that this release does not know: a later release
 /// sends it, or it expires.
 fn read(
-    key: &RowKey,
-    row: &Row,
+    Stored { key, value: row, .. }: Stored<EventTable>,
     repository: &RepositoryName,
     number: u64,
 ) -> Result<Option<Event>> {
-    let row: EventRow = row.read(key)?;
-    let (
-        kind,
-        EventRow {
-            id,
-            unix_ms,
-            reference,
-            digest,
-            media_type,
-            actor,
-            client,
-            manifest,
-            scan,
-            until_unix_ms,
-            ..
-        },
-    ) = (row.kind(), row);
+    let kind = row.kind();
+    let EventRow {
+        id,
+        unix_ms,
+        reference,
+        digest,
+        media_type,
+        actor,
+        client,
+        manifest,
+        scan,
+        until_unix_ms,
+        ..
+    } = row;
     let image = || {
         let digest = digest
             .as_ref()

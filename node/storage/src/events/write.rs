@@ -4,17 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use prost::Message;
 use uuid::Uuid;
 use zot_contract::{CallContext, ClientRequest, ManifestPush};
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{INLINE_BYTES_MAX, RowChange};
 
-use super::{EventQueue, EventRouter, EventSinks, ScanSummary};
+use super::{EventOutbox, EventQueue, EventRouter, EventSinks, EventType, ScanSummary};
 use crate::{
-    ContentStore, Error, Result,
-    metadata::{
-        INLINE_BYTES_MAX, RowChange, RowCondition, RowKey, RowRange, RowWrite,
-        rows::event::{ClientField, EventRow, EventType, ScanField},
+    Error, Result,
+    tables::{
+        EventTable,
+        rows::{ClientField, EventRow, ScanField},
     },
 };
 
@@ -26,7 +26,7 @@ const NEWER_AT_A_TIME: usize = 10;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The events of one change. Without sinks there are none.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct NewEvents<'a>(Option<EventWriter<'a>>);
 
 #[derive(Debug)]
@@ -38,10 +38,10 @@ struct EventWriter<'a> {
     common: EventRow,
 }
 
-impl ContentStore {
+impl EventOutbox {
     /// Writes the events of later changes for the sinks that `router` chooses, in all handles.
     pub fn replace_event_router(&self, router: Option<Arc<dyn EventRouter>>) {
-        self.events.store(router.map(|router| Arc::new(EventSinks::new(router))));
+        self.sinks.store(router.map(|router| Arc::new(EventSinks::new(router))));
     }
 
     /// Begins the events of a change that a call makes in a repository. Costs nothing without
@@ -51,14 +51,14 @@ impl ContentStore {
         cx: &CallContext,
         repository: &'a RepositoryName,
     ) -> Result<NewEvents<'a>> {
-        let Some(sinks) = self.events.load_full() else { return Ok(NewEvents(None)) };
+        let Some(sinks) = self.sinks.load_full() else { return Ok(NewEvents(None)) };
         let queues = sinks.router.queues(repository).await;
         let queues =
             queues.map_err(|error| Error::unavailable("list of webhooks", RETRY_AFTER, error))?;
         if queues.is_empty() {
             return Ok(NewEvents(None));
         }
-        let unix_ms = self.wall.unix_ms();
+        let unix_ms = self.content.wall.unix_ms();
         let passes: Vec<_> = queues
             .iter()
             .map(|queue| self.pass_newer_events(&sinks, queue.id, repository, unix_ms))
@@ -83,15 +83,11 @@ impl ContentStore {
         unix_ms: u64,
     ) -> Result<()> {
         loop {
-            let newer = RowRange::Events(sink, Some((repository.clone(), sinks.newest(unix_ms))));
-            let keys = self.metadata.keys(&newer, NEWER_AT_A_TIME).await?;
-            let greatest = keys.iter().rev().find_map(|key| match key {
-                RowKey::Event(of, name, number) if *of == sink && name == repository => {
-                    Some(*number)
-                }
-                _ => None,
-            });
-            let Some(number) = greatest else { return Ok(()) };
+            let newer = EventTable::after(sink, Some((repository.clone(), sinks.newest(unix_ms))));
+            let events = self.content.metadata.ids(newer, NEWER_AT_A_TIME).page().await?;
+            let greatest =
+                events.iter().rfind(|(queue, name, _)| *queue == sink && name == repository);
+            let Some(&(.., number)) = greatest else { return Ok(()) };
             sinks.pass(number);
         }
     }
@@ -109,9 +105,10 @@ impl ContentStore {
             return Ok(Vec::new());
         }
         let media_type = self
+            .content
             .manifest_row(repository, digest)
             .await?
-            .map(|(row, _)| row.media_type)
+            .map(|row| row.media_type)
             .unwrap_or_default();
         Ok(events.image(EventType::ImageDeleted, reference, digest, &media_type))
     }
@@ -223,13 +220,12 @@ impl NewEvents<'_> {
         };
         let number = sinks.number(common.unix_ms, id);
         let row = row(EventRow { id: id.to_string(), ..common.clone() });
-        let (kind, value) = (row.kind(), Bytes::from(row.encode_to_vec()));
+        let kind = row.kind();
         let wants = |queue: &&EventQueue| queue.types.as_ref().is_none_or(|it| it.contains(&kind));
         let change = |queue: &EventQueue| {
-            let key = RowKey::Event(queue.id, (*repository).clone(), number);
             // Another process may have taken the number in the same millisecond. Then the change
             // starts over.
-            RowChange { key, expect: RowCondition::Absent, write: RowWrite::Put(value.clone()) }
+            EventTable::key(&queue.id, repository, &number).create(&row)
         };
         queues.iter().filter(wants).map(change).collect()
     }

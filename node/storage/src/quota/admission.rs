@@ -4,13 +4,13 @@ use parking_lot::MutexGuard;
 use zot_contract::{RegistryError, UploadId};
 use zot_oci::{Digest, RepositoryName};
 
-use super::open_uploads::{HeldBytes, OpenUploadLedger, QuotaScope};
+use super::{
+    Quotas,
+    open_uploads::{HeldBytes, OpenUploadLedger, QuotaScope},
+};
 use crate::{
-    ContentStore, Result,
-    metadata::{
-        RowKey,
-        rows::{BlobRow, LinkRow},
-    },
+    Result,
+    tables::{BlobTable, LinkTable},
 };
 
 /// The most idle uploads that one request examines to make room.
@@ -68,11 +68,11 @@ impl QuotaShortage {
     }
 }
 
-impl ContentStore {
+impl Quotas {
     /// Fails if a blob of `bytes` does not fit beside the stored content of a repository's quotas.
     ///
     /// Requests at the same time may all find room, so a quota can be exceeded by what they add.
-    pub(crate) async fn admit_blob(
+    pub async fn admit_blob(
         &self,
         repository: &RepositoryName,
         digest: Option<&Digest>,
@@ -150,8 +150,8 @@ impl ContentStore {
 
     /// The scopes that limit the content of a repository.
     pub(crate) fn quota_scopes(&self, repository: &RepositoryName) -> Vec<QuotaScope> {
-        let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
-        let limited = quotas.of(repository).into_iter().filter(|(_, it)| it.is_limited());
+        let Some(quotas) = self.counters.load_full() else { return Vec::new() };
+        let limited = quotas.counters_of(repository).into_iter().filter(|(_, it)| it.is_limited());
         let groups = limited.map(|(_, counter)| QuotaScope::Group(counter.key.clone()));
         let own =
             quotas.repository_sizes.as_ref().map(|_| QuotaScope::Repository(repository.clone()));
@@ -161,20 +161,20 @@ impl ContentStore {
     /// The limits for a repository that is to get `wanted` more bytes. An entry of
     /// `storage.quotas` that was never counted limits nothing.
     async fn budgets(&self, repository: &RepositoryName, wanted: u64) -> Result<Vec<QuotaBudget>> {
-        let Some(quotas) = self.quotas.load_full() else { return Ok(Vec::new()) };
+        let Some(quotas) = self.counters.load_full() else { return Ok(Vec::new()) };
         let mut budgets = Vec::new();
-        for (_, counter) in quotas.of(repository) {
+        for (_, counter) in quotas.counters_of(repository) {
             if !counter.is_limited() {
                 continue;
             }
-            let used = quotas.used(counter, self.metadata.as_ref()).await;
+            let used = quotas.used(counter, self.content.metadata.as_ref()).await;
             let Some(used) = used.or_else(|| counter.used_by_new_project()) else { continue };
             let (name, limit) = (counter.quota.name.clone(), counter.quota.limit);
             let scope = QuotaScope::Group(counter.key.clone());
             budgets.push(QuotaBudget { scope, name, limit, used });
         }
         if let Some(sizes) = &quotas.repository_sizes {
-            let used = sizes.used(self.metadata.as_ref(), repository, wanted).await?;
+            let used = sizes.used(self.content.metadata.as_ref(), repository, wanted).await?;
             let scope = QuotaScope::Repository(repository.clone());
             budgets.push(QuotaBudget {
                 scope,
@@ -194,16 +194,13 @@ impl ContentStore {
         digest: Option<&Digest>,
     ) -> Result<Option<u64>> {
         let Some(digest) = digest else { return Ok(None) };
-        let key = RowKey::Link(repository.clone(), *digest);
-        if let Some(row) = self.metadata.get(&key).await? {
-            return Ok(Some(row.read::<LinkRow>(&key)?.size));
+        if let Some(link) = self.content.metadata.value(LinkTable::key(repository, digest)).await? {
+            return Ok(Some(link.size));
         }
         let QuotaScope::Group(counter) = scope else { return Ok(None) };
-        if !self.dedupe || !self.is_in_quota(counter, digest, None).await? {
+        if !self.content.dedupe || !self.is_in_quota(counter, digest, None).await? {
             return Ok(None);
         }
-        let key = RowKey::Blob(*digest);
-        let row = self.metadata.get(&key).await?;
-        row.map(|row| Ok(row.read::<BlobRow>(&key)?.size)).transpose()
+        Ok(self.content.metadata.value(BlobTable::key(digest)).await?.map(|blob| blob.size))
     }
 }

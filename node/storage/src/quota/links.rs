@@ -1,13 +1,14 @@
 //! The cost of a link to a blob for the quota of its repository.
 
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::RowCondition;
+use zot_runtime::telemetry::chain;
 
-use super::space_change::SpaceChange;
+use super::{Quotas, space_change::SpaceChange};
 use crate::{
-    ContentStore, Result,
-    error::chain,
-    metadata::{
-        RowCondition, RowKey, RowRange,
+    Result,
+    tables::{
+        HolderTable, LinkTable,
         rows::{BytesLocation, LinkRow},
     },
 };
@@ -19,7 +20,7 @@ const PAGE: usize = 1000;
 /// quota is likely to be among them.
 const PAGES_MAX: usize = 16;
 
-impl ContentStore {
+impl Quotas {
     /// The condition under which a link may be written, so that it is known whether the link is
     /// new. Only quotas need to know.
     pub(crate) async fn expected_link(
@@ -27,13 +28,13 @@ impl ContentStore {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<RowCondition> {
-        let is_counted = self.quotas.load().as_ref().is_some_and(|quotas| {
-            quotas.repository_sizes.is_some() || !quotas.of(repository).is_empty()
+        let is_counted = self.counters.load().as_ref().is_some_and(|quotas| {
+            quotas.repository_sizes.is_some() || !quotas.counters_of(repository).is_empty()
         });
         if !is_counted {
             return Ok(RowCondition::Anything);
         }
-        Ok(if self.has_link(repository, digest).await? {
+        Ok(if self.content.metadata.exists(LinkTable::key(repository, digest)).await? {
             RowCondition::Present
         } else {
             RowCondition::Absent
@@ -55,7 +56,7 @@ impl ContentStore {
     }
 
     /// Counts a link that was deleted.
-    pub(crate) async fn count_removed(
+    pub async fn count_removed(
         &self,
         repository: &RepositoryName,
         digest: &Digest,
@@ -72,12 +73,12 @@ impl ContentStore {
         link: &LinkRow,
         change: SpaceChange,
     ) {
-        let Some(quotas) = self.quotas.load_full() else { return };
+        let Some(quotas) = self.counters.load_full() else { return };
         if let Some(sizes) = &quotas.repository_sizes {
             sizes.change(repository, change);
         }
         let is_shared = link.location() != BytesLocation::Own;
-        for (_, counter) in quotas.of(repository) {
+        for (_, counter) in quotas.counters_of(repository) {
             match if is_shared {
                 self.is_in_quota(&counter.key, digest, Some(repository)).await
             } else {
@@ -92,31 +93,19 @@ impl ContentStore {
         }
     }
 
-    async fn has_link(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool> {
-        Ok(self.metadata.get(&RowKey::Link(repository.clone(), *digest)).await?.is_some())
-    }
-
     /// Whether a repository of a quota has a shared blob, not counting the repository `besides`.
     pub(super) async fn is_in_quota(
         &self,
-        counter: &RowKey,
+        counter: &str,
         digest: &Digest,
         besides: Option<&RepositoryName>,
     ) -> Result<bool> {
-        let Some(quotas) = self.quotas.load_full() else { return Ok(false) };
-        let mut after = None;
-        for _ in 0..PAGES_MAX {
-            let page = self.metadata.keys(&RowRange::Holders(*digest, after.take()), PAGE).await?;
-            let is_full = page.len() == PAGE;
-            for key in page {
-                let RowKey::Holder(_, name) = key else { continue };
-                if besides != Some(&name) && quotas.counts(counter, &name) {
-                    return Ok(true);
-                }
-                after = Some(name);
-            }
-            if !is_full {
-                return Ok(false);
+        let Some(quotas) = self.counters.load_full() else { return Ok(false) };
+        let mut holders = self.content.metadata.ids(HolderTable::of_blob(digest), PAGE);
+        for _ in 0..PAGES_MAX * PAGE {
+            let Some((_, name)) = holders.next().await? else { return Ok(false) };
+            if besides != Some(&name) && quotas.counts(counter, &name) {
+                return Ok(true);
             }
         }
         Ok(true)

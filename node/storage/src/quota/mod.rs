@@ -9,7 +9,7 @@
 //! | `open_uploads.rs` | knows how much space open uploads hold |
 //! | `admission.rs` | decides whether a blob or an upload fits |
 //! | `links.rs` | counts each link that is added or removed |
-//! | `copies.rs` | counts what the pull-through cache copies (`extensions.sync.cacheSize`) |
+//! | `cache_size.rs` | counts what the pull-through cache copies (`extensions.sync.cacheSize`) |
 //! | `recount.rs` | recounts everything periodically |
 //!
 //! # How space is counted
@@ -24,7 +24,7 @@
 //! has it already. A recount corrects that.
 
 mod admission;
-mod copies;
+mod cache_size;
 mod links;
 mod open_uploads;
 mod projects;
@@ -35,8 +35,34 @@ mod saving;
 mod space_change;
 mod usage;
 
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+
+use crate::content::ContentStore;
+
 pub(crate) use admission::UploadAdmission;
+pub use cache_size::CacheSize;
 pub(crate) use open_uploads::{ABANDONED_AFTER, HeldBytes, OpenUploadLedger, QuotaScope};
 pub use recount::QuotaUsage;
 pub use repositories::RepositoryLimit;
 pub use usage::{ProjectQuota, QuotaCounters, SpaceQuota};
+
+/// The quotas of a store. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Quotas {
+    pub(crate) content: ContentStore,
+    /// Repositories may use any space without them.
+    counters: Arc<ArcSwapOption<QuotaCounters>>,
+    /// The bytes that open uploads hold; set with the first quota. It outlasts changes of quotas.
+    open_uploads: Arc<OnceLock<Mutex<OpenUploadLedger>>>,
+}
+
+impl Quotas {
+    pub(crate) fn new(content: ContentStore, counters: Option<QuotaCounters>) -> Self {
+        let quotas = Self { content, counters: Arc::default(), open_uploads: Arc::default() };
+        quotas.swap(counters);
+        quotas
+    }
+}

@@ -12,8 +12,6 @@ use tokio::time::Instant;
 use zot_contract::UploadId;
 use zot_oci::RepositoryName;
 
-use crate::metadata::RowKey;
-
 /// How long an upload must be idle before it is ended to make room for another one.
 pub(crate) const ABANDONED_AFTER: Duration = Duration::from_secs(5 * 60);
 
@@ -22,7 +20,7 @@ pub(crate) const ABANDONED_AFTER: Duration = Duration::from_secs(5 * 60);
 pub(crate) enum QuotaScope {
     /// The project or the entry of `storage.quotas` whose counter has this key. Its number would
     /// change when an older project is deleted.
-    Group(RowKey),
+    Group(String),
     /// One repository, under `storage.maxRepoBytes`.
     Repository(RepositoryName),
 }
@@ -171,7 +169,7 @@ impl OpenUploadLedger {
 mod tests {
     use super::*;
 
-    const SCOPE: QuotaScope = QuotaScope::Group(RowKey::Usage(String::new()));
+    const SCOPE: QuotaScope = QuotaScope::Group(String::new());
 
     fn idle(bytes: u64) -> HeldBytes {
         let abandoned_at = Some(Instant::now() + ABANDONED_AFTER);

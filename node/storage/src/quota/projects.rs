@@ -6,34 +6,32 @@ use tokio::time::sleep;
 use zot_contract::{QuotaKind, QuotaStatus};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_ports::metadata::Stored;
 
-use super::{space_change::GATHERED_FOR, usage::QuotaCounters};
+use super::{Quotas, space_change::GATHERED_FOR, usage::QuotaCounters};
 use crate::{
-    ContentStore, Result,
-    metadata::{
-        RowKey, RowRange,
-        rows::{BytesLocation, LinkRow, UsageRow},
-    },
+    Result,
+    tables::{LinkTable, RepositoryTable, UsageTable, rows::BytesLocation},
 };
 
 /// Rows that are read at a time.
 const PAGE: usize = 1000;
 
-impl ContentStore {
+impl Quotas {
     /// Returns the quotas of a repository with their usage, that of its project first.
     #[boxed]
     pub(crate) async fn quota_statuses(
         &self,
         repository: &RepositoryName,
     ) -> Result<Vec<QuotaStatus>> {
-        let Some(quotas) = self.quotas.load_full() else { return Ok(Vec::new()) };
+        let Some(quotas) = self.counters.load_full() else { return Ok(Vec::new()) };
         let mut statuses = Vec::new();
-        for (_, counter) in quotas.of(repository) {
+        for (_, counter) in quotas.counters_of(repository) {
             statuses.push(QuotaStatus {
                 kind: if counter.project.is_some() { QuotaKind::Project } else { QuotaKind::Group },
                 name: counter.project.as_ref().unwrap_or(&counter.quota.name).clone(),
                 limit_bytes: counter.is_limited().then_some(counter.quota.limit),
-                used_bytes: quotas.used(counter, self.metadata.as_ref()).await,
+                used_bytes: quotas.used(counter, self.content.metadata.as_ref()).await,
             });
         }
         if let Some(sizes) = &quotas.repository_sizes {
@@ -41,7 +39,7 @@ impl ContentStore {
                 kind: QuotaKind::Repository,
                 name: repository.to_string(),
                 limit_bytes: Some(sizes.limit),
-                used_bytes: Some(sizes.used(self.metadata.as_ref(), repository, 0).await?),
+                used_bytes: Some(sizes.used(self.content.metadata.as_ref(), repository, 0).await?),
             });
         }
         Ok(statuses)
@@ -51,18 +49,21 @@ impl ContentStore {
     /// [`Self::recount_quotas`], it reads only their repositories.
     #[boxed]
     pub async fn count_new_projects(&self) -> Result<()> {
-        let Some(quotas) = self.quotas.load_full() else { return Ok(()) };
+        let Some(quotas) = self.counters.load_full() else { return Ok(()) };
         let projects: Vec<_> = quotas.counters.iter().filter(|it| it.project.is_some()).collect();
-        let mut new = Vec::new();
-        for some in projects.chunks(PAGE) {
-            let keys: Vec<RowKey> = some.iter().map(|counter| counter.key.clone()).collect();
-            for (&counter, row) in some.iter().zip(self.metadata.get_many(&keys).await?) {
-                let usage: Option<UsageRow> = row.map(|row| row.read(&counter.key)).transpose()?;
-                if usage.is_none_or(|usage| usage.counted_unix_ms == 0) {
-                    new.push(counter);
-                }
-            }
-        }
+        let rows = self
+            .content
+            .metadata
+            .read_many(projects.iter().map(|counter| counter.row_key()))
+            .await?;
+        let is_new = |usage: Option<Stored<UsageTable>>| {
+            usage.is_none_or(|usage| usage.counted_unix_ms == 0)
+        };
+        let new: Vec<_> = projects
+            .into_iter()
+            .zip(rows)
+            .filter_map(|(counter, usage)| is_new(usage).then_some(counter))
+            .collect();
         if new.is_empty() {
             return Ok(());
         }
@@ -71,7 +72,7 @@ impl ContentStore {
         self.save_usage().await?;
         let mut counts = Vec::with_capacity(new.len());
         for counter in new {
-            let before = counter.stored(self.metadata.as_ref()).await?.0;
+            let before = counter.stored(self.content.metadata.as_ref()).await?.0;
             let name = counter.project.as_deref().unwrap_or_default();
             // The count misses repositories that have blobs and no manifest yet.
             let counted = self.count_project(&quotas, &counter.key, name).await?.max(before.used());
@@ -90,7 +91,7 @@ impl ContentStore {
     async fn count_project(
         &self,
         quotas: &QuotaCounters,
-        counter: &RowKey,
+        counter: &str,
         name: &str,
     ) -> Result<u64> {
         let mut repositories = self.repositories_below(name).await?;
@@ -98,11 +99,9 @@ impl ContentStore {
         repositories.retain(|repository| quotas.counts(counter, repository));
         let (mut shared, mut bytes) = (HashSet::new(), 0_u64);
         for repository in repositories {
-            let mut links = self.metadata.scan_all(RowRange::Links(repository, None), PAGE);
-            while let Some((key, row)) = links.next().await? {
-                let RowKey::Link(_, digest) = &key else { continue };
-                let link: LinkRow = row.read(&key)?;
-                if link.location() == BytesLocation::Own || shared.insert(*digest) {
+            let mut links = self.content.metadata.rows(LinkTable::in_repository(&repository), PAGE);
+            while let Some(((_, digest), link)) = links.next().await? {
+                if link.location() == BytesLocation::Own || shared.insert(digest) {
                     bytes = bytes.saturating_add(link.size);
                 }
             }
@@ -113,8 +112,9 @@ impl ContentStore {
     async fn repositories_below(&self, name: &str) -> Result<Vec<RepositoryName>> {
         let prefix = format!("{name}/");
         let mut found = Vec::new();
-        let mut keys = self.metadata.all_keys(RowRange::Repositories(Some(prefix.clone())), PAGE);
-        while let Some(RowKey::Repository(name)) = keys.next().await?
+        let mut names =
+            self.content.metadata.ids(RepositoryTable::after(Some(prefix.clone())), PAGE);
+        while let Some(name) = names.next().await?
             && name.as_str().starts_with(&prefix)
         {
             found.push(name);

@@ -12,14 +12,15 @@ use zot_macros::boxed;
 use zot_oci::Digest;
 
 use super::{
+    Quotas,
     space_change::{GATHERED_FOR, SpaceChange},
     usage::{QuotaCounter, QuotaCounters},
 };
 use crate::{
-    ContentStore, Result,
-    metadata::{
-        CommitOutcome, RowKey, RowKind, RowRange,
-        rows::{BlobRow, BytesLocation, LinkRow, UsageRow},
+    Result,
+    tables::{
+        BlobTable, HolderTable, LinkTable,
+        rows::{BytesLocation, UsageRow},
     },
 };
 
@@ -47,13 +48,13 @@ pub struct QuotaUsage {
     pub used: Option<u64>,
 }
 
-impl ContentStore {
+impl Quotas {
     /// Returns the usage of each entry of `storage.quotas`, and then of the fullest projects.
     #[boxed]
     pub async fn quota_usage(&self) -> Vec<QuotaUsage> {
-        let Some(quotas) = self.quotas.load_full() else { return Vec::new() };
+        let Some(quotas) = self.counters.load_full() else { return Vec::new() };
         let (mut groups, mut projects) = (Vec::new(), Vec::new());
-        for (counter, used) in quotas.limited(self.metadata.as_ref()).await {
+        for (counter, used) in quotas.limited(self.content.metadata.as_ref()).await {
             let list = if counter.project.is_some() { &mut projects } else { &mut groups };
             let (quota, limit) = (counter.quota.name.clone(), counter.quota.limit);
             list.push(QuotaUsage { quota, limit, used });
@@ -68,21 +69,20 @@ impl ContentStore {
     /// Counts the content of all quotas, unless each was counted within the time `every`. Returns
     /// whether it did.
     ///
-    /// It does nothing until a [sweep](crate::GarbageCollector::sweep) has completed a store of an
-    /// older release.
+    /// The store has to be [indexed](crate::ImageLayouts::is_indexed).
     #[boxed]
     pub async fn recount_quotas(&self, every: Duration) -> Result<bool> {
-        let Some(quotas) = self.quotas.load_full() else { return Ok(false) };
+        let Some(quotas) = self.counters.load_full() else { return Ok(false) };
         self.save_usage().await?;
         let mut before = Vec::with_capacity(quotas.counters.len());
         for counter in &quotas.counters {
-            before.push(counter.stored(self.metadata.as_ref()).await?.0);
+            before.push(counter.stored(self.content.metadata.as_ref()).await?.0);
         }
-        let now = self.wall.unix_ms();
+        let now = self.content.wall.unix_ms();
         let is_recent = |usage: &UsageRow| {
             u128::from(now.saturating_sub(usage.counted_unix_ms)) < every.as_millis()
         };
-        if before.iter().all(is_recent) || !self.is_indexed().await? {
+        if before.iter().all(is_recent) {
             return Ok(false);
         }
         let counted = self.counted(&quotas).await?;
@@ -98,56 +98,40 @@ impl ContentStore {
     /// Counts the bytes of each quota.
     async fn counted(&self, quotas: &QuotaCounters) -> Result<Vec<u64>> {
         let mut counted = vec![0; quotas.counters.len()];
-        let mut after = None;
-        loop {
-            let (rows, next) = self.metadata.walk(RowKind::Blobs, after.as_ref()).await?;
-            let held = stream::iter(rows).map(|(key, row)| async move {
-                let RowKey::Blob(digest) = key else { return Ok((0, Vec::new())) };
-                Ok::<_, crate::Error>((
-                    row.read::<BlobRow>(&key)?.size,
-                    self.quotas_with(quotas, &digest).await?,
-                ))
+        let mut blobs = self.content.metadata.rows(BlobTable::all(), PAGE);
+        while let page = blobs.page().await?
+            && !page.is_empty()
+        {
+            let held = stream::iter(page).map(|(digest, blob)| async move {
+                Ok::<_, crate::Error>((blob.size, self.quotas_with(quotas, &digest).await?))
             });
             let held: Vec<(u64, Vec<usize>)> =
                 held.buffer_unordered(BLOBS_AT_A_TIME).try_collect().await?;
             for (size, numbers) in held {
                 numbers.into_iter().for_each(|number| counted[number] += size);
             }
-            after = next;
-            if after.is_none() {
-                break;
-            }
         }
         // Bytes that repositories do not share.
-        loop {
-            let (rows, next) = self.metadata.walk(RowKind::Links, after.as_ref()).await?;
-            for (key, row) in rows {
-                let link: LinkRow = row.read(&key)?;
-                if let RowKey::Link(name, _) = &key
-                    && link.location() == BytesLocation::Own
-                {
-                    quotas
-                        .of(name)
-                        .into_iter()
-                        .for_each(|(number, _)| counted[number] += link.size);
-                }
-            }
-            after = next;
-            if after.is_none() {
-                return Ok(counted);
+        let mut links = self.content.metadata.rows(LinkTable::all(), PAGE);
+        while let Some(((name, _), link)) = links.next().await? {
+            if link.location() == BytesLocation::Own {
+                quotas
+                    .counters_of(&name)
+                    .into_iter()
+                    .for_each(|(number, _)| counted[number] += link.size);
             }
         }
+        Ok(counted)
     }
 
     /// The numbers of the quotas of which a repository has a shared blob.
     async fn quotas_with(&self, quotas: &QuotaCounters, digest: &Digest) -> Result<Vec<usize>> {
         let mut found = Vec::new();
-        let mut holders = self.metadata.all_keys(RowRange::Holders(*digest, None), PAGE);
+        let mut holders = self.content.metadata.ids(HolderTable::of_blob(digest), PAGE);
         while found.len() < quotas.counters.len()
-            && let Some(key) = holders.next().await?
+            && let Some((_, name)) = holders.next().await?
         {
-            let RowKey::Holder(_, name) = key else { continue };
-            for (number, _) in quotas.of(&name) {
+            for (number, _) in quotas.counters_of(&name) {
                 if !found.contains(&number) {
                     found.push(number);
                 }
@@ -157,25 +141,23 @@ impl ContentStore {
     }
 
     /// Stores the result of a count that began when the usage was `before`.
-    pub(crate) async fn correct(
+    pub async fn correct(
         &self,
         counter: &QuotaCounter,
         before: UsageRow,
         counted: u64,
     ) -> Result<()> {
         for _ in 0..ATTEMPTS_MAX {
-            let (stored, expect) = counter.stored(self.metadata.as_ref()).await?;
+            let (stored, expect) = counter.stored(self.content.metadata.as_ref()).await?;
             if stored.counted_unix_ms != before.counted_unix_ms {
                 // Another process has counted at the same time.
                 return Ok(());
             }
             let usage = UsageRow {
-                counted_unix_ms: self.wall.unix_ms(),
+                counted_unix_ms: self.content.wall.unix_ms(),
                 ..stored.plus(correction(before, stored, counted))
             };
-            if counter.store(self.metadata.as_ref(), &usage, expect).await?
-                == CommitOutcome::Committed
-            {
+            if self.content.metadata.apply([counter.row_key().put_if(expect, &usage)]).await? {
                 let (quota, limit, used) = (&counter.quota.name, counter.quota.limit, usage.used());
                 tracing::info!(
                     quota,

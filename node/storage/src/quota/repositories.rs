@@ -7,12 +7,10 @@ use std::sync::Arc;
 
 use zot_contract::RegistryError;
 use zot_oci::RepositoryName;
+use zot_ports::metadata::MetadataStore;
+use zot_runtime::telemetry::chain;
 
-use crate::{
-    ContentStore, Result,
-    error::chain,
-    metadata::{MetadataStore, RowKey, RowRange},
-};
+use crate::{ContentStore, Result, tables::RepositoryTable};
 
 /// Repositories counted at a time.
 const PAGE: usize = 1000;
@@ -53,17 +51,12 @@ impl RepositoryLimit {
     async fn is_reached(&self) -> Result<bool> {
         let mut left = self.limit;
         for store in &*self.stores {
-            let mut after = None;
-            loop {
-                let wanted = usize::try_from(left).unwrap_or(PAGE).min(PAGE);
-                let page = store.keys(&RowRange::Repositories(after.take()), wanted).await?;
-                left -= page.len() as u64;
-                match page.last() {
-                    _ if left == 0 => return Ok(true),
-                    Some(RowKey::Repository(last)) if page.len() == wanted => {
-                        after = Some(last.to_string())
-                    }
-                    _ => break,
+            let mut names = store
+                .ids(RepositoryTable::after(None), usize::try_from(left).unwrap_or(PAGE).min(PAGE));
+            while names.next().await?.is_some() {
+                left -= 1;
+                if left == 0 {
+                    return Ok(true);
                 }
             }
         }

@@ -9,12 +9,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 use zot_oci::RepositoryName;
+use zot_ports::metadata::MetadataStore;
 
 use super::space_change::{GATHERED_FOR, SpaceChange};
-use crate::{
-    Result,
-    metadata::{MetadataStore, RowRange, rows::LinkRow},
-};
+use crate::{Result, tables::LinkTable};
 
 /// Links that are read at a time.
 const PAGE: usize = 1000;
@@ -88,9 +86,9 @@ impl RepositorySizes {
 
 async fn count(metadata: &dyn MetadataStore, repository: &RepositoryName) -> Result<u64> {
     let mut used = 0_u64;
-    let mut links = metadata.scan_all(RowRange::Links(repository.clone(), None), PAGE);
-    while let Some((key, row)) = links.next().await? {
-        used = used.saturating_add(row.read::<LinkRow>(&key)?.size);
+    let mut links = metadata.rows(LinkTable::in_repository(repository), PAGE);
+    while let Some((_, link)) = links.next().await? {
+        used = used.saturating_add(link.size);
     }
     Ok(used)
 }

@@ -3,12 +3,13 @@
 use std::fmt;
 
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::{
     sync::{Mutex as AsyncMutex, Notify},
     time::Instant,
 };
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{Key, MetadataStore, RowCondition};
+use zot_runtime::telemetry::chain;
 
 use super::{
     repository_sizes::RepositorySizes,
@@ -16,12 +17,8 @@ use super::{
 };
 use crate::{
     Result,
-    error::chain,
-    metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction, rows::UsageRow},
+    tables::{UsageTable, rows::UsageRow},
 };
-
-/// Rows that are read at a time.
-const READ_AT_A_TIME: usize = 1000;
 
 /// A limit on the space that a group of repositories uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +46,8 @@ type QuotaOf = Box<dyn Fn(&RepositoryName) -> Option<usize> + Send + Sync>;
 /// The quotas of a store.
 pub struct QuotaCounters {
     pub(super) counters: Vec<QuotaCounter>,
-    of: QuotaOf,
+    /// Returns the number of a repository's entry of `storage.quotas`.
+    group_of: QuotaOf,
     /// Returns the number of the counter of a repository's project.
     project_of: QuotaOf,
     pub(super) repository_sizes: Option<RepositorySizes>,
@@ -61,9 +59,9 @@ pub struct QuotaCounters {
 
 /// The usage of one quota.
 #[derive(Debug)]
-pub(crate) struct QuotaCounter {
+pub struct QuotaCounter {
     pub(super) quota: SpaceQuota,
-    pub(super) key: RowKey,
+    pub(super) key: String,
     /// The name of the project, if it counts one.
     pub(super) project: Option<String>,
     known: Mutex<KnownUsage>,
@@ -90,7 +88,7 @@ impl QuotaCounters {
             // these patterns changes, everything is counted anew.
             names = format!("{names}{}\n", quota.name);
             QuotaCounter {
-                key: RowKey::Usage(Digest::sha256(names.as_bytes()).to_string()),
+                key: Digest::sha256(names.as_bytes()).to_string(),
                 quota,
                 project: None,
                 known: Mutex::default(),
@@ -109,7 +107,7 @@ impl QuotaCounters {
         Some(Self { repository_sizes: Some(RepositorySizes::new(limit)), ..quotas })
     }
 
-    /// Adds projects to quotas. `of` returns the place in `projects` of the project to which a
+    /// Adds projects to quotas. `of` returns the index in `projects` of the project to which a
     /// repository belongs.
     pub fn with_projects(
         quotas: Option<Self>,
@@ -126,7 +124,7 @@ impl QuotaCounters {
         quotas.counters.extend(projects.into_iter().map(|ProjectQuota { name, id, limit }| {
             let limit = limit.unwrap_or(u64::MAX);
             QuotaCounter {
-                key: RowKey::Usage(format!("project/{id}/{name}")),
+                key: format!("project/{id}/{name}"),
                 quota: SpaceQuota { name: format!("project {name}"), limit },
                 project: Some(name),
                 known: Mutex::default(),
@@ -135,10 +133,10 @@ impl QuotaCounters {
         Some(quotas)
     }
 
-    fn of_counters(counters: Vec<QuotaCounter>, of: QuotaOf) -> Self {
+    fn of_counters(counters: Vec<QuotaCounter>, group_of: QuotaOf) -> Self {
         Self {
             counters,
-            of,
+            group_of,
             project_of: Box::new(|_| None),
             repository_sizes: None,
             changed: Notify::new(),
@@ -151,7 +149,7 @@ impl QuotaCounters {
         let quota = SpaceQuota { name: "pull-through cache".to_owned(), limit };
         // The name of a quota is a digest, so there is none like this.
         let counter = QuotaCounter {
-            key: RowKey::Usage("copies".to_owned()),
+            key: "copies".to_owned(),
             quota,
             project: None,
             known: Mutex::default(),
@@ -160,33 +158,29 @@ impl QuotaCounters {
     }
 
     /// The first counter, and its limit.
-    pub(crate) fn only(&self) -> Option<(&QuotaCounter, u64)> {
+    pub fn only(&self) -> Option<(&QuotaCounter, u64)> {
         self.counters.first().map(|counter| (counter, counter.quota.limit))
     }
 
     /// The entry of `storage.quotas` to which a repository belongs.
     pub fn quota_of(&self, repository: &RepositoryName) -> Option<&SpaceQuota> {
-        self.counters.get((self.of)(repository)?).map(|counter| &counter.quota)
+        self.counters.get((self.group_of)(repository)?).map(|counter| &counter.quota)
     }
 
     /// The counters of a repository's project and of its entry of `storage.quotas`, with their
     /// numbers.
-    pub(super) fn of(&self, repository: &RepositoryName) -> Vec<(usize, &QuotaCounter)> {
-        let numbers = (self.project_of)(repository).into_iter().chain((self.of)(repository));
+    pub(super) fn counters_of(&self, repository: &RepositoryName) -> Vec<(usize, &QuotaCounter)> {
+        let numbers = (self.project_of)(repository).into_iter().chain((self.group_of)(repository));
         numbers.filter_map(|number| Some((number, self.counters.get(number)?))).collect()
     }
 
     /// Whether the counter with this key counts a repository.
-    pub(super) fn counts(&self, key: &RowKey, repository: &RepositoryName) -> bool {
-        self.of(repository).iter().any(|(_, counter)| counter.key == *key)
+    pub(super) fn counts(&self, key: &str, repository: &RepositoryName) -> bool {
+        self.counters_of(repository).iter().any(|(_, counter)| counter.key == *key)
     }
 
     /// Returns the used bytes of one quota; nothing as long as they have never been counted.
-    pub(crate) async fn used(
-        &self,
-        counter: &QuotaCounter,
-        metadata: &dyn MetadataStore,
-    ) -> Option<u64> {
+    pub async fn used(&self, counter: &QuotaCounter, metadata: &dyn MetadataStore) -> Option<u64> {
         let is_old = counter.known.lock().is_old();
         // While changes are being stored, they count as gathered, and may be in the row already.
         if is_old && let Ok(_saving) = self.saving.try_lock() {
@@ -258,26 +252,12 @@ impl QuotaCounter {
     }
 
     /// The stored usage, and the condition under which it may be replaced.
-    pub(crate) async fn stored(
-        &self,
-        metadata: &dyn MetadataStore,
-    ) -> Result<(UsageRow, RowCondition)> {
-        match metadata.get(&self.key).await? {
-            Some(row) => Ok((row.read(&self.key)?, RowCondition::Version(row.version))),
-            None => Ok((UsageRow::default(), RowCondition::Absent)),
-        }
+    pub async fn stored(&self, metadata: &dyn MetadataStore) -> Result<(UsageRow, RowCondition)> {
+        metadata.read_or_default(self.row_key()).await
     }
 
-    /// Replaces the stored usage.
-    pub(super) async fn store(
-        &self,
-        metadata: &dyn MetadataStore,
-        usage: &UsageRow,
-        expect: RowCondition,
-    ) -> Result<CommitOutcome> {
-        let mut transaction = Transaction::new();
-        transaction.put(self.key.clone(), expect, usage.encode_to_vec());
-        metadata.commit(transaction).await
+    pub(super) fn row_key(&self) -> Key<UsageTable> {
+        UsageTable::key(&self.key)
     }
 
     async fn save(&self, metadata: &dyn MetadataStore) -> Result<bool> {
@@ -289,7 +269,7 @@ impl QuotaCounter {
         let usage = stored.plus(gathered);
         // If the store applies this and does not respond, the changes are stored twice. The next
         // recount corrects that.
-        if self.store(metadata, &usage, expect).await? == CommitOutcome::Conflict {
+        if !metadata.apply([self.row_key().put_if(expect, &usage)]).await? {
             return Ok(false);
         }
         let mut known = self.known.lock();
@@ -302,13 +282,11 @@ impl QuotaCounter {
 
 /// Reads the stored usage of many counters in few calls.
 async fn refresh_all(counters: &[&QuotaCounter], metadata: &dyn MetadataStore) -> Result<()> {
-    for some in counters.chunks(READ_AT_A_TIME) {
-        let keys: Vec<RowKey> = some.iter().map(|counter| counter.key.clone()).collect();
-        for (counter, row) in some.iter().zip(metadata.get_many(&keys).await?) {
-            let stored: Option<UsageRow> = row.map(|row| row.read(&counter.key)).transpose()?;
-            let mut known = counter.known.lock();
-            (known.stored, known.read_at) = (stored.unwrap_or_default(), Some(Instant::now()));
-        }
+    let rows = metadata.read_many(counters.iter().map(|counter| counter.row_key())).await?;
+    for (counter, row) in counters.iter().zip(rows) {
+        let mut known = counter.known.lock();
+        known.stored = row.map(|row| row.value).unwrap_or_default();
+        known.read_at = Some(Instant::now());
     }
     Ok(())
 }

@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use prost::Message;
 use zot_oci::{Digest, ManifestReference, MediaType, RepositoryName};
+use zot_ports::metadata::Key;
 
 use crate::{
     Result,
-    metadata::{RowKey, rows::DigestField},
+    tables::{StampTable, rows::StampRow},
 };
-
-/// The beginning of the names of all stamps.
-pub(super) const STAMPS: &str = "stamps/";
 
 /// The last change of a tag, or of a manifest by its digest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +17,7 @@ pub struct StampedChange {
     pub reference: ManifestReference,
     /// The manifest that was pushed; `None` for a deletion.
     pub digest: Option<Digest>,
-    /// Its place in the order of changes: milliseconds by [`SiteClock`](super::SiteClock), and more
+    /// Its position in the order of changes: milliseconds by [`SiteClock`](super::SiteClock), and more
     /// than that of the change that it replaced.
     pub time: u64,
     /// Whether `time` is a guess, because the change was made without replication, or comes from a
@@ -71,31 +68,6 @@ impl StampedChange {
     }
 }
 
-/// Row of [`RowKey::Progress`] for the last change of a tag or a manifest. Releases without
-/// replication neither read nor change it.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct StampRow {
-    #[prost(message, optional, tag = "1")]
-    digest: Option<DigestField>,
-    #[prost(uint64, tag = "2")]
-    time: u64,
-    #[prost(bool, tag = "3")]
-    is_estimated: bool,
-    #[prost(string, tag = "4")]
-    site: String,
-    #[prost(btree_map = "string, uint64", tag = "5")]
-    replaced: BTreeMap<String, u64>,
-    #[prost(string, tag = "6")]
-    user: String,
-    #[prost(uint64, tag = "7")]
-    made_unix_ms: u64,
-    #[prost(message, optional, tag = "8")]
-    subject: Option<DigestField>,
-    /// The number of the change in the queues for sites and targets.
-    #[prost(uint64, tag = "9")]
-    pub(super) queued_as: u64,
-}
-
 impl StampRow {
     pub(super) fn new(change: &StampedChange, queued_as: u64) -> Self {
         Self {
@@ -127,20 +99,18 @@ impl StampRow {
     }
 }
 
-/// The beginning of the names of a repository's stamps.
-pub(super) fn stamp_prefix(repository: &RepositoryName) -> String {
-    format!("{STAMPS}{repository}#")
-}
-
 /// The end of a stamp's name. Those of tags sort before those of manifests, because a manifest can
 /// be deleted only after its tags.
-pub(super) fn stamp_name(reference: &ManifestReference) -> String {
+fn stamp_name(reference: &ManifestReference) -> String {
     match reference {
         ManifestReference::Tag(tag) => format!(":{tag}"),
         ManifestReference::Digest(digest) => format!("@{digest}"),
     }
 }
 
-pub(super) fn stamp_key(repository: &RepositoryName, reference: &ManifestReference) -> RowKey {
-    RowKey::Progress(stamp_prefix(repository) + &stamp_name(reference))
+pub(super) fn stamp_key(
+    repository: &RepositoryName,
+    reference: &ManifestReference,
+) -> Key<StampTable> {
+    StampTable::key(repository, &stamp_name(reference))
 }

@@ -16,7 +16,7 @@
 mod change;
 mod clock;
 mod read;
-mod source;
+
 mod waiting;
 mod write;
 
@@ -24,14 +24,14 @@ use std::{fmt, sync::Arc};
 
 use zot_oci::RepositoryName;
 
+use crate::{content::ContentStore, events::EventSinks};
+
 pub use change::{KnownChange, StampedChange};
 pub use clock::SiteClock;
 pub use read::{ChangeCursor, InvalidChangeCursor};
-pub(crate) use source::ChangeSource;
-pub use waiting::WaitingChanges;
-pub(crate) use write::OwnChange;
 
-use crate::events::EventSinks;
+pub use waiting::WaitingChanges;
+pub(crate) use write::{OwnChange, StampTime};
 
 /// Returns the identifiers of the queues that get the changes of a repository, or `None` if the
 /// repository is not replicated.
@@ -51,15 +51,27 @@ impl OwnSite {
     pub fn new(name: String, clock: SiteClock, queues: ReplicationQueues) -> Self {
         Self { name, clock, queues, events: EventSinks::new(Arc::<Vec<u64>>::default()) }
     }
-
-    /// Signals that changes may be queued.
-    pub(crate) fn wake(&self) {
-        self.events.wake();
-    }
 }
 
 impl fmt::Debug for OwnSite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OwnSite").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// The stamps and the queued changes of a store.
+#[derive(Debug, Clone)]
+pub struct ReplicationLog {
+    pub(crate) content: ContentStore,
+    /// Changes get no stamps without it.
+    pub(crate) site: Option<Arc<OwnSite>>,
+}
+
+impl ReplicationLog {
+    /// Signals that changes may be queued.
+    pub(crate) fn wake(&self) {
+        if let Some(site) = &self.site {
+            site.events.wake();
+        }
     }
 }

@@ -7,18 +7,13 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_ports::metadata::{ConflictRetries, RowCondition, RowSet, Stored};
 
-use super::{
-    KnownChange, OwnSite, StampedChange,
-    change::{STAMPS, StampRow, stamp_key, stamp_prefix},
-};
+use super::{KnownChange, OwnSite, ReplicationLog, StampedChange, change::stamp_key};
 use crate::{
-    ContentStore, Result,
-    metadata::{
-        Row, RowCondition, RowKey, RowRange,
-        private_mark::PrivateMark,
-        rows::{ImageOrigin, ManifestRow, TagRow},
-    },
+    Result,
+    private_marks::PrivateMarks,
+    tables::{ManifestTable, StampTable, TagTable, image_key, rows::ImageOrigin},
 };
 
 /// Rows read for one result page of changes.
@@ -29,7 +24,7 @@ const PAGE: usize = 250;
 /// taken from another clock.
 const ESTIMATED_EARLIER_MS: u64 = 60_000;
 
-/// A place in the list of a repository's changes: first tags, then manifests, then deletions.
+/// A position in the list of a repository's changes: first tags, then manifests, then deletions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeCursor {
     /// After this tag.
@@ -55,18 +50,17 @@ pub(crate) struct StampedState {
     pub(crate) unchanged: RowCondition,
 }
 
-impl ContentStore {
+impl ReplicationLog {
     /// Returns the last change of each of these tags and manifests that has had one, in their order.
-    #[boxed]
-    pub async fn last_changes(
+    pub(crate) async fn last_changes(
         &self,
         repository: &RepositoryName,
         references: &[ManifestReference],
     ) -> Result<Vec<KnownChange>> {
         let Some(site) = self.site.as_deref() else { return Ok(Vec::new()) };
-        self.compare_layout(repository).await;
+
         // After a rebuild, only the mark shows that these images are copies from a private upstream.
-        if PrivateMark::read(&*self.metadata, repository).await?.is_some() {
+        if PrivateMarks(&*self.content.metadata).upstream(repository).await?.is_some() {
             return Ok(Vec::new());
         }
         let mut known = Vec::with_capacity(references.len());
@@ -75,13 +69,15 @@ impl ContentStore {
         let mut digests: Vec<Digest> = states.iter().filter_map(stored).collect();
         digests.sort_unstable();
         digests.dedup();
-        let keys: Vec<RowKey> =
-            digests.iter().map(|digest| RowKey::Manifest(repository.clone(), *digest)).collect();
+        let rows = self
+            .content
+            .metadata
+            .read_many(digests.iter().map(|digest| ManifestTable::key(repository, digest)))
+            .await?;
         let mut media_types = BTreeMap::new();
-        for ((digest, key), row) in digests.iter().zip(&keys).zip(self.rows(&keys).await?) {
+        for (digest, row) in digests.iter().zip(rows) {
             if let Some(row) = row {
-                media_types
-                    .insert(*digest, row.read::<ManifestRow>(key)?.info(*digest)?.media_type);
+                media_types.insert(*digest, row.info(*digest)?.media_type);
             }
         }
         for state in states {
@@ -93,13 +89,11 @@ impl ContentStore {
 
     /// Returns some last changes of a repository, and where to continue; `None` at the end. Images
     /// that were removed without a change are left out.
-    #[boxed]
-    pub async fn all_changes(
+    pub(crate) async fn all_changes(
         &self,
         repository: &RepositoryName,
         from: ChangeCursor,
     ) -> Result<(Vec<KnownChange>, Option<ChangeCursor>)> {
-        self.compare_layout(repository).await;
         let (mut references, mut next) = (Vec::new(), Some(from));
         // A small repository needs one result page.
         while let Some(cursor) = next.take() {
@@ -120,83 +114,72 @@ impl ContentStore {
     /// Returns the repositories that have stamps. Those without images are in no other list.
     #[boxed]
     pub async fn stamped_repositories(&self) -> Result<Vec<RepositoryName>> {
-        let (mut names, mut after) = (Vec::new(), None);
+        let mut names = Vec::<RepositoryName>::new();
         loop {
-            let range = RowRange::Progress(STAMPS.to_owned(), after.take());
-            let Some(RowKey::Progress(key)) = self.metadata.keys(&range, 1).await?.pop() else {
-                return Ok(names);
-            };
-            let prefix = key.split('#').next().unwrap_or_default();
-            names.extend(
-                prefix.strip_prefix(STAMPS).and_then(|name| name.parse::<RepositoryName>().ok()),
-            );
             // This character follows the one that ends the name.
-            after = Some(format!("{prefix}$"));
+            let after = names.last().map(|name| format!("{name}$"));
+            match self
+                .content
+                .metadata
+                .ids(StampTable::starting_with("", after.as_deref()), 1)
+                .next()
+                .await?
+            {
+                Some((name, _)) => names.push(name),
+                None => return Ok(names),
+            }
         }
     }
 
     /// Adds the references of one range of rows. Returns whether it was a full page, and the next
-    /// place.
+    /// position.
     async fn list_references(
         &self,
         repository: &RepositoryName,
         cursor: ChangeCursor,
         references: &mut Vec<ManifestReference>,
     ) -> Result<(bool, Option<ChangeCursor>)> {
-        let name = repository.clone();
-        let (range, following) = match cursor {
+        let (count, last, following) = match cursor {
             ChangeCursor::Tags(after) => {
-                (RowRange::Tags(name, after), ChangeCursor::Manifests(None))
+                let tags = self
+                    .content
+                    .metadata
+                    .ids(TagTable::after(repository, after), PAGE)
+                    .page()
+                    .await?;
+                references.extend(tags.iter().map(|(_, tag)| tag.clone().into()));
+                let last = ChangeCursor::Tags(tags.last().map(|(_, tag)| tag.to_string()));
+                (tags.len(), last, Some(ChangeCursor::Manifests(None)))
             }
             ChangeCursor::Manifests(after) => {
-                (RowRange::Manifests(name, after), ChangeCursor::Deletions(None))
+                let manifests = self
+                    .content
+                    .metadata
+                    .ids(ManifestTable::after(repository, after), PAGE)
+                    .page()
+                    .await?;
+                references
+                    .extend(manifests.iter().map(|(_, digest)| ManifestReference::from(*digest)));
+                let last = ChangeCursor::Manifests(manifests.last().map(|(_, digest)| *digest));
+                (manifests.len(), last, Some(ChangeCursor::Deletions(None)))
             }
             ChangeCursor::Deletions(after) => {
-                let next = self.list_deleted(repository, after, references).await?;
-                return Ok((next.is_some(), next));
+                let range = StampTable::starting_with(&format!("{repository}#"), after.as_deref());
+                let stamps = self.content.metadata.rows(range, PAGE).page().await?;
+                let deleted = stamps.iter().filter(|(_, stamp)| stamp.digest.is_none());
+                references.extend(
+                    deleted.filter_map(|((_, name), _)| {
+                        name.get(1..)?.parse::<ManifestReference>().ok()
+                    }),
+                );
+                (
+                    stamps.len(),
+                    ChangeCursor::Deletions(stamps.last().map(|((_, name), _)| name.clone())),
+                    None,
+                )
             }
         };
-        let keys = self.metadata.keys(&range, PAGE).await?;
-        let (is_full, mut last) = (keys.len() == PAGE, None);
-        for key in keys {
-            match key {
-                RowKey::Tag(_, tag) => {
-                    last = Some(ChangeCursor::Tags(Some(tag.to_string())));
-                    references.push(tag.into());
-                }
-                RowKey::Manifest(_, digest) => {
-                    last = Some(ChangeCursor::Manifests(Some(digest)));
-                    references.push(digest.into());
-                }
-                _ => {}
-            }
-        }
-        Ok((is_full, last.filter(|_| is_full).or(Some(following))))
-    }
-
-    async fn list_deleted(
-        &self,
-        repository: &RepositoryName,
-        after: Option<String>,
-        references: &mut Vec<ManifestReference>,
-    ) -> Result<Option<ChangeCursor>> {
-        let prefix = stamp_prefix(repository);
-        let range = RowRange::Progress(prefix.clone(), after.map(|name| format!("{prefix}{name}")));
-        let rows = self.metadata.scan(&range, PAGE).await?;
-        let (is_full, mut last) = (rows.len() == PAGE, None);
-        for (key, row) in rows {
-            let RowKey::Progress(name) = &key else { continue };
-            let name = name.strip_prefix(&prefix).unwrap_or_default();
-            last = Some(name.to_owned());
-            let Some(reference) = name.get(1..).and_then(|text| text.parse().ok()) else {
-                continue;
-            };
-            let change = row.read::<StampRow>(&key)?.change(reference)?;
-            if change.digest.is_none() {
-                references.push(change.reference);
-            }
-        }
-        Ok(is_full.then_some(ChangeCursor::Deletions(last)))
+        Ok(if count == PAGE { (true, Some(last)) } else { (false, following) })
     }
 
     /// Reads the state of tags and manifests, in their order.
@@ -206,57 +189,55 @@ impl ContentStore {
         repository: &RepositoryName,
         references: &[ManifestReference],
     ) -> Result<Vec<StampedState>> {
-        let stamp_keys: Vec<RowKey> =
-            references.iter().map(|reference| stamp_key(repository, reference)).collect();
-        let own_key = |reference: &ManifestReference| match reference {
-            ManifestReference::Tag(tag) => RowKey::Tag(repository.clone(), tag.clone()),
-            ManifestReference::Digest(digest) => RowKey::Manifest(repository.clone(), *digest),
+        let read_stamps = || {
+            self.content
+                .metadata
+                .read_many(references.iter().map(|reference| stamp_key(repository, reference)))
         };
-        let own_keys: Vec<RowKey> = references.iter().map(own_key).collect();
-        let mut attempts = crate::attempts::ConflictRetries::default();
+        let versions = |stamps: &[Option<Stored<StampTable>>]| {
+            Vec::from_iter(stamps.iter().map(|stamp| stamp.as_ref().map(|it| it.version)))
+        };
+        let mut attempts = ConflictRetries::default();
         // Stores do not read several rows at one instant. A tag beside the stamp of another change
         // would look like a new push.
-        let mut stamps = self.rows(&stamp_keys).await?;
+        let mut stamps = read_stamps().await?;
         loop {
-            let rows = self.rows(&own_keys).await?;
+            let rows = self
+                .content
+                .metadata
+                .read_set(
+                    references.iter().map(|reference| image_key(repository, reference)).collect(),
+                )
+                .await?;
             let mut states = Vec::with_capacity(references.len());
             let mut is_doubtful = false;
-            for (index, reference) in references.iter().enumerate() {
-                let stamp = stamps[index].as_ref().map(|row| (&stamp_keys[index], row));
-                let row = rows[index].as_ref().map(|row| (&own_keys[index], row));
-                let (state, is_guessed) = state_of(site, reference, stamp, row)?;
+            for (reference, stamp) in references.iter().zip(&stamps) {
+                let stored = estimated(site, repository, reference, &rows)?;
+                let (state, is_guessed) = state_of(reference, stamp.as_ref(), stored)?;
                 is_doubtful |= is_guessed;
                 states.push(state);
             }
             if !is_doubtful {
                 return Ok(states);
             }
-            let again = self.rows(&stamp_keys).await?;
-            if again == stamps {
+            let again = read_stamps().await?;
+            if versions(&again) == versions(&stamps) {
                 return Ok(states);
             }
             stamps = again;
             attempts.again().await?;
         }
     }
-
-    async fn rows(&self, keys: &[RowKey]) -> Result<Vec<Option<Row>>> {
-        if keys.is_empty() { Ok(Vec::new()) } else { self.metadata.get_many(keys).await }
-    }
 }
 
 /// Combines the stamp and the row of a tag or a manifest. Also returns whether they disagree.
 fn state_of(
-    site: &OwnSite,
     reference: &ManifestReference,
-    stamp: Option<(&RowKey, &Row)>,
-    row: Option<(&RowKey, &Row)>,
+    stamp: Option<&Stored<StampTable>>,
+    stored: Option<StampedChange>,
 ) -> Result<(StampedState, bool)> {
-    let unchanged =
-        stamp.map_or(RowCondition::Absent, |(_, row)| RowCondition::Version(row.version));
-    let stamped = stamp.map(|(key, row)| row.read::<StampRow>(key)?.change(reference.clone()));
-    let stamped = stamped.transpose()?;
-    let stored = row.map(|(key, row)| estimated(site, reference, key, row)).transpose()?.flatten();
+    let unchanged = RowCondition::unchanged(stamp.map(|row| row.version));
+    let stamped = stamp.map(|row| row.value.clone().change(reference.clone())).transpose()?;
     let agree =
         stamped.as_ref().and_then(|it| it.digest) == stored.as_ref().and_then(|it| it.digest);
     let (last, is_stored) = match (stamped, stored) {
@@ -276,24 +257,23 @@ fn state_of(
 /// replicated.
 fn estimated(
     site: &OwnSite,
+    repository: &RepositoryName,
     reference: &ManifestReference,
-    key: &RowKey,
-    row: &Row,
+    rows: &RowSet,
 ) -> Result<Option<StampedChange>> {
     let (origin, digest, made_unix_ms, user, subject, arrival) = match reference {
-        ManifestReference::Tag(_) => {
-            let row: TagRow = row.read(key)?;
-            (
-                row.provenance(),
-                (&row.digest).try_into()?,
-                row.pushed_unix_ms,
-                row.pushed_by,
-                None,
-                row.arrival,
-            )
+        ManifestReference::Tag(tag) => {
+            let Some(Stored { value: row, .. }) = rows.get(TagTable::key(repository, tag))? else {
+                return Ok(None);
+            };
+            (row.provenance(), row.target()?, row.pushed_unix_ms, row.pushed_by, None, row.arrival)
         }
         ManifestReference::Digest(digest) => {
-            let row: ManifestRow = row.read(key)?;
+            let Some(Stored { value: row, .. }) =
+                rows.get(ManifestTable::key(repository, digest))?
+            else {
+                return Ok(None);
+            };
             let subject = row.subject.as_ref().map(Digest::try_from).transpose()?;
             (row.provenance(), *digest, row.pushed_unix_ms, row.pushed_by, subject, row.arrival)
         }
@@ -325,12 +305,12 @@ fn unordered(reference: &ManifestReference, digest: Digest) -> StampedChange {
 impl StampedChange {
     /// Leaves out the time of a push if this site got it as an estimate. Other sites would take it
     /// for exact.
-    pub(super) fn after_arrival(self, arrival: Option<crate::ImageArrival>) -> Self {
+    pub(super) fn after_arrival(self, arrival: Option<crate::tables::rows::ImageArrival>) -> Self {
         let is_exact = arrival.is_none_or(|arrival| arrival.is_push_time_exact);
         Self { made_unix_ms: if is_exact { self.made_unix_ms } else { 0 }, ..self }
     }
 
-    /// Gives a push without a stamp its place in the order. A manifest is the same everywhere, so it
+    /// Gives a push without a stamp its position in the order. A manifest is the same everywhere, so it
     /// comes before every deletion.
     pub(super) fn estimated_at(self, site: &OwnSite) -> Self {
         let (time, site) = match self.reference {

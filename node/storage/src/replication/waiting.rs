@@ -7,14 +7,11 @@ use tokio::sync::watch;
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 
-use super::{
-    SiteClock,
-    change::{StampRow, stamp_key},
-};
+use super::{ReplicationLog, SiteClock, change::stamp_key};
 use crate::{
-    ContentStore, Error, Result,
-    events::{EventPlace, unix_ms_of},
-    metadata::{RowKey, RowRange, rows::event::EventRow},
+    Error, Result,
+    events::{EventPosition, unix_ms_of},
+    tables::{EventTable, HolderTable},
 };
 
 /// The most entries of a queue that are sent at a time, and that are counted at a time.
@@ -36,7 +33,7 @@ pub struct WaitingChanges {
     pub since_unix_ms: u64,
 }
 
-impl ContentStore {
+impl ReplicationLog {
     /// Returns a receiver that changes when this process may have queued changes; nothing without
     /// replication.
     pub fn queued_change_signal(&self) -> Option<watch::Receiver<()>> {
@@ -54,13 +51,13 @@ impl ContentStore {
     pub async fn waiting_repositories(&self, queue: u64) -> Result<Vec<RepositoryName>> {
         let (mut names, mut after) = (Vec::<RepositoryName>::new(), None);
         loop {
-            let places = self.queue_places(queue, after, FIRST_PAGE).await?;
-            let is_full = places.len() == FIRST_PAGE;
-            names.extend(places.into_iter().map(|(repository, _)| repository));
+            let positions = self.queue_positions(queue, after, FIRST_PAGE).await?;
+            let is_full = positions.len() == FIRST_PAGE;
+            names.extend(positions.into_iter().map(|(repository, _)| repository));
             after = names.last().filter(|_| is_full).map(|last| (last.clone(), u64::MAX));
             if after.is_none() {
                 names.dedup();
-                names.retain(|name| self.is_responsible_for(name));
+                names.retain(|name| self.content.is_responsible_for(name));
                 return Ok(names);
             }
         }
@@ -74,36 +71,36 @@ impl ContentStore {
     ) -> Result<BTreeMap<RepositoryName, WaitingChanges>> {
         let (mut waiting, mut after, mut limit) = (BTreeMap::new(), None, FIRST_PAGE);
         loop {
-            let places = self.queue_places(queue, after, limit).await?;
-            after = places.last().filter(|_| places.len() == limit).cloned();
-            for (repository, number) in places {
+            let positions = self.queue_positions(queue, after, limit).await?;
+            after = positions.last().filter(|_| positions.len() == limit).cloned();
+            for (repository, number) in positions {
                 let first = WaitingChanges { count: 0, since_unix_ms: unix_ms_of(number) };
                 waiting.entry(repository).or_insert(first).count += 1;
             }
             if after.is_none() {
-                waiting.retain(|name, _| self.is_responsible_for(name));
+                waiting.retain(|name, _| self.content.is_responsible_for(name));
                 return Ok(waiting);
             }
             limit = COUNTED_AT_A_TIME;
         }
     }
 
-    async fn queue_places(
+    async fn queue_positions(
         &self,
         queue: u64,
-        after: Option<EventPlace>,
+        after: Option<EventPosition>,
         limit: usize,
-    ) -> Result<Vec<EventPlace>> {
-        let keys = self.metadata.keys(&RowRange::Events(queue, after), limit).await?;
-        let place = |key| match key {
-            RowKey::Event(of, repository, number) if of == queue => Some((repository, number)),
-            _ => None,
-        };
-        Ok(keys.into_iter().map_while(place).collect())
+    ) -> Result<Vec<EventPosition>> {
+        let entries =
+            self.content.metadata.ids(EventTable::after(queue, after), limit).page().await?;
+        Ok(entries
+            .into_iter()
+            .map_while(|(of, repository, number)| (of == queue).then_some((repository, number)))
+            .collect())
     }
 
     /// Returns the next changes of a repository in a queue, with their numbers, in order.
-    /// [`Self::forget_events`] removes them.
+    /// [`EventOutbox::forget_events`](crate::EventOutbox::forget_events) removes them.
     #[boxed]
     pub async fn waiting_changes(
         &self,
@@ -111,44 +108,48 @@ impl ContentStore {
         repository: &RepositoryName,
         after: u64,
     ) -> Result<Vec<(u64, ManifestReference)>> {
-        let range = RowRange::Events(queue, Some((repository.clone(), after)));
-        let is_wanted = |key: &RowKey| matches!(key, RowKey::Event(of, name, _) if *of == queue && name == repository);
-        let mut rows = self.metadata.scan(&range, FIRST_PAGE).await?;
-        if rows.get(FIRST_PAGE - 1).is_some_and(|(key, _)| is_wanted(key)) {
-            rows = self.metadata.scan(&range, PAGE).await?;
+        let read = |limit| {
+            self.content
+                .metadata
+                .rows(EventTable::after(queue, Some((repository.clone(), after))), limit)
+        };
+        let is_wanted = |((of, name, _), _): &((u64, RepositoryName, u64), _)| {
+            *of == queue && name == repository
+        };
+        let mut rows = read(FIRST_PAGE).page().await?;
+        if rows.get(FIRST_PAGE - 1).is_some_and(is_wanted) {
+            rows = read(PAGE).page().await?;
         }
-        let mut waiting = Vec::new();
-        for (key, row) in rows.into_iter().take_while(|(key, _)| is_wanted(key)) {
-            let RowKey::Event(_, _, number) = &key else { continue };
-            let reference = row.read::<EventRow>(&key)?.reference.parse();
-            let damaged = |error| Error::damaged(format!("row of {key:?}"), error);
-            waiting.push((*number, reference.map_err(damaged)?));
-        }
-        Ok(waiting)
+        let waiting = rows.into_iter().take_while(is_wanted).map(|((.., number), row)| {
+            let damaged = |error| Error::damaged(format!("row of {:?}", row.key), error);
+            Ok((number, row.reference.parse().map_err(damaged)?))
+        });
+        waiting.collect()
     }
 
     /// Returns some repositories that share the bytes of a blob.
     #[boxed]
     pub async fn some_holders(&self, digest: &Digest) -> Result<Vec<RepositoryName>> {
-        let keys = self.metadata.keys(&RowRange::Holders(*digest, None), HOLDERS_MAX).await?;
-        let name = |key| if let RowKey::Holder(_, name) = key { Some(name) } else { None };
-        Ok(keys.into_iter().filter_map(name).collect())
+        let holders =
+            self.content.metadata.ids(HolderTable::of_blob(digest), HOLDERS_MAX).page().await?;
+        Ok(holders.into_iter().map(|(_, name)| name).collect())
     }
 
     /// Whether a site or target has yet to take the last change of a tag or a manifest. Retention
     /// and garbage collection leave it alone until then.
-    pub(crate) async fn is_awaited(
+    pub async fn is_awaited(
         &self,
         repository: &RepositoryName,
         reference: &ManifestReference,
     ) -> Result<bool> {
         let queues = self.site.as_ref().and_then(|site| (site.queues)(repository));
         let Some(queues) = queues.filter(|queues| !queues.is_empty()) else { return Ok(false) };
-        let key = stamp_key(repository, reference);
-        let Some(row) = self.metadata.get(&key).await? else { return Ok(false) };
-        let number = row.read::<StampRow>(&key)?.queued_as;
-        let entry = |queue: &u64| RowKey::Event(*queue, repository.clone(), number);
-        let entries: Vec<RowKey> = queues.iter().map(entry).collect();
-        Ok(self.metadata.get_many(&entries).await?.iter().any(Option::is_some))
+        let Some(stamp) = self.content.metadata.value(stamp_key(repository, reference)).await?
+        else {
+            return Ok(false);
+        };
+        let entries =
+            queues.iter().map(|queue| EventTable::key(queue, repository, &stamp.queued_as));
+        Ok(self.content.metadata.read_many(entries).await?.iter().any(Option::is_some))
     }
 }

@@ -2,36 +2,38 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use prost::Message;
 use uuid::Uuid;
 use zot_contract::CallContext;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_ports::metadata::{RowChange, RowCondition};
 
-use super::{
-    OwnSite, StampedChange,
-    change::{StampRow, stamp_key},
-    read::StampedState,
-    source::ChangeSource,
-};
+use super::{OwnSite, ReplicationLog, StampedChange, change::stamp_key, read::StampedState};
 use crate::{
-    ContentStore, Result,
-    metadata::{
-        RowChange, RowCondition, RowKey, RowWrite,
-        rows::{ImageOrigin, ManifestRow, event::EventRow},
+    Result,
+    tables::{
+        EventTable,
+        rows::{EventRow, ImageOrigin, StampRow, TagRow},
     },
 };
 
 /// A change that is being made at this site.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum OwnChange<'a> {
-    /// The push of a manifest with this row.
-    Push(&'a Digest, &'a ManifestRow),
+    /// The push of a manifest, with the row of its tags, and its subject if it has one.
+    Push(&'a Digest, &'a TagRow, Option<Digest>),
     /// A deletion by a client. It names the subject of a manifest that has one.
     Deletion(&'a CallContext, Option<Digest>),
 }
 
-impl ContentStore {
+/// The time in the stamp of a push.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StampTime {
+    Now,
+    /// That of the original push. A restored image must not replace what happened at other sites since.
+    Original,
+}
+
+impl ReplicationLog {
     /// Returns the rows that make a change of tags and manifests known to other sites, for each of
     /// them in their order. Costs nothing for a repository that is not replicated.
     pub(crate) async fn stamps(
@@ -39,24 +41,18 @@ impl ContentStore {
         repository: &RepositoryName,
         references: &[ManifestReference],
         change: OwnChange<'_>,
+        time: StampTime,
     ) -> Result<Vec<Vec<RowChange>>> {
         let Some(site) = self.site.as_deref() else { return Ok(Vec::new()) };
-        if let ChangeSource::OtherSite(received) = &self.source {
-            let (changed, rows) = received.as_ref();
-            let of = |reference| if reference == changed { rows.clone() } else { Vec::new() };
-            return Ok(references.iter().map(of).collect());
-        }
-        // Copies of upstream images, and what retention removes, concern only this site.
-        let stays_here = match change {
-            OwnChange::Push(_, row) => row.provenance() == ImageOrigin::Copied,
-            OwnChange::Deletion(cx, _) => cx.is_internal,
-        };
+        // A backup may have copies of upstream images too, which concern only this site.
+        let stays_here =
+            matches!(change, OwnChange::Push(_, row, _) if row.provenance() == ImageOrigin::Copied);
         let Some(queues) = (site.queues)(repository).filter(|_| !stays_here) else {
             return Ok(Vec::new());
         };
         let states = self.stamped_states(site, repository, references).await?;
         let rows = references.iter().zip(states).map(|(reference, state)| {
-            let stamped = self.stamped(site, reference, change, &state);
+            let stamped = self.stamped(site, reference, change, time, &state);
             stamped.map_or_else(Vec::new, |stamped| {
                 self.stamp_rows(site, repository, &stamped, state.unchanged, &queues)
             })
@@ -64,22 +60,22 @@ impl ContentStore {
         Ok(rows.collect())
     }
 
-    /// Gives a change its place after the last one. Returns nothing if it is no news to other sites.
+    /// Gives a change its position after the last one. Returns nothing if it is no news to other sites.
     fn stamped(
         &self,
         site: &OwnSite,
         reference: &ManifestReference,
         change: OwnChange<'_>,
+        time: StampTime,
         state: &StampedState,
     ) -> Option<StampedChange> {
         let last = state.last.as_ref();
         let (digest, user, made_unix_ms, subject) = match change {
-            OwnChange::Push(digest, row) => {
-                let subject = row.subject.as_ref().and_then(|subject| subject.try_into().ok());
+            OwnChange::Push(digest, row, subject) => {
                 (Some(*digest), row.pushed_by.clone(), row.pushed_unix_ms, subject)
             }
             OwnChange::Deletion(cx, subject) => {
-                (None, cx.subject.name().to_owned(), self.wall.unix_ms(), subject)
+                (None, cx.subject.name().to_owned(), self.content.wall.unix_ms(), subject)
             }
         };
         let now = StampedChange {
@@ -93,7 +89,7 @@ impl ContentStore {
             made_unix_ms,
             subject: subject.filter(|_| matches!(reference, ManifestReference::Digest(_))),
         };
-        let is_restored = matches!(self.source, ChangeSource::Backup);
+        let is_restored = time == StampTime::Original;
         let stamped = match (last, digest) {
             (None, Some(_)) if is_restored => now.estimated_at(site),
             (Some(last), Some(_)) if is_restored && last.digest == digest => return None,
@@ -108,7 +104,7 @@ impl ContentStore {
             (Some(last), _) => now.following(last),
         };
         Some(match change {
-            OwnChange::Push(_, row) => stamped.after_arrival(row.arrival),
+            OwnChange::Push(_, row, _) => stamped.after_arrival(row.arrival),
             OwnChange::Deletion(..) => stamped,
         })
     }
@@ -122,22 +118,15 @@ impl ContentStore {
         unchanged: RowCondition,
         queues: &[u64],
     ) -> Vec<RowChange> {
-        let unix_ms = self.wall.unix_ms();
+        let unix_ms = self.content.wall.unix_ms();
         let number = site.events.number(unix_ms, Uuid::new_v4());
         // An entry only names what changed. The other site reads the state when it gets to it.
         let entry =
             EventRow { unix_ms, reference: change.reference.to_string(), ..Default::default() };
-        let entry = Bytes::from(entry.encode_to_vec());
-        let stamp = RowChange {
-            key: stamp_key(repository, &change.reference),
-            expect: unchanged,
-            write: RowWrite::Put(StampRow::new(change, number).encode_to_vec().into()),
-        };
-        let entries = queues.iter().map(|queue| RowChange {
-            key: RowKey::Event(*queue, repository.clone(), number),
-            expect: RowCondition::Absent,
-            write: RowWrite::Put(entry.clone()),
-        });
+        let stamp = stamp_key(repository, &change.reference)
+            .put_if(unchanged, &StampRow::new(change, number));
+        let entries =
+            queues.iter().map(|queue| EventTable::key(queue, repository, &number).create(&entry));
         [stamp].into_iter().chain(entries).collect()
     }
 }

@@ -3,22 +3,23 @@
 use std::collections::HashMap;
 
 use futures::{StreamExt, stream};
+use zot_ports::metadata::{Row, RowKey, RowKind, WALKED_ROWS};
+use zot_runtime::telemetry::chain;
 
 use super::{
-    BLOBS_AT_A_TIME, ScrubResult, ScrubRound,
+    BLOBS_AT_A_TIME, ScrubResult, ScrubRound, Scrubber,
     reading::ScrubPace,
     stored_content::{StoredContent, StoredContentLocation},
 };
 use crate::{
-    ContentStore, Result,
-    error::chain,
-    metadata::{
-        Row, RowKey, RowKind,
+    Result,
+    tables::{
+        BlobTable,
         rows::{BytesLocation, LinkRow, ManifestRow},
     },
 };
 
-impl ContentStore {
+impl Scrubber {
     /// Checks the files of all content that a repository received since a time. Marks what is
     /// damaged, so that the next push stores it again.
     pub(crate) async fn check_stored_since(&self, since_unix_ms: u64) -> Result<ScrubResult> {
@@ -46,22 +47,14 @@ impl ContentStore {
     async fn stored_since(&self, since_unix_ms: u64) -> Result<Vec<StoredContent>> {
         let mut found = HashMap::new();
         for kind in [RowKind::Links, RowKind::Manifests] {
-            let mut after = None;
-            loop {
-                let (rows, next) = self.metadata.walk(kind, after.as_ref()).await?;
-                for (key, row) in rows {
-                    let Some((key, row)) = self.received_since(since_unix_ms, key, row).await?
-                    else {
-                        continue;
-                    };
-                    let stored = StoredContent::of(key.clone(), row)?
-                        .filter(|stored| matches!(stored.place, StoredContentLocation::Store(_)));
-                    found.extend(stored.map(|stored| (key, stored)));
-                }
-                after = next;
-                if after.is_none() {
-                    break;
-                }
+            let mut rows = self.content.metadata.scan_all(kind, WALKED_ROWS);
+            while let Some((key, row)) = rows.next().await? {
+                let Some((key, row)) = self.received_since(since_unix_ms, key, row).await? else {
+                    continue;
+                };
+                let stored = StoredContent::from_row(key.clone(), row)?
+                    .filter(|stored| matches!(stored.location, StoredContentLocation::Store(_)));
+                found.extend(stored.map(|stored| (key, stored)));
             }
         }
         Ok(found.into_values().collect())
@@ -83,8 +76,8 @@ impl ContentStore {
                 if link.location() == BytesLocation::Own {
                     return Ok(Some((key, row)));
                 }
-                let shared = RowKey::Blob(*digest);
-                Ok(self.metadata.get(&shared).await?.map(|row| (shared, row)))
+                let shared = BlobTable::key(digest).raw;
+                Ok(self.content.metadata.get(&shared).await?.map(|row| (shared, row)))
             }
             _ => {
                 let manifest: ManifestRow = row.read(&key)?;

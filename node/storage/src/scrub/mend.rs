@@ -4,14 +4,16 @@
 use futures::StreamExt;
 use zot_contract::UploadId;
 use zot_oci::{Digest, DigestHasher, RepositoryName};
-
-use super::stored_content::{StoredContent, StoredContentLocation};
-use crate::{
-    BlobAddress, ContentStore, Error, Result,
+use zot_ports::{
+    BlobAddress,
     blobs::{Opened, StagedBytes, in_memory},
-    content::uncondemned,
-    metadata::CommitOutcome,
 };
+
+use super::{
+    Scrubber,
+    stored_content::{StoredContent, StoredContentLocation},
+};
+use crate::{Error, Result, content::uncondemned};
 
 /// Image layouts that are read for a good copy. On one disk, most of them share the damaged bytes.
 const LAYOUTS_MAX: usize = 4;
@@ -25,19 +27,22 @@ pub(super) enum RepairSources {
     Everywhere,
 }
 
-impl ContentStore {
+impl Scrubber {
     /// Stores damaged bytes again from another copy. Returns whether there is one.
     pub(super) async fn mend(&self, stored: &StoredContent, copies: RepairSources) -> Result<bool> {
-        let StoredContentLocation::Store(at) = &stored.place else { return Ok(false) };
-        let _name = self.storing(&stored.digest).await;
+        let StoredContentLocation::Store(at) = &stored.location else { return Ok(false) };
+        let _name = self.content.storing(&stored.digest).await;
         let place = match self.restore_cached(stored, at).await? {
             None if copies == RepairSources::Everywhere => self.restore_shown(stored, at).await?,
             place => place,
         };
         let Some(place) = place else { return Ok(false) };
-        let mut transaction = stored.moved(place.clone())?;
-        transaction.changes.push(uncondemned(&BlobAddress { key: at.key.clone(), place }));
-        let is_mended = self.metadata.commit(transaction).await? == CommitOutcome::Committed;
+        let moved = stored.moved(place.clone())?;
+        let is_mended = self
+            .content
+            .metadata
+            .apply([moved, uncondemned(&BlobAddress { key: at.key.clone(), place })])
+            .await?;
         if is_mended {
             self.settle_links(stored).await?;
         }
@@ -51,14 +56,14 @@ impl ContentStore {
         stored: &StoredContent,
         at: &BlobAddress,
     ) -> Result<Option<String>> {
-        if !self.blobs.is_cached() {
+        if !self.content.blobs.is_cached() {
             return Ok(None);
         }
         let repositories = self.repositories_with(stored).await?;
         // A cache that fails has no copy.
-        let copy = self.blobs.read_copy(at, stored.size, repositories.first()).await;
+        let copy = self.content.blobs.read_copy(at, stored.size, repositories.first()).await;
         let Ok(Some(copy)) = copy else { return Ok(None) };
-        let mut staged = self.blobs.stage(UploadId::random()).await?;
+        let mut staged = self.content.blobs.stage(UploadId::random()).await?;
         match stage(staged.as_mut(), copy, stored).await {
             Ok(found) if found == stored.digest => {
                 let place = staged.commit(&at.key).await?;
@@ -66,7 +71,7 @@ impl ContentStore {
                 return Ok(Some(place));
             }
             // The copy repairs nothing, and its segments may have come from the damaged bytes.
-            Ok(_) | Err(Error::Damaged { .. }) => self.blobs.discard_copy(at).await,
+            Ok(_) | Err(Error::Damaged { .. }) => self.content.blobs.discard_copy(at).await,
             Err(_) => {}
         }
         staged.discard().await.map(|()| None)
@@ -78,13 +83,13 @@ impl ContentStore {
         stored: &StoredContent,
         at: &BlobAddress,
     ) -> Result<Option<String>> {
-        let Some(projector) = &self.projector else { return Ok(None) };
+        let Some(projector) = &self.layouts.projector else { return Ok(None) };
         let repositories: Vec<RepositoryName> = self.repositories_with(stored).await?;
         for repository in repositories.iter().take(LAYOUTS_MAX) {
             if projector.layouts.is_intact(repository, &stored.digest).await.unwrap_or(false) {
-                if self.blobs.staging().reuses_names {
+                if self.content.blobs.staging().reuses_names {
                     // Otherwise the store takes bytes of the right size for good ones.
-                    self.blobs.delete(at).await?;
+                    self.content.blobs.delete(at).await?;
                 }
                 return projector.layouts.keep(repository, &stored.digest, &at.key).await.map(Some);
             }

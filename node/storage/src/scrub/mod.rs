@@ -27,7 +27,7 @@
 //!
 //! A link whose mark is out of date corrects itself when it is read: only the blob's row decides. A
 //! push of a manifest may have read a link before it was marked, and write it back without the
-//! mark. So [`ContentStore::settle_damaged`] marks the links again a little later.
+//! mark. So [`Scrubber::settle_damaged`] marks the links again a little later.
 
 mod damage;
 mod images;
@@ -42,6 +42,7 @@ mod tests;
 use std::{
     collections::BTreeMap,
     ops::AddAssign,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -49,20 +50,24 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::{
+    drivers::Progress,
+    metadata::{Row, RowCursor, RowKey, RowKind, WALKED_ROWS},
+};
+use zot_runtime::telemetry::chain;
 
 use crate::{
-    ContentStore, Error, Progress, Result,
-    error::chain,
-    metadata::{Row, RowCursor, RowKey, RowKind, rows::ProgressRow},
+    ContentStore, Error, Result,
+    format::complete_version,
+    image_layouts::ImageLayouts,
+    tables::{ScrubTable, rows::ProgressRow},
 };
 use mend::RepairSources;
-pub(crate) use presence::ContentPresence;
-pub use reading::ContentDamage;
 use reading::{ScrubFinding, ScrubPace};
 use stored_content::{StoredContent, StoredContentLocation};
 
-/// The name under which a round saves its position.
-const JOB: &str = "scrub";
+pub use presence::ContentPresence;
+pub use reading::ContentDamage;
 
 /// The steps of a round, in order. Deleted manifests are checked if a user restores them.
 const STEPS: [RowKind; 3] = [RowKind::Blobs, RowKind::Links, RowKind::Manifests];
@@ -128,7 +133,7 @@ type Affected = BTreeMap<(RepositoryName, String), ImageHealth>;
 
 /// A round, or a part of it.
 struct ScrubRound<'a> {
-    content: &'a ContentStore,
+    scrubber: &'a Scrubber,
     pace: ScrubPace<'a>,
     /// When to stop, with the position saved; never without it.
     until: Option<Instant>,
@@ -139,24 +144,32 @@ struct ScrubRound<'a> {
     affected: Option<Affected>,
 }
 
-impl ContentStore {
+/// Checks and repairs the content of a store.
+#[derive(Debug, Clone)]
+pub struct Scrubber {
+    pub(crate) content: ContentStore,
+    pub(crate) layouts: Arc<ImageLayouts>,
+}
+
+impl Scrubber {
     /// Continues the current round for at most `run_for`. The next one begins `every` so often.
     /// Reads so slowly that clients do not notice.
     #[boxed]
     pub async fn scrub(&self, every: Duration, run_for: Duration) -> Result<ScrubResult> {
         let until = Instant::now() + run_for;
-        let mut position = self.progress(JOB).await?;
+        let mut position =
+            self.content.metadata.value(ScrubTable::key()).await?.unwrap_or_default();
         let is_over = position.cursor.is_empty() && position.step == 0 && position.last.is_empty();
-        let age_ms = self.wall.unix_ms().saturating_sub(position.begun_unix_ms);
+        let age_ms = self.content.wall.unix_ms().saturating_sub(position.begun_unix_ms);
         if is_over && u128::from(age_ms) < every.as_millis()
-            || self.complete_rows().await?.is_none()
+            || complete_version(self.content.metadata.as_ref()).await?.is_none()
         {
             return Ok(ScrubResult::default());
         }
         if is_over {
             (position.begun_unix_ms, position.bytes) =
-                (self.wall.unix_ms(), self.stored_bytes().await?);
-            self.save_progress(JOB, &position).await?;
+                (self.content.wall.unix_ms(), self.stored_bytes().await?);
+            self.save_position(&position).await?;
         }
         let mut round =
             ScrubRound::new(self, ScrubPace::background(position.bytes, every), Some(until));
@@ -196,20 +209,17 @@ impl ContentStore {
         Ok(())
     }
 
+    async fn save_position(&self, position: &ProgressRow) -> Result<()> {
+        self.content.metadata.apply([ScrubTable::key().put(position)]).await.map(drop)
+    }
+
     /// The size of everything that a round reads.
     async fn stored_bytes(&self) -> Result<u64> {
         let mut bytes = 0;
         for kind in STEPS {
-            let mut after = None;
-            loop {
-                let (rows, next) = self.metadata.walk(kind, after.as_ref()).await?;
-                for (key, row) in rows {
-                    bytes += StoredContent::of(key, row)?.map_or(0, |stored| stored.size);
-                }
-                after = next;
-                if after.is_none() {
-                    break;
-                }
+            let mut rows = self.content.metadata.scan_all(kind, WALKED_ROWS);
+            while let Some((key, row)) = rows.next().await? {
+                bytes += StoredContent::from_row(key, row)?.map_or(0, |stored| stored.size);
             }
         }
         Ok(bytes)
@@ -217,9 +227,9 @@ impl ContentStore {
 }
 
 impl<'a> ScrubRound<'a> {
-    fn new(content: &'a ContentStore, pace: ScrubPace<'a>, until: Option<Instant>) -> Self {
+    fn new(scrubber: &'a Scrubber, pace: ScrubPace<'a>, until: Option<Instant>) -> Self {
         Self {
-            content,
+            scrubber,
             pace,
             until,
             scrubbed: ScrubResult::default(),
@@ -235,7 +245,7 @@ impl<'a> ScrubRound<'a> {
         while let Some(kind) = STEPS.get(position.step as usize) {
             let after =
                 (!position.cursor.is_empty()).then(|| RowCursor::new(position.cursor.clone()));
-            let (rows, next) = self.content.metadata.walk(*kind, after.as_ref()).await?;
+            let (rows, next) = self.scrubber.content.metadata.walk(*kind, after.as_ref()).await?;
             if !self.check_page(rows, &mut position).await? {
                 return self.save(&position).await.map(|()| false);
             }
@@ -247,12 +257,10 @@ impl<'a> ScrubRound<'a> {
             self.save(&position).await?;
         }
         // Last, so that damaged content is marked and stays out of the layouts.
-        if let Some(projector) = &self.content.projector
-            && let Err(error) = projector.repair_layouts().await
-        {
+        if let Err(error) = self.scrubber.layouts.repair_all().await {
             tracing::warn!(component = "scrub", error = %chain(&error), "could not check the image layouts; the next round tries again");
         }
-        (position.step, position.ended_unix_ms) = (0, self.content.wall.unix_ms());
+        (position.step, position.ended_unix_ms) = (0, self.scrubber.content.wall.unix_ms());
         self.save(&position).await.map(|()| true)
     }
 
@@ -268,13 +276,16 @@ impl<'a> ScrubRound<'a> {
         // A walk has no order. With one, a single key says how far the result page is.
         rows.sort_unstable_by(|(one, ..), (other, ..)| one.cmp(other));
         rows.retain(|(encoded, ..)| *encoded > position.last);
-        let (content, pace) = (self.content, self.pace.clone());
+        let scrubber = self.scrubber;
+        let pace = self.pace.clone();
         let at_a_time = if self.until.is_some() { 1 } else { BLOBS_AT_A_TIME };
         let checking = stream::iter(rows).map(|(encoded, key, row)| {
             let pace = &pace;
             async move {
-                let Some(stored) = StoredContent::of(key, row)? else { return Ok((encoded, None)) };
-                let finding = content.check(&stored, pace).await;
+                let Some(stored) = StoredContent::from_row(key, row)? else {
+                    return Ok((encoded, None));
+                };
+                let finding = scrubber.check(&stored, pace).await;
                 Ok::<_, Error>((encoded, Some((stored, finding))))
             }
         });
@@ -298,7 +309,7 @@ impl<'a> ScrubRound<'a> {
 
     /// Saves the position, unless the round is an extra one.
     async fn save(&self, position: &ProgressRow) -> Result<()> {
-        if self.until.is_some() { self.content.save_progress(JOB, position).await } else { Ok(()) }
+        if self.until.is_some() { self.scrubber.save_position(position).await } else { Ok(()) }
     }
 
     /// Acts on the result of a check. Fails if so much is wrong that the storage itself must be at
@@ -313,7 +324,7 @@ impl<'a> ScrubRound<'a> {
             Err(error) if self.failed_in_a_row >= FAILED_IN_A_ROW_MAX => return Err(error),
             Err(error) => {
                 self.failed_in_a_row += 1;
-                let reason = chain(&error);
+                let reason = chain(&error).to_string();
                 tracing::warn!(component = "scrub", digest = %stored.digest, error = %reason, "could not check content; the next round tries again");
                 return self.note_unreadable(stored, &reason).await;
             }
@@ -324,12 +335,12 @@ impl<'a> ScrubRound<'a> {
             ScrubFinding::Good => {
                 // Bytes in rows say nothing about a remote store. On a disk, files and rows are in
                 // one directory.
-                if matches!(stored.place, StoredContentLocation::Store(_))
-                    || self.content.blobs.staging().reuses_names
+                if matches!(stored.location, StoredContentLocation::Store(_))
+                    || self.scrubber.content.blobs.staging().reuses_names
                 {
                     self.damaged_in_a_row = 0;
                 }
-                self.content.clear(stored).await
+                self.scrubber.clear(stored).await
             }
             ScrubFinding::Lacks(blob) => self.report(stored, &blob, ContentDamage::Missing).await,
             ScrubFinding::Damaged(flaw) => {
@@ -347,13 +358,13 @@ impl<'a> ScrubRound<'a> {
 
     /// Stores damaged content again from another copy, or marks it if there is none.
     async fn treat(&mut self, stored: &StoredContent, flaw: ContentDamage) -> Result<()> {
-        if self.content.mend(stored, RepairSources::Everywhere).await? {
+        if self.scrubber.mend(stored, RepairSources::Everywhere).await? {
             self.scrubbed.mended += 1;
             tracing::warn!(component = "scrub", digest = %stored.digest, error = %flaw, "repaired damaged content from another copy");
             return Ok(());
         }
         // Otherwise it was pushed again or removed meanwhile.
-        if self.content.mark(stored).await? {
+        if self.scrubber.mark(stored).await? {
             self.report(stored, &stored.digest, flaw).await
         } else {
             Ok(())
@@ -364,8 +375,8 @@ impl<'a> ScrubRound<'a> {
     /// that are damaged stay so.
     async fn note_unreadable(&mut self, stored: &StoredContent, reason: &str) -> Result<()> {
         let Some(affected) = &mut self.affected else { return Ok(()) };
-        for repository in self.content.repositories_with(stored).await? {
-            for tag in self.content.images_with(&repository, &stored.digest).await? {
+        for repository in self.scrubber.repositories_with(stored).await? {
+            for tag in self.scrubber.images_with(&repository, &stored.digest).await? {
                 let health = ImageHealth::Unreadable(stored.digest, reason.to_owned());
                 affected.entry((repository.clone(), tag)).or_insert(health);
             }
@@ -382,8 +393,8 @@ impl<'a> ScrubRound<'a> {
     ) -> Result<()> {
         self.scrubbed.damaged += 1;
         let mut images = 0;
-        for repository in self.content.repositories_with(stored).await? {
-            for tag in self.content.images_with(&repository, &stored.digest).await? {
+        for repository in self.scrubber.repositories_with(stored).await? {
+            for tag in self.scrubber.images_with(&repository, &stored.digest).await? {
                 images += 1;
                 if images <= NAMED_MAX {
                     tracing::warn!(

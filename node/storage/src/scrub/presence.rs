@@ -1,13 +1,20 @@
 //! Checks that the bytes of one blob or manifest exist, without reading them.
 
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::RowKey;
 
-use super::stored_content::{StoredContent, StoredContentLocation};
-use crate::{ContentStore, Result, metadata::RowKey};
+use super::{
+    Scrubber,
+    stored_content::{StoredContent, StoredContentLocation},
+};
+use crate::{
+    Result,
+    tables::{BlobTable, LinkTable, ManifestTable},
+};
 
 /// The state of a blob or manifest in a repository.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ContentPresence {
+pub enum ContentPresence {
     /// The repository has it, and the store has bytes of the right size.
     Stored,
     /// The repository does not have it.
@@ -16,13 +23,14 @@ pub(crate) enum ContentPresence {
     Lost,
 }
 
-impl ContentStore {
-    pub(crate) async fn blob_presence(
+impl Scrubber {
+    /// Returns the state of a blob.
+    pub async fn blob_presence(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<ContentPresence> {
-        if self.metadata.get(&RowKey::Link(name.clone(), *digest)).await?.is_none() {
+        if !self.content.metadata.exists(LinkTable::key(name, digest)).await? {
             return Ok(ContentPresence::Absent);
         }
         match self.linked_content(name, digest).await? {
@@ -31,23 +39,20 @@ impl ContentStore {
         }
     }
 
-    pub(crate) async fn manifest_presence(
+    /// Returns the state of a manifest.
+    pub async fn manifest_presence(
         &self,
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<ContentPresence> {
-        match self.stored_content(RowKey::Manifest(name.clone(), *digest)).await? {
+        match self.stored_content(ManifestTable::key(name, digest).raw).await? {
             Some(stored) => self.presence(&stored).await,
             None => Ok(ContentPresence::Absent),
         }
     }
 
     /// Points links and image layouts to the new bytes of a lost blob that was stored again.
-    pub(crate) async fn settle_repaired(
-        &self,
-        name: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
+    pub async fn settle_repaired(&self, name: &RepositoryName, digest: &Digest) -> Result<()> {
         match self.linked_content(name, digest).await? {
             Some(stored) => self.settle_links(&stored).await,
             None => Ok(()),
@@ -60,21 +65,27 @@ impl ContentStore {
         name: &RepositoryName,
         digest: &Digest,
     ) -> Result<Option<StoredContent>> {
-        match self.stored_content(RowKey::Link(name.clone(), *digest)).await? {
-            None => self.stored_content(RowKey::Blob(*digest)).await,
+        match self.stored_content(LinkTable::key(name, digest).raw).await? {
+            None => self.stored_content(BlobTable::key(digest).raw).await,
             own => Ok(own),
         }
     }
 
-    async fn stored_content(&self, key: RowKey) -> Result<Option<StoredContent>> {
-        self.metadata.get(&key).await?.map_or(Ok(None), |row| StoredContent::of(key, row))
+    pub(super) async fn stored_content(&self, key: RowKey) -> Result<Option<StoredContent>> {
+        self.content
+            .metadata
+            .get(&key)
+            .await?
+            .map_or(Ok(None), |row| StoredContent::from_row(key, row))
     }
 
     async fn presence(&self, stored: &StoredContent) -> Result<ContentPresence> {
-        let is_stored = match &stored.place {
+        let is_stored = match &stored.location {
             _ if stored.is_marked => false,
             StoredContentLocation::Row(_) => true,
-            StoredContentLocation::Store(at) => self.blobs.size(at).await? == Some(stored.size),
+            StoredContentLocation::Store(at) => {
+                self.content.blobs.size(at).await? == Some(stored.size)
+            }
         };
         Ok(if is_stored { ContentPresence::Stored } else { ContentPresence::Lost })
     }

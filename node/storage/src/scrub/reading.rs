@@ -12,12 +12,15 @@ use std::{
 use futures::StreamExt;
 use rustix::io::Errno;
 use zot_oci::{Digest, DigestHasher, Manifest, RepositoryName};
+use zot_ports::{blobs::in_memory, drivers::Progress, metadata::RowKey};
 
-use super::stored_content::{StoredContent, StoredContentLocation};
+use super::{
+    Scrubber,
+    stored_content::{StoredContent, StoredContentLocation},
+};
 use crate::{
-    ContentStore, Error, Progress, Result,
-    blobs::in_memory,
-    metadata::{RowKey, rows::ManifestRow},
+    Error, Result,
+    tables::{LinkTable, ManifestTable, rows::ManifestRow},
 };
 
 /// The slowest and the fastest that content is read in the background, in bytes per second.
@@ -100,7 +103,7 @@ impl<'a> ScrubPace<'a> {
     }
 }
 
-impl ContentStore {
+impl Scrubber {
     /// Checks content. Damage is confirmed by a second reading, since the memory or the network may
     /// have been at fault.
     pub(super) async fn check(
@@ -132,9 +135,9 @@ impl ContentStore {
             Ok(found) => return Ok((found != stored.digest).then_some(ContentDamage::Different)),
             Err(error) => error,
         };
-        match (&error, &stored.place) {
+        match (&error, &stored.location) {
             (Error::Damaged { .. }, StoredContentLocation::Store(at)) => {
-                Ok(Some(if self.blobs.size(at).await?.is_some() {
+                Ok(Some(if self.content.blobs.size(at).await?.is_some() {
                     ContentDamage::Different
                 } else {
                     ContentDamage::Missing
@@ -154,13 +157,13 @@ impl ContentStore {
 
     async fn hashed(&self, stored: &StoredContent, pace: &ScrubPace<'_>) -> Result<Digest> {
         let algorithm = stored.digest.algorithm();
-        let at = match &stored.place {
+        let at = match &stored.location {
             StoredContentLocation::Row(bytes) => return Ok(Digest::of(algorithm, bytes)),
             StoredContentLocation::Store(at) => at,
         };
         let mut hasher = DigestHasher::new(algorithm);
         if stored.size == 0 {
-            let is_there = self.blobs.size(at).await? == Some(0);
+            let is_there = self.content.blobs.size(at).await? == Some(0);
             return if is_there {
                 Ok(hasher.finish())
             } else {
@@ -168,7 +171,7 @@ impl ContentStore {
             };
         }
         let mut begun = Instant::now();
-        let mut pieces = in_memory(self.blobs.read_original(at, stored.size).await?);
+        let mut pieces = in_memory(self.content.blobs.read_original(at, stored.size).await?);
         while let Some(piece) = pieces.next().await {
             let piece = piece?;
             hasher.update(&piece);
@@ -181,8 +184,9 @@ impl ContentStore {
     /// A blob that a manifest needs and that its repository does not have. A rebuild of damaged
     /// metadata may have left it out.
     async fn lacking(&self, name: &RepositoryName, digest: &Digest) -> Result<Option<Digest>> {
-        let Some((row, _)) = self.manifest_row(name, digest).await? else { return Ok(None) };
+        let Some(row) = self.content.manifest_row(name, digest).await? else { return Ok(None) };
         let bytes = self
+            .content
             .manifest_bytes(name, digest, &ManifestRow { damaged: false, ..row.clone() })
             .await?;
         // It was parsed when it was pushed. If this release does not know its type, it has no blobs
@@ -192,15 +196,15 @@ impl ContentStore {
         };
         // The content of an artifact may be a manifest.
         let keys = manifest.blobs.iter().flat_map(|blob| {
-            [RowKey::Link(name.clone(), blob.digest), RowKey::Manifest(name.clone(), blob.digest)]
+            [LinkTable::key(name, &blob.digest).raw, ManifestTable::key(name, &blob.digest).raw]
         });
-        let found = self.metadata.get_many(&keys.collect::<Vec<_>>()).await?;
+        let found = self.content.metadata.get_many(&keys.collect::<Vec<_>>()).await?;
         let mut blobs = manifest.blobs.iter().zip(found.chunks(2));
         let Some((lacking, _)) = blobs.find(|(_, rows)| rows.iter().all(Option::is_none)) else {
             return Ok(None);
         };
         // The image may have been deleted meanwhile, with its blobs.
-        let is_there = self.manifest_row(name, digest).await?.is_some();
+        let is_there = self.content.manifest_row(name, digest).await?.is_some();
         Ok(is_there.then_some(lacking.digest))
     }
 }

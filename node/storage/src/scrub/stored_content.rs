@@ -1,15 +1,15 @@
 //! The bytes that belong to a row.
 
 use bytes::Bytes;
-use prost::Message;
 use zot_oci::Digest;
+use zot_ports::{
+    BlobAddress,
+    metadata::{Row, RowChange, RowCondition, RowKey, RowValue, RowWrite},
+};
 
 use crate::{
-    BlobAddress, Result,
-    metadata::{
-        Row, RowCondition, RowKey, Transaction,
-        rows::{BlobRow, BytesLocation, LinkRow, ManifestRow},
-    },
+    Result,
+    tables::rows::{BlobRow, BytesLocation, LinkRow, ManifestRow},
 };
 
 /// Bytes that one row holds or refers to.
@@ -19,12 +19,12 @@ pub(super) struct StoredContent {
     row: Row,
     pub(super) digest: Digest,
     pub(super) size: u64,
-    pub(super) place: StoredContentLocation,
+    pub(super) location: StoredContentLocation,
     /// Whether the row says that the bytes are damaged.
     pub(super) is_marked: bool,
 }
 
-/// The place of bytes.
+/// The location of bytes.
 #[derive(Debug, Clone)]
 pub(super) enum StoredContentLocation {
     /// In the row itself.
@@ -35,7 +35,7 @@ pub(super) enum StoredContentLocation {
 
 impl StoredContent {
     /// The bytes of a row; nothing if it has none, or if they belong to the row of a shared blob.
-    pub(super) fn of(key: RowKey, row: Row) -> Result<Option<Self>> {
+    pub(super) fn from_row(key: RowKey, row: Row) -> Result<Option<Self>> {
         let (digest, size, at, inline, is_marked) = match &key {
             RowKey::Blob(digest) => {
                 let blob: BlobRow = row.read(&key)?;
@@ -65,40 +65,38 @@ impl StoredContent {
             row,
             digest,
             size,
-            place: at.map_or(StoredContentLocation::Row(inline), StoredContentLocation::Store),
+            location: at.map_or(StoredContentLocation::Row(inline), StoredContentLocation::Store),
             is_marked,
         }))
     }
 
-    /// A transaction that marks the row or removes its mark, unless the row has changed.
-    pub(super) fn marked(&self, damaged: bool) -> Result<Transaction> {
+    /// The change that marks the row or removes its mark, unless the row has changed.
+    pub(super) fn marked(&self, damaged: bool) -> Result<RowChange> {
         self.with(damaged, None)
     }
 
-    /// A transaction after which the row refers to good bytes at a place, unless the row has
+    /// The change after which the row refers to good bytes at a place, unless the row has
     /// changed.
-    pub(super) fn moved(&self, place: String) -> Result<Transaction> {
+    pub(super) fn moved(&self, place: String) -> Result<RowChange> {
         self.with(false, Some(place))
     }
 
-    fn with(&self, damaged: bool, place: Option<String>) -> Result<Transaction> {
+    fn with(&self, damaged: bool, place: Option<String>) -> Result<RowChange> {
         let value = match &self.key {
             RowKey::Blob(_) => {
                 let blob: BlobRow = self.row.read(&self.key)?;
-                BlobRow { damaged, place: place.unwrap_or(blob.place), ..blob }.encode_to_vec()
+                BlobRow { damaged, place: place.unwrap_or(blob.place), ..blob }.to_row()
             }
             RowKey::Link(..) => {
                 let link: LinkRow = self.row.read(&self.key)?;
-                LinkRow { damaged, place: place.unwrap_or(link.place), ..link }.encode_to_vec()
+                LinkRow { damaged, place: place.unwrap_or(link.place), ..link }.to_row()
             }
             _ => {
                 let manifest: ManifestRow = self.row.read(&self.key)?;
-                ManifestRow { damaged, place: place.unwrap_or(manifest.place), ..manifest }
-                    .encode_to_vec()
+                ManifestRow { damaged, place: place.unwrap_or(manifest.place), ..manifest }.to_row()
             }
         };
-        let mut transaction = Transaction::new();
-        transaction.put(self.key.clone(), RowCondition::Version(self.row.version), value);
-        Ok(transaction)
+        let expect = RowCondition::Version(self.row.version);
+        Ok(RowChange { key: self.key.clone(), expect, write: RowWrite::Put(value) })
     }
 }

@@ -21,13 +21,18 @@ use zot_contract::{
     },
 };
 use zot_oci::{Digest, DigestAlgorithm};
+use zot_ports::{
+    BlobKey,
+    blobs::{BlobStore, MemoryBlobs},
+    metadata::{MemoryMetadata, MetadataStore, RowCondition, Transaction},
+    sessions::MemorySessions,
+};
 
 use super::*;
 use crate::{
-    BlobKey, Engine, LocalEngine, LocalOptions, RetentionRules, UntaggedRules, WallClock,
-    blobs::{BlobCache, BlobStore, CachedBlobs, MemoryBlobs},
-    metadata::{MemoryMetadata, MetadataStore, RowCondition, Transaction, rows::LinkRow},
-    sessions::MemorySessions,
+    Engine, LocalEngine, LocalOptions, RetentionRules, UntaggedRules, WallClock,
+    blob_cache::{BlobCache, CachedBlobs},
+    tables::rows::LinkRow,
 };
 
 const LARGE: usize = 300_000;
@@ -83,7 +88,7 @@ async fn damaged(engine: &Engine) -> Vec<(String, Digest, ContentDamage)> {
 
 /// Checks everything. Returns all images.
 async fn checked(engine: &Engine) -> Vec<(String, ImageHealth)> {
-    let (_, images) = engine.content.scrub_now(&|_, _| {}).await.unwrap();
+    let (_, images) = engine.scrubber().scrub_now(&|_, _| {}).await.unwrap();
     images
         .into_iter()
         .map(|image| (format!("{}:{}", image.repository, image.tag), image.health))
@@ -160,8 +165,8 @@ async fn damage_is_named_with_its_images_and_no_others_and_a_push_repairs_it_eve
             assert!(client.has_blob(&layer).await);
             assert_eq!(client.read(&layer).await.unwrap(), blob_of(1, LARGE));
         }
-        assert_eq!(scene.local.engine.content.settle_damaged().await.unwrap(), 1);
-        assert_eq!(scene.local.engine.content.settle_damaged().await.unwrap(), 0);
+        assert_eq!(scene.local.engine.scrubber().settle_damaged().await.unwrap(), 1);
+        assert_eq!(scene.local.engine.scrubber().settle_damaged().await.unwrap(), 0);
         assert_eq!(scene.damaged().await, []);
     }
 }
@@ -253,7 +258,7 @@ async fn a_damaged_manifest_can_be_deleted_and_frees_its_space() {
         Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. })
     ));
     let clock = Arc::clone(&days);
-    let wall = WallClock::of(move || {
+    let wall = WallClock::new(move || {
         std::time::SystemTime::now() + DAY * u32::try_from(clock.load(Ordering::Relaxed)).unwrap()
     });
     let engine = scene.local.engine.clone().with_wall_clock(wall).with_collection(DAY);
@@ -278,13 +283,13 @@ async fn after_a_power_cut_the_next_start_finds_what_lacks_its_bytes() {
         // Times are in milliseconds.
         tokio::time::sleep(Duration::from_millis(2)).await;
         let since = engine.content.wall.unix_ms();
-        engine.content.sync_content().await.unwrap();
+        engine.in_use_record().sync_content().await.unwrap();
         let layer = push(&client, "v1", 2).await;
         let large = client.image(3).await.annotation("note", &"x".repeat(20_000)).push(&["large"]);
         client.put(large.clone()).await.unwrap();
         let (all, latest) = (
-            engine.content.check_stored_since(0).await.unwrap(),
-            engine.content.check_stored_since(since).await.unwrap(),
+            engine.scrubber().check_stored_since(0).await.unwrap(),
+            engine.scrubber().check_stored_since(since).await.unwrap(),
         );
         assert!(latest.read < all.read && all.damaged == 0, "what was synced is not read again");
 
@@ -316,12 +321,12 @@ async fn content_is_hashed_with_the_algorithm_of_its_digest() {
     let upload = client.open_with(DigestAlgorithm::Sha512).await;
     client.finish(upload, UploadChunk::of(content), &digest).await.unwrap();
     assert_eq!(
-        scene.local.engine.content.scrub_now(&|_, _| {}).await.unwrap().0,
+        scene.local.engine.scrubber().scrub_now(&|_, _| {}).await.unwrap().0,
         ScrubResult { read: 1, ..ScrubResult::default() }
     );
     flip(&scene.file("a", &digest));
     assert_eq!(
-        scene.local.engine.content.scrub_now(&|_, _| {}).await.unwrap().0,
+        scene.local.engine.scrubber().scrub_now(&|_, _| {}).await.unwrap().0,
         ScrubResult { read: 1, damaged: 1, mended: 0 }
     );
 }
@@ -331,13 +336,13 @@ async fn a_lost_file_comes_back_from_an_image_layout() {
     let scene = ScrubFixture::new(true).await;
     let client = scene.client("a");
     let layer = push(&client, "v1", 1).await;
-    scene.local.engine.content.project().await.unwrap();
+    scene.local.engine.layouts.project().await.unwrap();
     remove(&scene.file("a", &layer));
-    let (scrubbed, _) = scene.local.engine.content.scrub_now(&|_, _| {}).await.unwrap();
+    let (scrubbed, _) = scene.local.engine.scrubber().scrub_now(&|_, _| {}).await.unwrap();
     assert_eq!((scrubbed.damaged, scrubbed.mended), (0, 1));
     assert_eq!(client.read(&layer).await.unwrap(), blob_of(1, LARGE));
     // The layout gets the file back too.
-    scene.local.engine.content.project().await.unwrap();
+    scene.local.engine.layouts.project().await.unwrap();
     assert!(scene.root.path().join(format!("a/blobs/sha256/{}", layer.hex())).is_file());
 }
 
@@ -345,12 +350,12 @@ async fn a_lost_file_comes_back_from_an_image_layout() {
 async fn a_push_that_repairs_a_blob_repairs_the_image_layouts_too() {
     let scene = ScrubFixture::new(true).await;
     let layer = push(&scene.client("a"), "v1", 1).await;
-    scene.local.engine.content.project().await.unwrap();
+    scene.local.engine.layouts.project().await.unwrap();
     // The image layout shows the same file.
     cut(&scene.file("a", &layer));
     push(&scene.client("b"), "v1", 1).await;
-    assert_eq!(scene.local.engine.content.settle_damaged().await.unwrap(), 1);
-    scene.local.engine.content.project().await.unwrap();
+    assert_eq!(scene.local.engine.scrubber().settle_damaged().await.unwrap(), 1);
+    scene.local.engine.layouts.project().await.unwrap();
     let shown = scene.root.path().join(format!("a/blobs/sha256/{}", layer.hex()));
     assert_eq!(fs::metadata(shown).unwrap().len(), LARGE as u64);
 }
@@ -364,7 +369,7 @@ async fn an_interrupted_round_continues_after_a_restart_and_reads_everything_onc
     let (mut local, mut registry, mut runs, mut read) = (Some(local), Some(registry), 0, 0);
     loop {
         let engine = local.take().unwrap();
-        let scrubbed = engine.engine.content.scrub(DAY, Duration::ZERO).await.unwrap();
+        let scrubbed = engine.engine.scrubber().scrub(DAY, Duration::ZERO).await.unwrap();
         if scrubbed.read == 0 {
             break;
         }
@@ -400,7 +405,7 @@ impl Remote {
 
     fn engine(&self, blobs: Arc<dyn BlobStore>) -> Engine {
         let minutes = self.minutes.clone();
-        let wall = WallClock::of(move || {
+        let wall = WallClock::new(move || {
             UNIX_EPOCH + Duration::from_secs(60 * minutes.load(Ordering::Relaxed))
         });
         Engine::new(self.metadata.clone(), blobs, Arc::new(MemorySessions::shared()), true)
@@ -430,20 +435,20 @@ async fn a_damaged_object_comes_back_from_the_disk_cache_of_any_node() {
         }
         remote.blobs.damage();
         let finder = if finder_has_cache { &node } else { &other };
-        let (scrubbed, _) = finder.content.scrub_now(&|_, _| {}).await.unwrap();
+        let (scrubbed, _) = finder.scrubber().scrub_now(&|_, _| {}).await.unwrap();
         assert_eq!(scrubbed.damaged + scrubbed.mended, 1);
         assert_eq!(scrubbed.mended == 1, finder_has_cache);
-        node.content.settle_damaged().await.unwrap();
+        node.scrubber().settle_damaged().await.unwrap();
         for repository in ["a", "b"] {
             assert_eq!(client(&other, repository).read(&layer).await.unwrap(), blob_of(1, LARGE));
         }
     }
 }
 
-async fn client_address(remote: &Remote, digest: &Digest) -> crate::BlobAddress {
+async fn client_address(remote: &Remote, digest: &Digest) -> zot_ports::BlobAddress {
     let key = RowKey::Blob(*digest);
     let row = remote.metadata.get(&key).await.unwrap().unwrap();
-    row.read::<crate::metadata::rows::BlobRow>(&key).unwrap().address(digest).unwrap()
+    row.read::<crate::tables::rows::BlobRow>(&key).unwrap().address(digest).unwrap()
 }
 
 #[tokio::test]
@@ -455,14 +460,14 @@ async fn a_mark_that_a_push_overwrote_is_set_again() {
     let key = RowKey::Link("a".parse().unwrap(), layer);
     let unmarked = remote.metadata.get(&key).await.unwrap().unwrap();
     remote.blobs.damage();
-    engine.content.scrub_now(&|_, _| {}).await.unwrap();
+    engine.scrubber().scrub_now(&|_, _| {}).await.unwrap();
     assert!(!client.has_blob(&layer).await);
     let mut late = Transaction::new();
     late.put(key.clone(), RowCondition::Present, unmarked.value);
     remote.metadata.commit(late).await.unwrap();
     assert!(client.has_blob(&layer).await);
     remote.minutes.fetch_add(2, Ordering::Relaxed);
-    assert_eq!(engine.content.settle_damaged().await.unwrap(), 0);
+    assert_eq!(engine.scrubber().settle_damaged().await.unwrap(), 0);
     assert!(!client.has_blob(&layer).await);
     assert!(
         remote.metadata.get(&key).await.unwrap().unwrap().read::<LinkRow>(&key).unwrap().damaged
@@ -480,7 +485,7 @@ async fn a_store_that_has_lost_nearly_everything_is_reported_instead_of_marked()
         client.push_blob(blob_of(!seed, 100)).await;
     }
     let elsewhere = remote.engine(Arc::new(MemoryBlobs::remote()));
-    let refused = elsewhere.content.scrub_now(&|_, _| {}).await;
+    let refused = elsewhere.scrubber().scrub_now(&|_, _| {}).await;
     assert!(matches!(refused, Err(crate::Error::Damaged { .. })), "{refused:?}");
     // The marks that were set before that are removed by the next round over the right store.
     assert_eq!(damaged(&engine).await, []);

@@ -2,10 +2,11 @@
 
 use tokio::time::sleep;
 use zot_macros::boxed;
+use zot_ports::writers::WriterConflict;
 
 use super::{
-    FAST_PERIOD, HeartbeatStores, HeartbeatTask, PERIOD, WriterConflict, heartbeat::Heartbeat,
-    member::log_waiting, observer::WriterObserver,
+    FAST_PERIOD, HeartbeatStores, HeartbeatTask, PERIOD, heartbeat::Heartbeat, member::log_waiting,
+    observer::WriterObserver,
 };
 use crate::Result;
 

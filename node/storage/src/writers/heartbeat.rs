@@ -1,45 +1,23 @@
 //! The heartbeat of a process, and its two places: a row in the database and an object in the
 //! bucket.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use zot_macros::boxed;
-
-use super::process_address::ProcessAddress;
-use crate::{
-    Result,
-    metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction, format::is_complete},
+use zot_ports::{
+    metadata::{MetadataStore, RawValue, RowChange},
+    writers::{HeartbeatBucket, ProcessAddress},
 };
 
-/// The prefix of the rows. They are of the same kind as those of background jobs, which other
-/// releases neither read nor change.
-const ROWS: &str = "writer/";
+use crate::{Result, format::complete_version, tables::HeartbeatTable};
 
 /// Rows read at a time.
 const ROWS_PAGE: usize = 1000;
 
 /// The stores of `storage.subPaths`: the place of each, by its route.
 pub type StoreRoutes = BTreeMap<String, String>;
-
-/// The port for the heartbeats in a bucket: one small object for each process.
-#[boxed]
-pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
-    /// Lists the processes that have a heartbeat.
-    async fn list_heartbeats(&self) -> Result<Vec<String>>;
-
-    /// Reads the last heartbeat of a process, if it has one.
-    async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>>;
-
-    /// Replaces the heartbeat of a process.
-    async fn put_heartbeat(&self, process: &str, heartbeat: Bytes) -> Result<()>;
-
-    /// Deletes the heartbeat of a process, if it has one.
-    async fn delete_heartbeat(&self, process: &str) -> Result<()>;
-}
 
 /// One heartbeat of a process. A process writes it to the database first, and then to the bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,10 +73,9 @@ impl HeartbeatStores {
     pub(super) async fn list_rows(&self) -> Result<BTreeMap<String, Heartbeat>> {
         let mut heartbeats = BTreeMap::new();
         let Some(metadata) = &self.metadata else { return Ok(heartbeats) };
-        let mut rows = metadata.scan_all(RowRange::Progress(ROWS.to_owned(), None), ROWS_PAGE);
-        while let Some((key, row)) = rows.next().await? {
-            let RowKey::Progress(name) = key else { continue };
-            let heartbeat = Heartbeat::decode(name.trim_start_matches(ROWS), &row.value);
+        let mut rows = metadata.rows(HeartbeatTable::starting_with("", None), ROWS_PAGE);
+        while let Some((process, row)) = rows.next().await? {
+            let heartbeat = Heartbeat::decode(&process, &row.0);
             heartbeats.insert(heartbeat.process.clone(), heartbeat);
         }
         Ok(heartbeats)
@@ -112,13 +89,11 @@ impl HeartbeatStores {
     /// Whether the database has all its rows, and is not being rebuilt.
     pub(super) async fn has_complete_rows(&self) -> Result<bool> {
         let Some(metadata) = &self.metadata else { return Ok(false) };
-        metadata.get(&RowKey::Schema).await?.map_or(Ok(false), |row| is_complete(&row))
+        Ok(complete_version(metadata.as_ref()).await?.is_some())
     }
 
     pub(super) async fn put_row(&self, heartbeat: &Heartbeat) -> Result<()> {
-        let mut transaction = Transaction::new();
-        transaction.put(row_key(&heartbeat.process), RowCondition::Anything, heartbeat.encode());
-        self.commit(transaction).await
+        self.apply(HeartbeatTable::key(&heartbeat.process).put(&RawValue(heartbeat.encode()))).await
     }
 
     pub(super) async fn put_object(&self, heartbeat: &Heartbeat) -> Result<()> {
@@ -126,9 +101,7 @@ impl HeartbeatStores {
     }
 
     pub(super) async fn delete_row(&self, process: &str) -> Result<()> {
-        let mut transaction = Transaction::new();
-        transaction.delete(row_key(process), RowCondition::Anything);
-        self.commit(transaction).await
+        self.apply(HeartbeatTable::key(process).delete()).await
     }
 
     /// Deletes the heartbeat of a process from both places.
@@ -138,14 +111,10 @@ impl HeartbeatStores {
         row.and(object)
     }
 
-    async fn commit(&self, transaction: Transaction) -> Result<()> {
+    async fn apply(&self, change: RowChange) -> Result<()> {
         match &self.metadata {
-            Some(metadata) => metadata.commit(transaction).await.map(drop),
+            Some(metadata) => metadata.apply([change]).await.map(drop),
             None => Ok(()),
         }
     }
-}
-
-fn row_key(process: &str) -> RowKey {
-    RowKey::Progress(format!("{ROWS}{process}"))
 }

@@ -9,12 +9,13 @@ use std::{
 use bytes::Bytes;
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
-
-use super::WriterGuard;
-use crate::{
-    BlobKey, Result,
+use zot_ports::{
+    BlobKey,
     layouts::{IndexStamp, LayoutBlob, LayoutChange, LayoutStore},
 };
+
+use super::WriterGuard;
+use crate::Result;
 
 #[derive(Debug)]
 struct GuardedLayouts {

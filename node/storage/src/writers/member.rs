@@ -6,15 +6,16 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
+use zot_ports::writers::{ProcessAddress, WriterConflict};
+use zot_runtime::telemetry::chain;
 
 use super::{
-    FAST_PERIOD, GuardStatus, HeartbeatStores, PERIOD, ProcessAddress, SILENCE, StoreRoutes,
-    WriterConflict, WriterStanding,
+    FAST_PERIOD, GuardStatus, HeartbeatStores, PERIOD, SILENCE, StoreRoutes, WriterStanding,
     heartbeat::Heartbeat,
     observer::{WriterObserver, WriterVerdict},
     routes,
 };
-use crate::{Error, Result, error::chain, metrics};
+use crate::{Error, Result, metrics};
 
 /// For how long after its start a process has the fast period, so that nodes which start together
 /// confirm each other soon.
@@ -131,7 +132,7 @@ impl StoreWriter {
         let verdict = match in_time(self.observer.observe()).await {
             Ok(verdict) => verdict,
             Err(error) => {
-                self.fail(chain(&error));
+                self.fail(chain(&error).to_string());
                 self.note_outcome(Err(error));
                 return None;
             }

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-
 use zot_macros::boxed;
+use zot_ports::writers::HeartbeatBucket;
 
-use super::HeartbeatBucket;
 use crate::Result;
 
 /// The heartbeats of a bucket in memory.

@@ -20,14 +20,12 @@
 //! | `routes.rs` | the comparison of `storage.subPaths`, which heartbeats carry |
 //! | `exclusive.rs` | access for `zot rebuild` and `zot pair` |
 
-pub(crate) mod conflict;
 mod exclusive;
 mod heartbeat;
 mod layouts;
 mod member;
 mod memory;
 mod observer;
-mod process_address;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -40,15 +38,15 @@ use tokio::{
     time::{Instant, timeout},
 };
 use zot_macros::boxed;
+use zot_ports::writers::WriterConflict;
 use zot_runtime::tasks::spawn;
 
 use crate::{Error, Result};
-pub use conflict::WriterConflict;
-pub use exclusive::ExclusiveAccess;
-pub use heartbeat::{HeartbeatBucket, HeartbeatStores, StoreRoutes};
 use member::StoreWriter;
+
+pub use exclusive::ExclusiveAccess;
+pub use heartbeat::{HeartbeatStores, StoreRoutes};
 pub use memory::MemoryHeartbeats;
-pub use process_address::ProcessAddress;
 pub use routes::RouteDispute;
 
 /// The pause between two heartbeats.

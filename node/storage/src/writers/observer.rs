@@ -9,11 +9,9 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
+use zot_ports::writers::{ProcessAddress, WriterConflict};
 
-use super::{
-    FAST_PERIOD, HeartbeatStores, PERIOD, ProcessAddress, SILENCE, WriterConflict,
-    heartbeat::Heartbeat,
-};
+use super::{FAST_PERIOD, HeartbeatStores, PERIOD, SILENCE, heartbeat::Heartbeat};
 use crate::Result;
 
 /// How long a heartbeat stays unchanged before other processes delete it.

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{ProcessAddress, StoreRoutes, heartbeat::Heartbeat};
+use zot_ports::writers::ProcessAddress;
+
+use super::{StoreRoutes, heartbeat::Heartbeat};
 
 /// Another process keeps the repositories of a route in another store, so a push to either process
 /// would be invisible to the other.

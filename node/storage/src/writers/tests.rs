@@ -7,14 +7,18 @@ use std::sync::{
 
 use bytes::Bytes;
 use tokio::time::sleep;
-
+use zot_local::DistributionDirectory;
 use zot_macros::boxed;
+use zot_ports::{
+    metadata::{MemoryMetadata, MetadataStore as _, RowCondition, RowKey, Transaction},
+    writers::HeartbeatBucket,
+};
+use zot_runtime::telemetry::chain;
 
 use super::*;
 use crate::{
     Engine,
-    adoption::{AdoptionContext, DistributionAdoption, DistributionDirectory},
-    metadata::{MemoryMetadata, MetadataStore as _, RowCondition, RowKey, Transaction},
+    adoption::{AdoptionContext, DistributionAdoption},
 };
 
 /// A bucket as one process reaches it.
@@ -348,7 +352,7 @@ async fn in_a_full_bucket_the_original_deletes_and_a_copy_does_not() {
     }
     let staging = copy.try_start().await.unwrap();
     sleep(SILENCE * 10).await;
-    let refused = crate::error::chain(&staging.expect_sole_writer().await.unwrap_err());
+    let refused = chain(&staging.expect_sole_writer().await.unwrap_err()).to_string();
     assert!(refused.contains("the bucket refuses heartbeats"), "{refused}");
     for guard in &production {
         guard.expect_sole_writer().await.unwrap();

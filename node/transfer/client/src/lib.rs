@@ -10,7 +10,7 @@
 //! | `login/` | passwords, tokens and credential helpers, and which hosts get them |
 //! | `connection/` | TLS, proxies, and the addresses that a registry may name |
 //! | `download/` | stores a blob here once, while clients read it |
-//! | `site.rs`, `target/`, `source.rs` | the clients for replication and migration |
+//! | `site.rs`, `push_target/`, `source.rs` | the clients for replication and migration |
 
 mod cache_chain;
 mod connection;
@@ -26,11 +26,11 @@ mod login;
 mod merged_referrers;
 mod metrics;
 mod pager;
+mod push_target;
 mod registry;
 mod request;
 mod site;
 mod source;
-mod target;
 mod traffic;
 
 pub use cache_chain::{CacheChain, is_request_of_site};
@@ -40,8 +40,8 @@ pub use download::{RunningDownload, RunningDownloads, StorageAvailability, prepa
 pub use error::{PeerError, RETRY_AFTER, is_absence};
 pub use host::RequestAllowance;
 pub use merged_referrers::merge_referrers;
+pub use push_target::{OutgoingBlob, TargetClient, TargetState};
 pub use registry::{RegistryClient, RemoteRepository};
 pub use site::{SiteClient, SiteDownloads, SiteLink};
 pub use source::{SourceBlob, SourceClient, SourceManifest};
-pub use target::{OutgoingBlob, TargetClient, TargetState};
 pub use traffic::{TrafficTotals, UpstreamTraffic};

@@ -83,7 +83,7 @@ impl Replicator {
             } else {
                 site.sends()
             };
-        let content = &self.engine(repository).content;
+        let own = self.engine(repository).site_changes();
         Ok(match message.request {
             _ if !is_shared => SiteResult::NotShared,
             SiteRequest::Read(named)
@@ -95,11 +95,11 @@ impl Replicator {
                 ))
             }
             SiteRequest::Read(named) => {
-                let changes = content.last_changes(repository, &distinct(named)).await?;
+                let changes = own.last_changes(repository, &distinct(named)).await?;
                 SiteResult::Changes(page(site, changes))
             }
             SiteRequest::List(TextValue(from)) => {
-                let (changes, next) = content.all_changes(repository, from).await?;
+                let (changes, next) = own.all_changes(repository, from).await?;
                 SiteResult::Changes(ChangePage { next: next.map(TextValue), ..page(site, changes) })
             }
             SiteRequest::Notice(ChangeNotice { references, number }) => {

@@ -109,7 +109,7 @@ impl Replicator {
         }
         let here = self
             .engine(repository)
-            .content
+            .site_changes()
             .last_changes(repository, std::slice::from_ref(reference))
             .await;
         let here = here.map_err(PeerError::failed)?.pop();
@@ -184,8 +184,9 @@ impl Replicator {
         let is_allowed =
             known.change.reference == *reference && self.may_make(site, &known.change, current);
         if let ManifestReference::Tag(tag) = reference {
-            let (content, next) = (&self.engine(repository).content, known.change.digest);
-            if content.forbids_tag_change(repository, tag, current, next).await.ok()? {
+            let rules = &self.engine(repository).immutable_tags;
+            let next = known.change.digest;
+            if rules.forbids_tag_change(repository, tag, current, next).await.ok()? {
                 return None;
             }
         }
@@ -289,8 +290,12 @@ impl Replicator {
         let request = SiteRequest::Read(references.iter().cloned().map(TextValue).collect());
         let page =
             in_time(site, repository, false, self.read_at(site, repository, request)).await?;
-        let here =
-            self.engine(repository).content.last_changes(repository, &references).await.ok()?;
+        let here = self
+            .engine(repository)
+            .site_changes()
+            .last_changes(repository, &references)
+            .await
+            .ok()?;
         let now = self.now_unix_ms();
         let mut pushes: Vec<KnownChange> =
             page.changes.into_iter().flat_map(|entry| entry.checked(now)).collect();

@@ -138,7 +138,8 @@ impl Replicator {
         let listing = list_all(|page| async move { registry.list_repositories(cx, &page).await });
         let mut names: Vec<RepositoryName> = listing.await.map_err(PeerError::failed)?;
         for store in &self.stores.all {
-            names.extend(store.stamped_repositories().await.map_err(PeerError::failed)?);
+            names
+                .extend(store.replication.stamped_repositories().await.map_err(PeerError::failed)?);
         }
         Ok(names)
     }

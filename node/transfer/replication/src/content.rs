@@ -68,7 +68,11 @@ impl ChangeFetch<'_> {
         let Self { replicator, site, repository, .. } = self;
         let manifest = replicator.fetch_manifest(site, repository, digest, media_type).await?;
         for blob in &manifest.needs.blobs {
-            let room = replicator.engine(repository).check_room(repository, blob).await;
+            let room = replicator
+                .engine(repository)
+                .quotas
+                .admit_blob(repository, Some(&blob.digest), blob.size)
+                .await;
             room.map_err(PeerError::failed)?;
         }
         Ok(manifest)
@@ -115,7 +119,8 @@ impl<S: GraphSource<Error = PeerError>> GraphDestination<S> for ChangeFetch<'_> 
 
     async fn put_manifest(&self, manifest: &GraphManifest) -> Result<(), PeerError> {
         let (engine, push) = (self.replicator.engine(self.repository), manifest.to_push());
-        let stored = engine.store_listed(self.repository, &self.known.change, &push).await;
+        let stored =
+            engine.site_changes().store_listed(self.repository, &self.known.change, &push).await;
         stored.map_err(PeerError::failed)
     }
 }
@@ -178,7 +183,7 @@ impl Replicator {
         digest: &Digest,
     ) -> bool {
         let (engine, cx) = (self.engine(repository), CallContext::internal());
-        let holders = engine.content.some_holders(digest).await.unwrap_or_default();
+        let holders = engine.replication.some_holders(digest).await.unwrap_or_default();
         let Some(from) = holders.into_iter().find(|holder| site.peer.selection.has(holder)) else {
             return false;
         };

@@ -33,8 +33,8 @@ impl Replicator {
             let there = if is_compared { change.digest } else { current };
             tags.push(ComparedTag { tag: tag.clone(), here: current, there });
         }
-        let content = &self.engine(repository).content;
-        let conflicts = content.compare_immutable_tags(repository, &site.peer.name, tags).await;
+        let rules = &self.engine(repository).immutable_tags;
+        let conflicts = rules.compare_immutable_tags(repository, &site.peer.name, tags).await;
         let mut conflicting = HashSet::new();
         for (compared, is_new) in conflicts.map_err(PeerError::failed)? {
             site.peer.progress.immutable_conflict(repository, &compared, is_new);

@@ -41,14 +41,10 @@ use zot_config::{
 };
 use zot_contract::{BoxError, Registry};
 use zot_oci::RepositoryName;
-pub use zot_registry_client::{PeerError, SiteLink};
 use zot_registry_client::{SiteClient, SiteDownloads, TargetClient};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
-use zot_storage::{ContentStore, Engine, OwnSite, SiteClock, WallClock};
+use zot_storage::{Engine, OwnSite, SiteClock, WallClock};
 
-#[cfg(any(test, fuzzing))]
-pub use self::message::read_any as read_site_message;
-pub use self::status::{PeerStatus, RepositoryStatus};
 use self::{
     answering::TakingJobs,
     at_once::ListedContent,
@@ -58,6 +54,12 @@ use self::{
     registry::ReplicatedRegistry,
     site::OtherSite,
 };
+
+pub use zot_registry_client::{PeerError, SiteLink};
+
+#[cfg(any(test, fuzzing))]
+pub use self::message::read_any as read_site_message;
+pub use self::status::{PeerStatus, RepositoryStatus};
 
 /// Creates the client for a configured site.
 pub type SiteConnector<'a> = &'a dyn Fn(&ReplicationSite) -> Result<Arc<dyn SiteLink>, BoxError>;
@@ -98,7 +100,7 @@ pub struct ReplicatedStores {
     /// All stores as one registry.
     pub routed: Arc<dyn RoutedEngines>,
     /// Each store once.
-    pub all: Vec<ContentStore>,
+    pub all: Vec<Engine>,
     /// Returns whether this process owns a repository. Outside a cluster, it owns all.
     pub owns: Box<dyn Fn(&RepositoryName) -> bool + Send + Sync>,
 }
@@ -179,7 +181,7 @@ impl Replicator {
         connect: SiteConnector<'_>,
         tasks: &BackgroundTasks,
     ) -> Result<Arc<Self>, BoxError> {
-        let all = vec![engine.content.clone()];
+        let all = vec![engine.clone()];
         let stores = ReplicatedStores { routed: Arc::new(engine), all, owns: Box::new(|_| true) };
         Self::new(config, stores, connect, tasks)
     }
@@ -267,7 +269,7 @@ impl Replicator {
 
     /// The time of this machine, in milliseconds since the Unix epoch.
     fn now_unix_ms(&self) -> u64 {
-        self.stores.routed.default_engine().content.now_unix_ms()
+        self.stores.routed.default_engine().content.wall.unix_ms()
     }
 }
 

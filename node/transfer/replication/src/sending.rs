@@ -16,7 +16,7 @@ use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName};
 use zot_registry_client::PeerError;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
-use zot_storage::ContentStore;
+use zot_storage::Engine;
 use zot_timing::ExponentialBackoff;
 
 use super::{Replicator, message::FailedChange, metrics, peer::ReplicationPeer, spawn};
@@ -54,7 +54,7 @@ pub(super) trait ChangeRecipient: Send + Sync {
 struct QueueSender<'a> {
     replicator: &'a Replicator,
     recipient: &'a dyn ChangeRecipient,
-    content: &'a ContentStore,
+    engine: &'a Engine,
 }
 
 /// The repositories with changes, and when each may be sent.
@@ -90,10 +90,10 @@ impl Replicator {
         recipient: Arc<dyn ChangeRecipient>,
         tasks: &BackgroundTasks,
     ) {
-        for content in self.stores.all.clone() {
+        for engine in self.stores.all.clone() {
             let (this, recipient) = (Arc::clone(self), Arc::clone(&recipient));
             spawn(tasks, "send-changes", async move {
-                QueueSender { replicator: &this, recipient: &*recipient, content: &content }
+                QueueSender { replicator: &this, recipient: &*recipient, engine: &engine }
                     .run()
                     .await;
             });
@@ -106,7 +106,7 @@ impl Replicator {
 impl QueueSender<'_> {
     /// Sends changes until the future is dropped.
     async fn run(&self) {
-        let Some(mut queued) = self.content.queued_change_signal() else { return };
+        let Some(mut queued) = self.engine.replication.queued_change_signal() else { return };
         let (mut plan, mut sending) = (SendingPlan::default(), FuturesUnordered::new());
         let (mut polled, mut poll_at) = (Instant::now(), Instant::now());
         loop {
@@ -144,7 +144,7 @@ impl QueueSender<'_> {
     /// Finds the repositories whose changes are due.
     async fn poll_queue(&self, plan: &mut SendingPlan) {
         let peer = self.recipient.peer();
-        let waiting = match self.content.waiting_repositories(peer.queue).await {
+        let waiting = match self.engine.replication.waiting_repositories(peer.queue).await {
             Ok(waiting) => waiting,
             Err(error) => {
                 tracing::debug!(site = peer.name, error = %chain(&error), "could not read the queue of changes; trying again");
@@ -162,8 +162,11 @@ impl QueueSender<'_> {
                 continue;
             }
             if let Some(resting) = plan.resting.get(&repository).filter(|it| it.until > now) {
-                let later =
-                    self.content.waiting_changes(peer.queue, &repository, resting.tried).await;
+                let later = self
+                    .engine
+                    .replication
+                    .waiting_changes(peer.queue, &repository, resting.tried)
+                    .await;
                 if later.unwrap_or_default().is_empty() {
                     continue;
                 }
@@ -195,8 +198,9 @@ impl QueueSender<'_> {
         failed: &mut Vec<FailedChange>,
     ) -> Result<u64, PeerError> {
         let (peer, mut after) = (self.recipient.peer(), 0);
-        while self.content.is_responsible_for(repository) {
-            let waiting = self.content.waiting_changes(peer.queue, repository, after).await;
+        while self.engine.content.is_responsible_for(repository) {
+            let waiting =
+                self.engine.replication.waiting_changes(peer.queue, repository, after).await;
             let waiting = waiting.map_err(PeerError::failed)?;
             let Some((last, _)) = waiting.last() else { break };
             after = *last;
@@ -217,7 +221,7 @@ impl QueueSender<'_> {
                     None => done.push(*number),
                 }
             }
-            let forgotten = self.content.forget_events(peer.queue, repository, &done).await;
+            let forgotten = self.engine.events.forget_events(peer.queue, repository, &done).await;
             forgotten.map_err(PeerError::failed)?;
             metrics::sent(&peer.name, done.len());
         }

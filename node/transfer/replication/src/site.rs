@@ -134,7 +134,7 @@ impl Replicator {
                 format!("the `url` of {name} points to the site `{other}`; correct one of them");
             return Err(PeerError::unreachable(reason));
         }
-        for clock in self.stores.all.iter().filter_map(|store| store.site_clock()) {
+        for clock in self.stores.all.iter().filter_map(|store| store.replication.site_clock()) {
             clock.note(name, response.now_unix_ms);
         }
         site.peer.progress.note_clock(response.now_unix_ms, self.now_unix_ms());

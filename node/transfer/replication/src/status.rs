@@ -128,7 +128,7 @@ impl Replicator {
     async fn status_of(&self, peer: &ReplicationPeer) -> PeerStatus {
         let (mut waiting, mut unread) = (BTreeMap::new(), None);
         for store in &self.stores.all {
-            match store.count_waiting(peer.queue).await {
+            match store.replication.count_waiting(peer.queue).await {
                 Ok(counted) => waiting.extend(counted),
                 Err(error) => unread = Some(format!("could not read the queue: {}", chain(&error))),
             }

@@ -209,9 +209,9 @@ impl RepositoryTaking<'_> {
             changes.iter().filter_map(|known| known.change.digest).map(ManifestReference::from),
         );
         let references: Vec<_> = seen.into_iter().collect();
-        let content = &self.replicator.engine(self.repository).content;
+        let site = self.replicator.engine(self.repository).site_changes();
         let here =
-            content.last_changes(self.repository, &references).await.map_err(PeerError::failed)?;
+            site.last_changes(self.repository, &references).await.map_err(PeerError::failed)?;
         let here: HashMap<_, _> =
             here.iter().map(|known| (&known.change.reference, known)).collect();
         let conflicting =
@@ -260,8 +260,11 @@ impl RepositoryTaking<'_> {
             return Ok(());
         }
         let image = ChangeFetch { replicator, site, repository, known }.image().await?;
-        let stored =
-            replicator.engine(repository).store_listed(repository, &known.change, &image).await;
+        let stored = replicator
+            .engine(repository)
+            .site_changes()
+            .store_listed(repository, &known.change, &image)
+            .await;
         stored.map_err(PeerError::failed)
     }
 
@@ -280,7 +283,13 @@ impl RepositoryTaking<'_> {
         let (change, peer, repository) = (&known.change, &self.site.peer, self.repository);
         let may_move = peer.actions.contains(&ReplicationAction::Update);
         let received = ReceivedChange { change, manifest, from: peer.queue, may_move };
-        match self.replicator.engine(repository).apply_change(repository, received).await {
+        match self
+            .replicator
+            .engine(repository)
+            .site_changes()
+            .apply_change(repository, received)
+            .await
+        {
             Ok(ReceivedOutcome::Applied(replaced)) => {
                 self.may_lack_referrers |= self.is_partial && manifest.is_some();
                 metrics::changed(&peer.name, "applied");

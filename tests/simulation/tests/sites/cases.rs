@@ -12,10 +12,12 @@ use zot_contract::{
     suite::content::{self, ManifestBuilder},
 };
 use zot_oci::RepositoryName;
+use zot_ports::{
+    blobs::MemoryBlobs, layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
+};
 use zot_services::SeededRandom;
 use zot_storage::{
-    Engine, EventLimits, FORMAT, RetentionRules, SharedStores, UntaggedRules, blobs::MemoryBlobs,
-    layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
+    Engine, EventLimits, RetentionRules, SharedStores, UntaggedRules, format::FORMAT,
 };
 
 use crate::{
@@ -158,7 +160,7 @@ async fn a_site_catches_up_after_its_queue_has_overflowed() {
     }
     a.client("first").delete("v1").await.unwrap();
     let limits = EventLimits { events: 0, ..EventLimits::default() };
-    for (queue, limited) in a.engine.content.limit_events(&|_| limits).await.unwrap() {
+    for (queue, limited) in a.engine.events.limit_events(&|_| limits).await.unwrap() {
         assert!(a.replicator.note_dropped(queue, limited.dropped));
     }
     assert_eq!(a.waiting().await, 0);
@@ -307,7 +309,7 @@ async fn an_image_that_comes_back_after_garbage_collection_has_its_signature() {
         sessions: Arc::<MemorySessions>::default(),
         layouts: Arc::<MemoryLayouts>::default(),
         dedupe: true,
-        mine: None,
+        owner: None,
         format_check: None,
     };
     let (store, _) = stores.open(&|_, _| {}).await.unwrap();

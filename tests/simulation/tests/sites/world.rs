@@ -95,7 +95,7 @@ impl SiteWorld {
 
     fn clock(&self, error: Arc<AtomicI64>) -> WallClock {
         let begun = self.begun;
-        WallClock::of(move || {
+        WallClock::new(move || {
             let seconds = (BEGIN + error.load(Ordering::Relaxed)).unsigned_abs();
             UNIX_EPOCH + Duration::from_secs(seconds) + begun.elapsed()
         })

@@ -23,12 +23,12 @@ use zot_config::{
     Secret,
     storage::{AzureConfig, AzureCredentials},
 };
+use zot_ports::{BlobAddress, blobs::BlobStore, layouts::LayoutStore as _};
 use zot_services::{
     Azurite,
     azurite::{ACCOUNT, ACCOUNT_KEY},
     needs,
 };
-use zot_storage::{BlobAddress, blobs::BlobStore, layouts::LayoutStore as _};
 
 /// The container of all tests.
 const CONTAINER: &str = "registry";
@@ -64,7 +64,9 @@ async fn open(config: &AzureConfig) -> BucketBlobs {
 #[ignore = "needs Azurite"]
 async fn a_container_keeps_the_rules_of_all_services() {
     let server = started().await;
-    bucket_suite(async |root| open(&config(server, root)).await).await;
+    let bucket = async |root: &str| open(&config(server, root)).await;
+    bucket_suite(&bucket).await;
+    zot_rebuild_tests::rebuild_suite(&bucket).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, time::SystemTime};
 
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::Result;
+use zot_ports::Result;
 
 use crate::{BucketListEntry, keys, store::BucketStore};
 

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, DigestHasher, RepositoryName};
-use zot_storage::{
+use zot_ports::{
     BlobKey, Error, Result,
     layouts::{LayoutBlob, LayoutChange, LayoutContent, LayoutStore, OCI_LAYOUT},
 };

@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt;
 use zot_oci::{ByteRange, Digest, DigestHasher};
-use zot_storage::{Error, Result, blobs::Pieces};
+use zot_ports::{Error, Result, blobs::Pieces};
 
 use super::StagedUpload;
 use crate::{MultipartCompletion, failure::is_gone, read};

@@ -34,15 +34,16 @@ use bytes::Bytes;
 use futures::{StreamExt, future::try_join_all, stream};
 use zot_contract::UploadId;
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     BlobKey, Error, Result,
     blobs::{PIECE_BYTES, Pieces, StagedBytes},
 };
 
 use crate::{MultipartUpload, failure::is_gone, keys, store::BucketStore};
 use parts::UploadParts;
-pub(crate) use state::StageState;
 use tail::UploadTail;
+
+pub(crate) use state::StageState;
 
 /// The number of flushes that an upload can return to: the last one, and the one before, in case
 /// the state after the last cannot be saved.

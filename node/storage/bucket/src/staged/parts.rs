@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::{
     MultipartUpload, ResendableBody,

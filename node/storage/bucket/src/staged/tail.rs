@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use zot_contract::UploadId;
 use zot_oci::ByteRange;
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use super::state::UploadFragment;
 use crate::{

@@ -5,7 +5,6 @@
     reason = "this is test code, which other crates' tests can only reach as a library"
 )]
 
-mod layouts;
 mod uploads;
 
 use std::time::Duration;
@@ -14,22 +13,21 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use zot_contract::UploadId;
 use zot_oci::{ByteRange, Digest};
-use zot_storage::{
+use zot_ports::testing::{blob_store_suite, layouts_suite};
+use zot_ports::{
     BlobAddress, BlobKey,
     blobs::{BlobStore, in_memory},
-    testing::{blob_store_suite, layouts_suite},
 };
 
 use crate::{BucketBlobs, BucketLimits};
 
 /// Tests a service. `open` opens its bucket below a root directory, as another process would. An
 /// upload's first parts must have 5 to 8 MiB.
-pub async fn bucket_suite(open: impl AsyncFn(&str) -> BucketBlobs) {
+pub async fn bucket_suite(open: &impl AsyncFn(&str) -> BucketBlobs) {
     blob_store_suite(&open(&root()).await).await;
     let bucket = open(&root()).await;
     layouts_suite(&bucket.layouts(), &bucket).await;
-    uploads::suite(&open).await;
-    layouts::suite(&open).await;
+    uploads::suite(open).await;
 }
 
 /// Returns the limits for tests that are not about timeouts. On a busy machine, an emulator can

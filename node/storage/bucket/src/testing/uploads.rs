@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use zot_contract::UploadId;
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     BlobAddress,
     blobs::{BlobStore, StagedBytes},
     metadata::CommitOutcome,
@@ -260,11 +260,11 @@ impl UploadSessionStore for LateSessions {
         upload: UploadId,
         session: &SessionRecord,
         previous: Option<u64>,
-    ) -> zot_storage::Result<CommitOutcome> {
+    ) -> zot_ports::Result<CommitOutcome> {
         self.sessions.save(upload, session, previous).await
     }
 
-    async fn load(&self, upload: UploadId) -> zot_storage::Result<Option<SessionRecord>> {
+    async fn load(&self, upload: UploadId) -> zot_ports::Result<Option<SessionRecord>> {
         let others = std::mem::take(&mut *self.uploads.lock().unwrap());
         for other in others.into_iter().filter(|other| *other != upload) {
             self.save(other, &SessionRecord::default(), None).await?;
@@ -272,11 +272,11 @@ impl UploadSessionStore for LateSessions {
         self.sessions.load(upload).await
     }
 
-    async fn remove(&self, upload: UploadId) -> zot_storage::Result<()> {
+    async fn remove(&self, upload: UploadId) -> zot_ports::Result<()> {
         self.sessions.remove(upload).await
     }
 
-    async fn list(&self) -> zot_storage::Result<Vec<(UploadId, SystemTime)>> {
+    async fn list(&self) -> zot_ports::Result<Vec<(UploadId, SystemTime)>> {
         self.sessions.list().await
     }
 }

@@ -8,7 +8,7 @@
 use std::fmt;
 
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::metadata::{LEASE_ROWS, RowKey, RowKind, RowRange};
+use zot_ports::metadata::{LEASE_ROWS, RowKey, RowKind, RowRange};
 
 /// The number of partitions for changes that image layouts do not show yet. Every push of a
 /// manifest writes such a row, and the projector removes it.

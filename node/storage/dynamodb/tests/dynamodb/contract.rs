@@ -7,13 +7,13 @@ use zot_contract::{
     suite::{RegistryFixture, SuiteClient, content, registry_suite},
 };
 use zot_dynamodb::{DynamoCallCounts, DynamoMetadata, DynamoOperation};
-use zot_storage::{
-    Engine,
+use zot_ports::{
     blobs::MemoryBlobs,
     metadata::{CommitOutcome, RowCondition},
     sessions::MemorySessions,
     testing::metadata_suite,
 };
+use zot_storage::Engine;
 
 use crate::{one_table, open, put, server, tables, tag, version};
 

@@ -4,14 +4,16 @@ use std::time::{Duration, Instant};
 
 use zot_contract::OutOfReach;
 use zot_dynamodb::{DynamoMetadata, DynamoOperation, DynamoOptions};
-use zot_services::{DynamoDb, process::Signal};
-use zot_storage::{
+use zot_ports::{
     Error,
     metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, RowRange, Transaction},
 };
+use zot_services::{DynamoDb, process::Signal};
 
 use crate::{
-    error_chain, one_table, open, options, proxy::Fault, proxy::Proxy, put, server, tag, version,
+    error_chain, one_table, open, options,
+    proxy::{Fault, Proxy},
+    put, server, tag, version,
 };
 
 /// Returns a store behind a proxy. Faults will affect calls of `operation`.
@@ -24,7 +26,7 @@ async fn delete(
     store: &dyn MetadataStore,
     key: RowKey,
     expect: RowCondition,
-) -> zot_storage::Result<CommitOutcome> {
+) -> zot_ports::Result<CommitOutcome> {
     let mut transaction = Transaction::new();
     transaction.delete(key, expect);
     store.commit(transaction).await

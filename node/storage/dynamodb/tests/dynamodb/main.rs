@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::OnceCell;
 use zot_config::storage::DynamoDb as Config;
 use zot_dynamodb::{AccessKeys, DynamoMetadata, DynamoOptions};
+use zot_ports::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 use zot_services::{DynamoDb, wait::PATIENCE};
-use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 
 /// The server that most tests share.
 static SERVER: OnceCell<DynamoDb> = OnceCell::const_new();
@@ -82,7 +82,7 @@ async fn put(
     key: RowKey,
     expect: RowCondition,
     value: impl Into<bytes::Bytes>,
-) -> zot_storage::Result<CommitOutcome> {
+) -> zot_ports::Result<CommitOutcome> {
     let mut transaction = Transaction::new();
     transaction.put(key, expect, value);
     store.commit(transaction).await

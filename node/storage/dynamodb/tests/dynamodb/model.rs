@@ -3,7 +3,7 @@
 use proptest::{collection::vec, prelude::*, test_runner::TestRunner};
 use zot_dynamodb::DynamoMetadata;
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::metadata::{
+use zot_ports::metadata::{
     MemoryMetadata, MetadataStore, RowCondition, RowKey, RowRange, Transaction,
 };
 

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use zot_oci::Digest;
-use zot_storage::metadata::{
+use zot_ports::metadata::{
     CommitOutcome, MetadataStore, RowCondition, RowKey, RowKind, RowRange, Transaction,
 };
 
 use crate::{one_table, open, proxy, put, server, tables, tag};
 
-fn keys(rows: Vec<(RowKey, zot_storage::metadata::Row)>) -> Vec<RowKey> {
+fn keys(rows: Vec<(RowKey, zot_ports::metadata::Row)>) -> Vec<RowKey> {
     rows.into_iter().map(|(key, _)| key).collect()
 }
 

@@ -9,7 +9,7 @@ use tokio::{io::AsyncReadExt, net::TcpListener};
 use zot_config::storage::DynamoDb as Config;
 use zot_dynamodb::{DynamoCallCounts, DynamoMetadata, DynamoOperation, DynamoOptions};
 use zot_oci::Digest;
-use zot_storage::metadata::{MetadataStore, RowCondition, RowKey, RowRange};
+use zot_ports::metadata::{MetadataStore, RowCondition, RowKey, RowRange};
 
 use crate::{error_chain, open, options, proxy, put, server, tables, tag};
 

@@ -5,14 +5,14 @@ use std::fs;
 use futures::future::join_all;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use zot_config::{Secret, postgresql::PostgresConfig};
+use zot_ports::{
+    Error,
+    metadata::{MetadataStore, RowCondition},
+};
 use zot_postgresql::PostgresMetadata;
 use zot_services::{
     PgBouncer, Postgres,
     postgres::{CAREFUL_USER, PASSWORD},
-};
-use zot_storage::{
-    Error,
-    metadata::{MetadataStore, RowCondition},
 };
 
 use crate::{config, error_chain, open, patient, put, schema, server, tag};

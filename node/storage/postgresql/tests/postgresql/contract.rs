@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use zot_contract::suite::{RegistryFixture, registry_suite};
-use zot_services::PgBouncer;
-use zot_storage::{
-    Engine,
+use zot_ports::{
     blobs::MemoryBlobs,
     metadata::{CommitOutcome, MetadataStore, RowCondition, Transaction},
     sessions::MemorySessions,
     testing::metadata_suite,
 };
+use zot_services::PgBouncer;
+use zot_storage::Engine;
 
 use crate::{open, put, schema, server, tag};
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use zot_postgresql::{PostgresMetadata, PostgresOptions};
-use zot_services::{Fault, Postgres, Proxy, wait};
-use zot_storage::{
+use zot_ports::{
     Error,
     metadata::{CommitOutcome, MetadataStore, RowCondition, Transaction},
 };
+use zot_postgresql::{PostgresMetadata, PostgresOptions};
+use zot_services::{Fault, Postgres, Proxy, wait};
 
 use crate::{config, error_chain, open, patient, put, schema, server, tag};
 

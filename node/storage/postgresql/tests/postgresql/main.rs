@@ -15,9 +15,9 @@ use std::{
 
 use tokio::sync::OnceCell;
 use zot_config::{Secret, postgresql::PostgresConfig};
+use zot_ports::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 use zot_postgresql::{PostgresMetadata, PostgresOptions};
 use zot_services::Postgres;
-use zot_storage::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
 
 /// The server that most tests share.
 static SERVER: OnceCell<Postgres> = OnceCell::const_new();
@@ -59,7 +59,7 @@ async fn put(
     key: RowKey,
     expect: RowCondition,
     value: &'static str,
-) -> zot_storage::Result<CommitOutcome> {
+) -> zot_ports::Result<CommitOutcome> {
     let mut transaction = Transaction::new();
     transaction.put(key, expect, value);
     store.commit(transaction).await

@@ -4,13 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use zot_config::postgresql::PostgresConfig;
 use zot_contract::UploadId;
-use zot_postgresql::PostgresSessions;
-use zot_services::{Fault, PgBouncer, Proxy, wait};
-use zot_storage::{
+use zot_ports::testing::sessions_suite;
+use zot_ports::{
     metadata::CommitOutcome,
     sessions::{SessionRecord, UploadSessionStore},
-    testing::sessions_suite,
 };
+use zot_postgresql::PostgresSessions;
+use zot_services::{Fault, PgBouncer, Proxy, wait};
 
 use crate::{open, patient, schema, server};
 

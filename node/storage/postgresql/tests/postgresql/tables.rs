@@ -1,12 +1,12 @@
 //! Authentication, privileges, and tables of other releases.
 
 use zot_config::{Secret, postgresql::PostgresConfig};
-use zot_postgresql::PostgresMetadata;
-use zot_services::postgres::{CAREFUL_USER, PASSWORD};
-use zot_storage::{
+use zot_ports::{
     Error,
     metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, RowRange, Transaction},
 };
+use zot_postgresql::PostgresMetadata;
+use zot_services::postgres::{CAREFUL_USER, PASSWORD};
 
 use crate::{error_chain, open, patient, put, schema, server, tag};
 

@@ -14,16 +14,17 @@ use tokio::{
 };
 use zot_config::{Secret, redis::RedisConfig as Settings};
 use zot_contract::suite::{RegistryFixture, registry_suite};
-use zot_redis::RedisConnection;
-use zot_redis_stores::RedisMetadata;
-use zot_services::{Redis, RedisCluster, port};
-use zot_storage::{
-    Engine, Error, Result,
+use zot_ports::{
+    Error, Result,
     blobs::MemoryBlobs,
     metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, RowRange, Transaction},
     sessions::MemorySessions,
     testing::metadata_suite,
 };
+use zot_redis::RedisConnection;
+use zot_redis_stores::RedisMetadata;
+use zot_services::{Redis, RedisCluster, port};
+use zot_storage::Engine;
 
 /// Connects with long timeouts, for machines under load.
 fn connect(url: &str) -> RedisConnection {

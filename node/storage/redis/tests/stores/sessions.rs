@@ -4,16 +4,16 @@ use std::time::{Duration, SystemTime};
 
 use zot_config::{Secret, redis::RedisConfig as Settings};
 use zot_contract::UploadId;
+use zot_ports::testing::sessions_suite;
+use zot_ports::{
+    Error,
+    metadata::CommitOutcome,
+    sessions::{SessionRecord, UploadSessionStore},
+};
 use zot_redis::RedisConnection;
 use zot_redis_stores::RedisSessions;
 use zot_services::{
     Redis, RedisCluster, RedisSentinels, process::Signal, redis::MASTER_NAME, wait,
-};
-use zot_storage::{
-    Error,
-    metadata::CommitOutcome,
-    sessions::{SessionRecord, UploadSessionStore},
-    testing::sessions_suite,
 };
 
 const EXPIRY: Duration = Duration::from_secs(3600);

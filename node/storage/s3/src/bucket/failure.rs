@@ -6,7 +6,7 @@ use std::error::Error as StdError;
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_smithy_runtime_api::client::{orchestrator::HttpResponse, result::SdkError};
 use zot_bucket::{ServiceRefusal, no_response_error};
-use zot_storage::Error;
+use zot_ports::Error;
 
 /// The error code for a multipart upload that does not exist, or no longer exists.
 pub(super) const NO_SUCH_UPLOAD: &str = "NoSuchUpload";

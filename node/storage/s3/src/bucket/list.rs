@@ -9,7 +9,7 @@ use aws_sdk_s3::types::Object;
 use zot_bucket::{
     BucketListEntry, IncompleteListing, ListingProgress, MultipartUpload, MultipartsPage,
 };
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use super::{S3Bucket, failure::failed};
 

@@ -36,14 +36,15 @@ use zot_bucket::{
 use zot_http_client::SigningClock;
 use zot_macros::boxed;
 use zot_oci::ByteRange;
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use crate::{
     credentials::S3CredentialsProvider,
     google::{ACCESS_ADVICE, GoogleLinks},
 };
-pub(crate) use checksum::ChecksumRequirement;
 use failure::failed;
+
+pub(crate) use checksum::ChecksumRequirement;
 pub(crate) use failure::{is, passes};
 
 /// The error code for credentials that do not allow a request.

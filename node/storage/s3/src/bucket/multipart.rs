@@ -5,7 +5,7 @@ use aws_sdk_s3::{
     types::{CompletedMultipartUpload, CompletedPart},
 };
 use zot_bucket::{MultipartCompletion, MultipartUpload, ResendableBody};
-use zot_storage::{Error, Result};
+use zot_ports::{Error, Result};
 
 use super::{
     S3Bucket, S3ObjectOptions,

@@ -8,9 +8,9 @@ use zot_config::{
     storage::{GcsConfig, PART_BYTES, S3Config},
 };
 use zot_macros::boxed;
-use zot_storage::{
+use zot_ports::{
     Result,
-    backup::BackupFiles,
+    backups::BackupFiles,
     drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 

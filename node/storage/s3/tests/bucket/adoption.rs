@@ -6,13 +6,14 @@ use bytes::Bytes;
 use zot_bucket::{BucketBlobs, RequestCounts};
 use zot_contract::suite::content::{CONFIG, LAYER, ManifestBuilder, describe};
 use zot_oci::Digest;
+use zot_ports::{
+    distribution::DistributionTree, drivers::ImageBucket as _, metadata::MemoryMetadata,
+    sessions::MemorySessions,
+};
 use zot_services::S3;
 use zot_storage::{
-    SharedStores,
-    adoption::{AdoptionContext, DistributionAdoption, DistributionTree},
-    drivers::ImageBucket as _,
-    metadata::MemoryMetadata,
-    sessions::MemorySessions,
+    RepositoryOwner, SharedStores,
+    adoption::{AdoptionContext, DistributionAdoption},
 };
 
 use crate::server::{BUCKET, client, config, content, open, shared};
@@ -57,7 +58,7 @@ async fn prepare(
         sessions: Arc::new(MemorySessions::shared()),
         layouts: Arc::new(store.layouts()),
         dedupe: true,
-        mine: Some(Arc::new(|_| true)),
+        owner: Some(RepositoryOwner::new(|_| true)),
         format_check: None,
     };
     let (engine, _) = stores.open(&|_, _| {}).await.unwrap();

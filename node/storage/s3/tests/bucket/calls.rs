@@ -12,9 +12,10 @@ use zot_contract::{
     },
 };
 use zot_oci::Digest;
-use zot_storage::{
-    BlobAddress, SharedStores, blobs::BlobStore, metadata::MemoryMetadata, sessions::MemorySessions,
+use zot_ports::{
+    BlobAddress, blobs::BlobStore, metadata::MemoryMetadata, sessions::MemorySessions,
 };
+use zot_storage::{RepositoryOwner, SharedStores};
 
 use crate::server::{config, content, key, open, read, shared};
 
@@ -125,7 +126,7 @@ async fn an_image_of_ten_layers_takes_one_call_a_layer_and_one_to_pull() {
             sessions: Arc::new(MemorySessions::shared()),
             layouts: Arc::new(store.layouts()),
             dedupe: true,
-            mine: Some(Arc::new(|_| true)),
+            owner: Some(RepositoryOwner::new(|_| true)),
             format_check: None,
         };
         let (engine, _) = stores.open(&|_, _| {}).await.unwrap();
@@ -154,7 +155,7 @@ async fn an_image_of_ten_layers_takes_one_call_a_layer_and_one_to_pull() {
         // The image's layout needs a pointer for each layer, and the config, manifest, index and
         // marker. Before that, the registry looks for an index that is newer or of another tool.
         // There is none, so it also checks the bucket.
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         assert_eq!(
             store.calls().since(&before),
             RequestCounts { put: 10 + 10 + 4, get: 1, head: 2, ..RequestCounts::default() }

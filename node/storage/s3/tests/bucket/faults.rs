@@ -7,9 +7,9 @@ use tokio::sync::Barrier;
 use zot_bucket::{BucketBlobs, BucketLimits};
 use zot_config::storage;
 use zot_contract::UploadId;
+use zot_ports::{BlobAddress, Error, blobs::BlobStore};
 use zot_s3::open_s3_bucket;
 use zot_services::{process::Signal, wait};
-use zot_storage::{BlobAddress, Error, blobs::BlobStore};
 
 use crate::{
     proxy::{Completion, Proxy},
@@ -80,12 +80,11 @@ async fn a_server_that_stopped_is_unavailable_and_then_there_again() {
     // The signal reaches one thread after another, so the server may still respond.
     let hangs = async || matches!(store.size(&at).await, Err(Error::Unavailable { .. }));
     tokio::time::timeout(PATIENCE, wait::until("the server hangs", hangs)).await.unwrap();
-    let within = async |work: std::pin::Pin<
-        Box<dyn Future<Output = zot_storage::Result<()>> + Send + '_>,
-    >| {
-        let failed = tokio::time::timeout(PATIENCE, work).await.unwrap();
-        assert!(matches!(failed, Err(Error::Unavailable { .. })), "{failed:?}");
-    };
+    let within =
+        async |work: std::pin::Pin<Box<dyn Future<Output = zot_ports::Result<()>> + Send + '_>>| {
+            let failed = tokio::time::timeout(PATIENCE, work).await.unwrap();
+            assert!(matches!(failed, Err(Error::Unavailable { .. })), "{failed:?}");
+        };
     within(Box::pin(async { store.put(&at.key, bytes.clone()).await })).await;
     within(Box::pin(async {
         store.read(&at, 1 << 20, zot_oci::ByteRange::full(1 << 20).unwrap()).await.map(drop)
@@ -125,7 +124,7 @@ async fn a_server_that_is_overloaded_is_tried_again_and_then_unavailable() {
 
 /// Pushes a blob of two parts while the requests to complete it have these results, and reads it
 /// back.
-async fn completed(completions: impl IntoIterator<Item = Completion>) -> zot_storage::Result<()> {
+async fn completed(completions: impl IntoIterator<Item = Completion>) -> zot_ports::Result<()> {
     overtaken(completions, async |_, _, _| {}).await
 }
 
@@ -134,7 +133,7 @@ async fn completed(completions: impl IntoIterator<Item = Completion>) -> zot_sto
 async fn overtaken(
     completions: impl IntoIterator<Item = Completion>,
     meanwhile: impl AsyncFnOnce(BucketBlobs, UploadId, Bytes),
-) -> zot_storage::Result<()> {
+) -> zot_ports::Result<()> {
     let server = shared().await;
     let proxy = Proxy::plain(&server.endpoint()).await;
     let direct = config(&server.endpoint());

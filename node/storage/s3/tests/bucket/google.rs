@@ -8,9 +8,9 @@ use zot_bucket::{
 };
 use zot_config::storage::GcsConfig;
 use zot_contract::UploadId;
+use zot_ports::{BlobAddress, blobs::BlobStore, sessions::MemorySessions};
 use zot_s3::GcsDriver;
 use zot_services::{GoogleStorage, needs};
-use zot_storage::{BlobAddress, blobs::BlobStore, sessions::MemorySessions};
 
 use crate::server::BUCKET;
 
@@ -31,7 +31,9 @@ async fn open(config: &GcsConfig) -> BucketBlobs {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_of_google_keeps_the_rules_of_all_services() {
     let server = GoogleStorage::start(BUCKET);
-    bucket_suite(async |root| open(&config(&server, root)).await).await;
+    let bucket = async |root: &str| open(&config(&server, root)).await;
+    bucket_suite(&bucket).await;
+    zot_rebuild_tests::rebuild_suite(&bucket).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,8 +6,8 @@ use futures::future::join_all;
 use tokio::time::timeout;
 use zot_bucket::{BucketLimits, testing::patient};
 use zot_contract::UploadId;
+use zot_ports::{BlobAddress, blobs::BlobStore};
 use zot_s3::open_s3_bucket;
-use zot_storage::{BlobAddress, blobs::BlobStore};
 
 use crate::server::{config, content, key, read, shared};
 

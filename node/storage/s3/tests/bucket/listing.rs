@@ -5,10 +5,10 @@ use std::time::Duration;
 use zot_bucket::{BucketBlobs, BucketLimits};
 use zot_config::storage::S3Config;
 use zot_contract::UploadId;
-use zot_s3::open_s3_bucket;
-use zot_storage::{
+use zot_ports::{
     Error, blobs::BlobStore as _, layouts::LayoutStore as _, sessions::MemorySessions,
 };
+use zot_s3::open_s3_bucket;
 
 use crate::{
     mock::{Reply, Request, bucket},
@@ -42,7 +42,7 @@ fn layout(name: &str) -> [String; 2] {
     ["index.json", "oci-layout"].map(|file| format!("r/r/{name}/{file}"))
 }
 
-async fn repositories(store: &BucketBlobs) -> zot_storage::Result<Vec<String>> {
+async fn repositories(store: &BucketBlobs) -> zot_ports::Result<Vec<String>> {
     Ok(store.layouts().repositories().await?.iter().map(ToString::to_string).collect())
 }
 

@@ -3,9 +3,9 @@
 
 use zot_bucket::BucketLimits;
 use zot_config::{Secret, storage};
+use zot_ports::blobs::BlobStore;
 use zot_s3::{S3OpenError, open_s3_bucket};
 use zot_services::port;
-use zot_storage::blobs::BlobStore;
 
 use crate::{
     proxy::Proxy,
@@ -78,7 +78,7 @@ async fn a_certificate_is_taken_unchecked_only_if_the_configuration_says_so() {
     staged.write(vec![bytes.clone()]).await.unwrap();
     let place = staged.commit(&key(&bytes)).await.unwrap();
     assert!(
-        read(&store, &zot_storage::BlobAddress { key: key(&bytes), place }, bytes.len()).await
+        read(&store, &zot_ports::BlobAddress { key: key(&bytes), place }, bytes.len()).await
             == bytes
     );
 }

@@ -8,14 +8,15 @@ use zot_contract::{
     OperationAttempt, OperationId, Registry, RegistryError, UploadChunk, suite::SuiteClient,
 };
 use zot_oci::Digest;
-use zot_storage::{
-    Engine, Result,
+use zot_ports::{
+    Result,
     blobs::BlobStore,
     metadata::{
         CommitHook, CommitOutcome, MemoryMetadata, MetadataStore, RowCondition, RowKey, Transaction,
     },
     sessions::{MemorySessions, UploadSessionStore},
 };
+use zot_storage::Engine;
 
 use crate::server::{config, content, open, shared};
 
@@ -74,7 +75,7 @@ async fn what_was_acknowledged_of_abandoned_uploads_goes_with_them() {
         }
     }
     let other = engine();
-    assert_eq!(other.reap_saved_uploads(Duration::ZERO).await.unwrap(), 3);
+    assert_eq!(other.upload_manager().reap_saved_uploads(Duration::ZERO).await.unwrap(), 3);
     assert_eq!(places(&store).await.len(), 2);
     // The bucket is not listed, because the places are known.
     assert_eq!(other.collector().reap_places([]).await.unwrap(), 2);

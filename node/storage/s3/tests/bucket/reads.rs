@@ -9,11 +9,11 @@ use tokio::{
     net::TcpStream,
 };
 use zot_oci::ByteRange;
-use zot_services::wait;
-use zot_storage::{
+use zot_ports::{
     BlobAddress, Error,
     blobs::{BlobStore, PIECE_BYTES, in_memory},
 };
+use zot_services::wait;
 
 use crate::{
     proxy::Proxy,

@@ -8,8 +8,8 @@ use std::{
 
 use zot_bucket::BucketLimits;
 use zot_contract::UploadId;
+use zot_ports::{Error, blobs::BlobStore};
 use zot_s3::open_s3_bucket;
-use zot_storage::{Error, blobs::BlobStore};
 
 use crate::{
     mock::{Reply, bucket},
@@ -59,7 +59,7 @@ async fn a_policy_that_allows_listing_below_the_root_directory_only_is_enough() 
 }
 
 /// Stores an object of two parts in a bucket that completes it with this response.
-async fn complete(answer: Reply, limits: BucketLimits) -> zot_storage::Result<String> {
+async fn complete(answer: Reply, limits: BucketLimits) -> zot_ports::Result<String> {
     let endpoint = bucket(move |request| request.is("POST", "uploadId=").then(|| answer.clone()));
     let store = open_s3_bucket(&config(&endpoint.await), limits).await.unwrap();
     let mut staged = store.stage(UploadId::random()).await.unwrap();

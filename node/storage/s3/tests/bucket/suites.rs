@@ -8,10 +8,9 @@ use zot_bucket::{
 };
 use zot_config::storage;
 use zot_contract::suite::{RegistryFixture, registry_suite};
+use zot_ports::{metadata::MemoryMetadata, sessions::MemorySessions, testing::blob_store_suite};
 use zot_s3::open_s3_bucket;
-use zot_storage::{
-    Engine, metadata::MemoryMetadata, sessions::MemorySessions, testing::blob_store_suite,
-};
+use zot_storage::Engine;
 
 use crate::server::{config, open, shared};
 
@@ -20,10 +19,11 @@ use crate::server::{config, open, shared};
 async fn a_bucket_keeps_the_rules_of_all_services() {
     let server = shared().await;
     let config = config(&server.endpoint());
-    bucket_suite(async |root| {
+    let bucket = async |root: &str| {
         open(&storage::S3Config { root_directory: root.to_owned(), ..config.clone() }).await
-    })
-    .await;
+    };
+    bucket_suite(&bucket).await;
+    zot_rebuild_tests::rebuild_suite(&bucket).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

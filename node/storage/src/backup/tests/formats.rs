@@ -2,9 +2,10 @@
 
 use zot_contract::{ManifestPush, UploadChunk};
 use zot_oci::{Descriptor, DigestAlgorithm};
+use zot_ports::metadata::RowKey;
 
 use super::*;
-use crate::metadata::{RowKey, rows::SchemaRow};
+use crate::tables::rows::SchemaRow;
 
 async fn format(engine: &Engine) -> u32 {
     let row = engine.content.metadata.get(&RowKey::Schema).await.unwrap().unwrap();

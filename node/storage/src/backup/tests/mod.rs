@@ -22,7 +22,10 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of, context, describe},
     },
 };
+use zot_local::BackupDirectory;
 use zot_oci::{Digest, Manifest, RepositoryName};
+use zot_ports::backups::BackupFiles;
+use zot_runtime::telemetry::chain;
 
 use super::{part::decoded, record::media_type, *};
 use crate::{
@@ -292,7 +295,7 @@ async fn damage_is_named_and_a_good_copy_is_kept() {
     let (config, layers) = (blob_of(1, 100), [2, 3].map(|seed| blob_of(seed, 100_000)));
     web.push_blob(config.clone()).await;
     let damage = |layer: &[u8]| {
-        let key = crate::BlobKey::shared(&Digest::sha256(layer));
+        let key = zot_ports::BlobKey::shared(&Digest::sha256(layer));
         fs::write(source.root.path().join(key.as_str()), blob_of(0, layer.len())).unwrap();
     };
     for (layer, tag) in layers.iter().zip(["v2", "v3"]) {
@@ -404,7 +407,7 @@ async fn only_an_empty_directory_or_one_with_backups_is_written_to() {
         BackupDirectory::open_to_write(path)
             .await
             .map(drop)
-            .map_err(|error| crate::error::chain(&error))
+            .map_err(|error| chain(&error).to_string())
     };
     let target = tempfile::tempdir().unwrap();
     let refused = open(&target.path().join("absent")).await.unwrap_err();

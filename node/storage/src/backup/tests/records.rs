@@ -2,8 +2,9 @@
 
 use proptest::prelude::*;
 use zot_contract::suite::content::repository;
+use zot_ports::backups::decode;
 
-use super::{super::record::decode, *};
+use super::*;
 
 fn any_origin() -> impl Strategy<Value = PushOrigin> {
     (0..253_402_300_800_000_u64, any::<String>(), any::<[bool; 3]>()).prop_map(

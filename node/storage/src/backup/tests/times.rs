@@ -1,9 +1,10 @@
 //! The facts on which retention and garbage collection decide, after a restore or a rebuild.
 
 use zot_contract::{ManifestPush, OriginalPush, PageRequest, TaggedImage};
+use zot_ports::metadata::RowKey;
 
 use super::*;
-use crate::metadata::{RowKey, rows::RepositoryRow};
+use crate::tables::rows::RepositoryRow;
 
 async fn listed(client: &SuiteClient, by_digest: bool) -> Vec<TaggedImage> {
     let page = PageRequest { by_digest, ..PageRequest::first(10) };

@@ -2,14 +2,15 @@
 
 use prost::Message;
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::{
+    BlobAddress, BlobKey,
+    metadata::{CommitOutcome, RowCondition, RowKey, RowRange, Transaction},
+};
 
 use super::settle::GarbageCandidateOutcome;
 use crate::{
-    BlobAddress, BlobKey, GarbageCollector, Result,
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, RowRange, Transaction,
-        rows::{BlobRow, BytesLocation, DeletedRow, LinkRow, ManifestRow},
-    },
+    GarbageCollector, Result,
+    tables::rows::{BlobRow, BytesLocation, DeletedRow, LinkRow, ManifestRow},
 };
 
 /// Repositories with a blob whose links are read at a time.
@@ -74,7 +75,7 @@ impl GarbageCollector {
     /// A repository that was linked to them at this moment reads those that the blob's row names.
     async fn remove_copy(&self, digest: &Digest, at: &BlobAddress) -> Result<bool> {
         let key = RowKey::Blob(*digest);
-        if at.place.is_empty() || !self.content.has_all_rows() {
+        if at.place.is_empty() || !self.layouts.has_all_rows() {
             return Ok(false);
         }
         let Some(row) = self.content.metadata.get(&key).await? else { return Ok(false) };
@@ -109,7 +110,7 @@ impl GarbageCollector {
             return Ok(BytesRemovalOutcome::Needless);
         };
         // The next sweep finds the blob if no repository has it.
-        if !self.content.has_all_rows() || self.has_holder(digest).await? {
+        if !self.layouts.has_all_rows() || self.has_holder(digest).await? {
             return Ok(BytesRemovalOutcome::Needless);
         }
         let _name = if self.content.blobs.staging().reuses_names {

@@ -4,17 +4,15 @@
 use std::{collections::HashSet, time::Duration};
 
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{Row, RowKey, RowRange};
 use zot_timing::milliseconds;
 
 use super::removals::{RemovalReason, RepositoryPlan};
 use crate::{
     GarbageCollector, Result, SCANNER,
     cleanup::garbage::{GarbageCandidate, UntaggedRules},
-    content::CopyLifetime,
-    metadata::{
-        Row, RowKey, RowRange,
-        rows::{DeletedRow, LinkRow, ManifestRow, TagRow},
-    },
+    tables::rows::{DeletedRow, LinkRow, ManifestRow, TagRow},
+    untagged_copies::CopyLifetime,
 };
 
 /// Tags read at a time.
@@ -154,7 +152,7 @@ impl GarbageCollector {
         if facts.tagged.contains(&candidate.digest) {
             return Ok(None);
         }
-        if row.is_pinned && self.content.holds_pinned().await? {
+        if row.is_pinned && self.holds_pinned().await? {
             return Ok(None);
         }
         // What the registry attached itself goes with its image, whatever the policy says about the
@@ -178,11 +176,12 @@ impl GarbageCollector {
         let due =
             self.due(candidate, row.pushed_unix_ms.max(row.touched_unix_ms), facts.rules.kept_for);
         let due = due.max(self.awaited_until(facts.name, candidate).await?);
-        let due = match self.content.copy_lifetime(facts.name, &candidate.digest, row).await? {
-            _ if !self.keeps_used_copies => due,
-            CopyLifetime::Until(until) => due.max(until),
-            CopyLifetime::WhileThereIsRoom => return Ok(None),
-        };
+        let due =
+            match self.untagged_copies.copy_lifetime(facts.name, &candidate.digest, row).await? {
+                _ if !self.keeps_used_copies => due,
+                CopyLifetime::Until(until) => due.max(until),
+                CopyLifetime::WhileThereIsRoom => return Ok(None),
+            };
         Ok(Some(RemovalDecision { due: due.max(allowed).max(unneeded), reason }))
     }
 
@@ -192,7 +191,7 @@ impl GarbageCollector {
         name: &RepositoryName,
         candidate: GarbageCandidate,
     ) -> Result<u64> {
-        let is_awaited = self.content.is_awaited(name, &candidate.digest.into()).await?;
+        let is_awaited = self.replication.is_awaited(name, &candidate.digest.into()).await?;
         let kept_for = self.content.kept_for.unwrap_or_default().max(AWAITED_MIN);
         Ok(if is_awaited { after(self.content.wall.unix_ms(), kept_for) } else { 0 })
     }

@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use zot_oci::RepositoryName;
+use zot_runtime::telemetry::chain;
 
-use crate::{
-    GarbageCollector, cleanup::garbage::GarbageCandidate, error::chain, metadata::rows::LinkRow,
-};
+use crate::{GarbageCollector, cleanup::garbage::GarbageCandidate, tables::rows::LinkRow};
 
 /// How much longer than `gcDelay` a blob waits at most, in milliseconds: a day. Otherwise a busy
 /// repository would keep abandoned blobs for ever.

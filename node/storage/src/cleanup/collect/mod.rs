@@ -44,17 +44,15 @@ use futures::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
+use zot_ports::metadata::{RowCondition, RowKey, RowRange, Transaction};
+use zot_runtime::telemetry::chain;
 use zot_timing::milliseconds;
 
 use super::garbage::{GarbageCandidate, GarbageCollectionResult, UntaggedRules};
-use crate::{
-    Error, GarbageCollector, Result,
-    cleanup::retention::RetentionRules,
-    error::chain,
-    metadata::{RowCondition, RowKey, RowRange, Transaction},
-};
-pub(super) use bytes::BytesRemovalOutcome;
+use crate::{Error, GarbageCollector, Result, cleanup::retention::RetentionRules};
 use judge::RepositoryFacts;
+
+pub(super) use bytes::BytesRemovalOutcome;
 pub use plan::GarbageCollectionPlan;
 pub use removals::{PlannedRemoval, RemovalReason};
 
@@ -94,7 +92,7 @@ impl GarbageCollector {
     ) -> Result<GarbageCollectionResult> {
         let mut collected = GarbageCollectionResult::default();
         let Some(kept_for) = self.content.kept_for else { return Ok(collected) };
-        if !self.content.is_indexed().await? {
+        if !self.layouts.is_indexed().await? {
             return Ok(collected);
         }
         if self.content.is_collection_held().await? {
@@ -106,7 +104,7 @@ impl GarbageCollector {
         }
         // A use that is only in memory may keep a cached image. On a full disk this fails, and the
         // collection has to go on.
-        self.pulls.save(self.content.metadata.as_ref()).await.ok();
+        self.pulls.save_pulls().await.ok();
         self.find_saved_uploads(kept_for).await;
         let (mut after, mut failed) = (None, None);
         let has_kept_untagged = self.has_kept_untagged().await?;
@@ -186,7 +184,7 @@ impl GarbageCollector {
             let mut next = Vec::new();
             for some in candidates.chunks(ROWS_AT_A_TIME) {
                 self.content.expect_sole_writer().await?;
-                if !self.content.has_all_rows() {
+                if !self.layouts.has_all_rows() {
                     return Err(Error::Interrupted(
                         "the metadata may have lost its last changes".into(),
                     ));
@@ -221,7 +219,7 @@ impl GarbageCollector {
                     // finds them.
                     self.forget_repository(name).await?;
                 }
-                self.content.commit_each(queue).await?;
+                self.content.metadata.apply_each(queue.changes).await?;
             }
             (candidates, rules) = (next_round(next), referred);
             if candidates.is_empty() && !busy.is_empty() && retries > 0 {
@@ -232,7 +230,7 @@ impl GarbageCollector {
         }
         self.forget_history(name, &forgotten, deleted).await?;
         if collected.manifests + collected.blobs > 0 {
-            self.content.wake();
+            self.manifest_writer.wake();
             tracing::info!(
                 module = "gc", repository = %name, manifests = collected.manifests, count = collected.blobs, bytes = collected.bytes,
                 "garbage collected blobs"

@@ -11,6 +11,8 @@ use std::{
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{RowKey, RowRange};
+use zot_runtime::telemetry::chain;
 
 use super::{
     CANDIDATES_AT_A_TIME, PAGE, REPOSITORIES_AT_A_TIME, ROWS_AT_A_TIME, RemovalReason,
@@ -24,11 +26,7 @@ use crate::{
         garbage::{GarbageCandidate, UntaggedRules},
         retention::RetentionRules,
     },
-    error::chain,
-    metadata::{
-        RowKey, RowRange,
-        rows::{BlobRow, BytesLocation, LinkRow},
-    },
+    tables::rows::{BlobRow, BytesLocation, LinkRow},
 };
 
 /// The most removals that a plan names: 50 MB at some 250 bytes each.
@@ -59,7 +57,7 @@ impl GarbageCollector {
         rules: &dyn RetentionRules,
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
     ) -> Result<Option<GarbageCollectionPlan>> {
-        if self.content.kept_for.is_none() || !self.content.is_indexed().await? {
+        if self.content.kept_for.is_none() || !self.layouts.is_indexed().await? {
             return Ok(None);
         }
         let mut plans: BTreeMap<RepositoryName, RepositoryPlan> = BTreeMap::new();

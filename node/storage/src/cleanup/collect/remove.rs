@@ -5,16 +5,18 @@ use std::collections::{BTreeSet, HashSet};
 use bytes::Bytes;
 use zot_contract::CallContext;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+use zot_ports::metadata::{
+    CommitOutcome, ConflictRetries, RowCondition, RowKey, RowRange, Transaction,
+};
 
 use super::settle::GarbageCandidateOutcome;
 use crate::{
-    ContentStore, GarbageCollector, Result,
-    attempts::ConflictRetries,
+    GarbageCollector, Result,
     cleanup::{garbage::GarbageCandidate, retention::hold::repository_key},
-    content::DeletionId,
-    engine::scan_of,
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, RowRange, Transaction,
+    client_deletions::DeletionId,
+    content::unlink,
+    tables::{
+        ScanTable,
         rows::{BytesLocation, LinkRow, ManifestRow, PastTagRow},
     },
 };
@@ -41,7 +43,7 @@ impl GarbageCollector {
             removal.delete(RowKey::Manifest(name.clone(), digest), RowCondition::Absent);
         } else {
             removal.changes.extend(
-                self.content
+                self.events
                     .image_deleted(&CallContext::internal(), name, &digest.to_string(), &digest)
                     .await?,
             );
@@ -58,7 +60,7 @@ impl GarbageCollector {
         if self.are_scanned {
             // If another repository has the manifest too, it is scanned again.
             removal.delete(RowKey::Findings(digest), RowCondition::Anything);
-            removal.delete(scan_of(&digest), RowCondition::Anything);
+            removal.delete(ScanTable::key(&digest).raw, RowCondition::Anything);
         }
         // Candidates first: if this process dies in between, they do no harm.
         let mut candidates = Transaction::new();
@@ -73,7 +75,7 @@ impl GarbageCollector {
         if candidates.len() * 2 <= room {
             removal.changes.append(&mut candidates.changes);
         }
-        self.content.commit_each(candidates).await?;
+        self.content.metadata.apply_each(candidates.changes).await?;
         let (here, rest) = targets
             .split_at(targets.len().min(self.content.metadata.changes_max() - removal.len()));
         here.iter().for_each(|target| {
@@ -108,13 +110,12 @@ impl GarbageCollector {
         link: &LinkRow,
     ) -> Result<()> {
         let digest = settled.candidate.digest;
-        let mut removal = Transaction::new();
-        ContentStore::delete_link(&mut removal, name, &digest, version);
+        let removal = Transaction::of(unlink(name, &digest, version));
         if self.content.metadata.commit(removal).await? == CommitOutcome::Conflict {
             settled.later = Some(self.content.wall.unix_ms());
             return Ok(());
         }
-        self.content.count_removed(name, &digest, link).await;
+        self.quotas.count_removed(name, &digest, link).await;
         settled.collected.blobs += 1;
         self.release(settled, name, Some(link)).await
     }
@@ -154,7 +155,7 @@ impl GarbageCollector {
             // sweep adds the row.
             self.add_repository(name, row.value).await?;
         }
-        self.content.wake();
+        self.manifest_writer.wake();
         Ok(CommitOutcome::Committed)
     }
 
@@ -206,7 +207,7 @@ impl GarbageCollector {
             }
         }
         if self.remembers_deletions.load(std::sync::atomic::Ordering::Relaxed) {
-            self.content.remember_deletions(name, &deleted).await?;
+            self.client_deletions.remember_deletions(name, &deleted).await?;
         }
         let tags: Vec<Tag> = tags.into_iter().collect();
         let found = self
@@ -225,6 +226,6 @@ impl GarbageCollector {
         pulled.for_each(|reference| {
             forgotten.delete(RowKey::Pulls(name.clone(), reference), RowCondition::Anything)
         });
-        self.content.commit_each(forgotten).await
+        self.content.metadata.apply_each(forgotten.changes).await
     }
 }

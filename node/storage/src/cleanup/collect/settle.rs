@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use zot_oci::Digest;
+use zot_ports::metadata::{RowCondition, RowKey, Transaction};
+use zot_runtime::telemetry::chain;
 use zot_timing::milliseconds;
 
 use super::{
@@ -15,9 +17,8 @@ use crate::{
         AUDITED, AUDITED_ONLY,
         garbage::{GarbageCandidate, GarbageCollectionResult},
     },
-    content::DeletionId,
-    error::chain,
-    metadata::{RowCondition, RowKey, Transaction, rows::LinkRow},
+    client_deletions::DeletionId,
+    tables::rows::LinkRow,
 };
 
 /// A candidate after the decision about it was carried out.

@@ -2,12 +2,9 @@
 //! cosign's tags.
 
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::metadata::RowKey;
 
-use super::ImageTimes;
-use crate::{
-    ContentStore, Error, Result,
-    metadata::{RowKey, rows::ManifestRow},
-};
+use crate::{ContentStore, Error, Result, content::ImageTimes, tables::rows::ManifestRow};
 
 /// Manifests read at a time. A row may have 16 KiB.
 const MANIFESTS_AT_A_TIME: usize = 500;

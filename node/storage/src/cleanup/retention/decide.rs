@@ -7,19 +7,19 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt, stream};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
+use zot_ports::metadata::{RowKey, RowRange};
 
-use super::{
-    ImageTimes, KnownTimes, RetentionDecision, RetentionRules, RetentionScope, TagDecision,
-};
+use super::{KnownTimes, RetentionDecision, RetentionRules, RetentionScope, TagDecision};
 use crate::{
     ContentStore, GarbageCollector, Result,
     cleanup::garbage::UntaggedRules,
-    content::CopyLifetime,
-    engine::PullStatistics,
-    metadata::{
-        RowKey, RowRange,
+    content::ImageTimes,
+    pulls::PullStatistics,
+    tables::{
+        AdoptionTable,
         rows::{ManifestRow, PastTagRow, SchemaRow, TagRow},
     },
+    untagged_copies::CopyLifetime,
 };
 
 /// Rows read at a time. Those of manifests may have 16 KiB each.
@@ -51,14 +51,14 @@ impl GarbageCollector {
         reach: RetentionScope,
     ) -> Result<Vec<TagDecision>> {
         let (untagged, known) = (rules.untagged(name), self.known_times().await?);
-        let pulls = self.content.pulls(name).await?;
+        let pulls = self.pulls.pulls(name).await?;
         let mut tags = self.content.tag_times(name, &pulls).await?;
         let tagged: HashSet<Digest> = tags.iter().map(|tag| tag.digest).collect();
         let (mut decisions, mut attached) = (Vec::new(), Vec::new());
         if reach.tags {
             let with_tags = self.content.take_attached(name, &mut tags).await?;
             let mut verdicts = rules.judge_tags(name, &tags, &known);
-            self.content.keep_former_tags(name, &tags, &mut verdicts).await?;
+            self.keep_former_tags(name, &tags, &mut verdicts).await?;
             self.keep_immutable(name, &tags, &mut verdicts)?;
             decisions.extend(tags.into_iter().zip(verdicts));
             attached.extend(self.judge_attached(name, untagged, &known, with_tags).await?);
@@ -77,7 +77,7 @@ impl GarbageCollector {
             self.spare_young(name, untagged.kept_for, &known, &images, &mut verdicts).await?;
             decisions.extend(images.into_iter().zip(verdicts));
             attached.extend(self.judge_attached(name, untagged, &known, referrers).await?);
-            if !pinned.is_empty() && self.content.holds_pinned().await? {
+            if !pinned.is_empty() && self.holds_pinned().await? {
                 let all = decisions.iter_mut().chain(&mut attached);
                 for (_, verdict) in all
                     .filter(|(it, _)| it.tag.is_none() && pinned.get(&it.digest) == Some(&IMPORTED))
@@ -103,7 +103,7 @@ impl GarbageCollector {
     ) -> Result<()> {
         for (image, verdict) in tags.iter().zip(verdicts).filter(|(_, verdict)| !verdict.keeps) {
             if let Some(tag) = &image.tag
-                && self.content.protection_by_name(name, tag)?.prevents_delete
+                && self.immutable_tags.protection_by_name(name, tag)?.prevents_delete
             {
                 *verdict = RetentionDecision::kept("immutable tag");
             }
@@ -187,7 +187,7 @@ impl GarbageCollector {
         digest: &Digest,
         row: &ManifestRow,
     ) -> Result<Option<&'static str>> {
-        Ok(match self.content.copy_lifetime(name, digest, row).await? {
+        Ok(match self.untagged_copies.copy_lifetime(name, digest, row).await? {
             _ if row.is_pinned => Some(IMPORTED),
             CopyLifetime::Until(until) if until <= self.content.wall.unix_ms() => None,
             CopyLifetime::Until(_) => Some("cached, and used within seven days"),
@@ -336,5 +336,36 @@ fn decision(
         pulled_unix_ms,
         is_attached,
         needs_confirmation: needs_confirmation && !keeps,
+    }
+}
+
+impl GarbageCollector {
+    /// Changes the decisions to remove tags whose images clients get while newer ones wait.
+    pub(crate) async fn keep_former_tags(
+        &self,
+        repository: &RepositoryName,
+        images: &[ImageTimes],
+        verdicts: &mut [RetentionDecision],
+    ) -> Result<()> {
+        if verdicts.iter().all(|verdict| verdict.keeps) {
+            return Ok(());
+        }
+        let former = self.cooldowns.former_tags(repository).await?;
+        for (image, verdict) in images.iter().zip(verdicts).filter(|(_, verdict)| !verdict.keeps) {
+            if image.tag.as_ref().is_some_and(|tag| former.contains(tag)) {
+                *verdict = RetentionDecision::kept("served while its successor is in `cooldown`");
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the operator has yet to release the adopted images.
+    pub(crate) async fn holds_pinned(&self) -> Result<bool> {
+        Ok(self
+            .content
+            .metadata
+            .value(AdoptionTable::key())
+            .await?
+            .is_some_and(|row| row.holds_pinned))
     }
 }

@@ -7,7 +7,7 @@
 use zot_oci::RepositoryName;
 
 use super::{RetentionRules, TagDecision};
-use crate::{GarbageCollector, Result, metadata::rows::RetentionRow};
+use crate::{GarbageCollector, Result, tables::rows::RetentionRow};
 
 impl GarbageCollector {
     /// Releases the removals, if a person has confirmed these rules for the repository.

@@ -19,21 +19,16 @@ use prost::Message;
 use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{CommitOutcome, ConflictRetries, RowCondition, RowKey, Transaction};
 
 use super::{
     RetentionRules, TagDecision, date,
-    removal_extent::{
-        HoldDecision, RESTORED_FOR, RemovalExtent, RetentionHold, RulesInForce, after,
-    },
+    removal_extent::{HoldDecision, RemovalExtent, RetentionHold, RulesInForce, after},
 };
 use crate::{
     ContentStore, GarbageCollector, Result,
-    attempts::ConflictRetries,
     cleanup::garbage::UntaggedRules,
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, Transaction,
-        rows::{RetentionRow, RulesRow},
-    },
+    tables::rows::{RetentionRow, RulesRow},
 };
 
 impl GarbageCollector {
@@ -214,17 +209,6 @@ impl GarbageCollector {
 }
 
 impl ContentStore {
-    /// Notes that a user restores tags that retention had removed. Returns the time until which it
-    /// leaves the repository alone, in milliseconds since the Unix epoch.
-    #[boxed]
-    pub async fn note_restored(&self, name: &RepositoryName) -> Result<u64> {
-        let restored_unix_ms = self.wall.unix_ms();
-        let restored =
-            |known| RetentionRow { restored_unix_ms, is_fault_confirmed: false, ..known };
-        self.change_retention_row(name, restored).await?;
-        Ok(after(restored_unix_ms, RESTORED_FOR))
-    }
-
     /// The memory of a repository, with the version of its row.
     pub(super) async fn retention_row(
         &self,

@@ -31,6 +31,8 @@ use std::{collections::HashSet, fmt::Debug};
 use futures::{StreamExt, stream};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::metadata::{RowKey, RowRange};
+use zot_runtime::telemetry::chain;
 use zot_timing::printable_time;
 
 use super::{
@@ -38,18 +40,17 @@ use super::{
     garbage::{GarbageCollectionResult, UntaggedRules},
 };
 use crate::{
-    GarbageCollector, ImageArrival, Result,
-    error::chain,
-    metadata::{RowKey, RowRange, rows::RetentionRow},
+    GarbageCollector, Result,
+    client_deletions::RETENTION,
+    content::ImageTimes,
+    tables::rows::{ImageArrival, RetentionRow},
 };
-pub(super) use decide::tag_pulled_at;
-pub use hold::rules_id;
 use hold::{decides_untagged, keeps_untagged};
-pub use removal_extent::{RetentionHold, RulesInForce};
 use remove::log_removed;
 
-/// The user in the history of a tag that a policy removed.
-pub const RETENTION: &str = "storage.retention";
+pub(super) use decide::tag_pulled_at;
+pub use hold::rules_id;
+pub use removal_extent::{RetentionHold, RulesInForce};
 
 /// Repositories read at a time.
 const PAGE: usize = 1000;
@@ -124,21 +125,6 @@ pub trait RetentionRules: Debug + Send + Sync {
         };
         vec![decision; manifests.len()]
     }
-}
-
-/// When an image was pushed and pulled. Times are in milliseconds since the Unix epoch.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImageTimes {
-    /// The tag; nothing for a manifest without tags.
-    pub tag: Option<Tag>,
-    /// The manifest.
-    pub digest: Digest,
-    /// When the tag was pushed, or the manifest if it has none.
-    pub pushed_unix_ms: u64,
-    /// When the tag or its manifest was pulled or used last; nothing if neither was counted.
-    pub pulled_unix_ms: Option<u64>,
-    /// Its arrival, if it was first pushed to another registry.
-    pub arrival: Option<ImageArrival>,
 }
 
 /// The times that all [`ImageTimes`] are to be compared with, in milliseconds since the Unix epoch.
@@ -256,7 +242,7 @@ impl GarbageCollector {
     ) -> Result<RetentionResult> {
         let (mut retained, mut failed) = (RetentionResult::default(), None);
         if self.content.kept_for.is_none()
-            || !(rules.is_dry_run() || self.content.is_indexed().await?)
+            || !(rules.is_dry_run() || self.layouts.is_indexed().await?)
         {
             return Ok(retained);
         }

@@ -6,10 +6,10 @@ use std::{collections::HashMap, time::Duration};
 use zot_timing::milliseconds;
 
 use super::TagDecision;
-use crate::metadata::rows::{RetentionRow, RulesRow};
-
-/// How long retention leaves a repository alone after a user has restored tags that it had removed.
-pub(super) const RESTORED_FOR: Duration = Duration::from_secs(72 * 60 * 60);
+use crate::{
+    engine::RESTORED_FOR,
+    tables::rows::{RetentionRow, RulesRow},
+};
 
 /// A run of retention that leaves a repository alone for a while.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,6 @@
 //! decision.
 
 use futures::{StreamExt, stream};
-use prost::Message as _;
 use zot_contract::{CallContext, CallSubject};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_timing::printable_time;
@@ -10,14 +9,12 @@ use zot_timing::printable_time;
 use super::TagDecision;
 use crate::{
     GarbageCollector, Result,
+    changes::{ChangeOrigin, TagError},
     cleanup::{
         AUDITED,
         garbage::{GarbageCandidate, GarbageCollectionResult, UntaggedRules},
     },
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, Transaction,
-        rows::{ManifestRow, TagRow},
-    },
+    tables::{ManifestTable, TagTable, rows::ManifestRow},
 };
 
 /// Tags removed before the statistics of this process are saved again, and removed at a time.
@@ -36,12 +33,12 @@ impl GarbageCollector {
             &CallContext { subject: CallSubject::of_name(removed_by), ..CallContext::internal() };
         let mut removed = 0;
         for some in decisions.chunks(TAGS_IN_A_ROW) {
-            self.pulls.save(self.content.metadata.as_ref()).await?;
+            self.pulls.save_pulls().await?;
             let removing = stream::iter(some.to_vec())
                 .map(|decision| async move { self.remove_tag(cx, name, &decision).await });
             let outcomes: Vec<Result<bool>> =
                 removing.buffer_unordered(TAGS_AT_A_TIME).collect().await;
-            self.content.wake();
+            self.manifest_writer.wake();
             for outcome in outcomes {
                 removed += usize::from(outcome?);
             }
@@ -58,31 +55,37 @@ impl GarbageCollector {
         decision: &TagDecision,
     ) -> Result<bool> {
         let Some(tag) = &decision.tag else { return Ok(false) };
-        let key = RowKey::Tag(name.clone(), tag.clone());
-        let Some(row) = self.content.metadata.get(&key).await? else { return Ok(false) };
-        let tagged: TagRow = row.read(&key)?;
-        let is_pushed = Digest::try_from(&tagged.digest)? != decision.digest
-            || tagged.pushed_unix_ms != decision.pushed_unix_ms;
+        let Some(row) = self.content.metadata.read(TagTable::key(name, tag)).await? else {
+            return Ok(false);
+        };
+        let is_pushed =
+            row.target()? != decision.digest || row.pushed_unix_ms != decision.pushed_unix_ms;
         if is_pushed
-            || self.content.is_awaited(name, &tag.clone().into()).await?
-            || self.content.last_pull(name, &[tag.clone().into(), decision.digest.into()]).await?
+            || self.replication.is_awaited(name, &tag.clone().into()).await?
+            || self.pulls.last_pull(name, &[tag.clone().into(), decision.digest.into()]).await?
                 != decision.pulled_unix_ms
         {
             return Ok(false);
         }
-        let Some(removal) = self.content.untagging(cx, name, tag, &row).await? else {
-            return Ok(false);
+        let removal = match self
+            .manifest_writer
+            .tag_planner(cx, name, ChangeOrigin::Cleanup)
+            .untag(tag, row)
+            .await
+        {
+            Ok(removal) => removal,
+            Err(TagError::Immutable { .. }) => return Ok(false),
+            Err(TagError::Store(error)) => return Err(error),
         };
         // If this fails, as on a full disk, a cached image stays until it expires or is evicted.
-        self.content.release_copy(name, &decision.digest, self.content.wall.unix_ms()).await.ok();
-        let is_removed = self.content.metadata.commit(removal).await? == CommitOutcome::Committed;
+        self.untagged_copies
+            .release_copy(name, &decision.digest, self.content.wall.unix_ms())
+            .await
+            .ok();
+        let is_removed = self.content.metadata.apply(removal).await?;
         if is_removed {
             let manifest = self.content.manifest_row(name, &decision.digest).await.ok().flatten();
-            log_removed(
-                decision,
-                false,
-                manifest.map(|(manifest, _)| manifest.media_type).as_deref(),
-            );
+            log_removed(decision, false, manifest.map(|manifest| manifest.media_type).as_deref());
         }
         Ok(is_removed)
     }
@@ -97,15 +100,17 @@ impl GarbageCollector {
         if decisions.is_empty() {
             return Ok(GarbageCollectionResult::default());
         }
-        self.pulls.save(self.content.metadata.as_ref()).await?;
-        let pulls = self.content.pulls(name).await?;
+        self.pulls.save_pulls().await?;
+        let pulls = self.pulls.pulls(name).await?;
         decisions.retain(|decision| {
             pulls.get(&decision.digest.into()).and_then(|pulls| pulls.last_use())
                 == decision.pulled_unix_ms
         });
         for decision in &decisions {
             self.unpin(name, &decision.digest).await?;
-            self.content.release_copy(name, &decision.digest, self.content.wall.unix_ms()).await?;
+            self.untagged_copies
+                .release_copy(name, &decision.digest, self.content.wall.unix_ms())
+                .await?;
         }
         let candidates = decisions.iter().map(|decision| GarbageCandidate {
             since: decision.pushed_unix_ms,
@@ -119,12 +124,13 @@ impl GarbageCollector {
 
     /// Lets garbage collection remove a manifest. After a conflict, the next run decides again.
     async fn unpin(&self, name: &RepositoryName, digest: &Digest) -> Result<()> {
-        let found = self.content.manifest_row(name, digest).await?;
-        let Some((row, version)) = found.filter(|(row, _)| row.is_pinned) else { return Ok(()) };
-        let (mut change, row) = (Transaction::new(), ManifestRow { is_pinned: false, ..row });
-        let key = RowKey::Manifest(name.clone(), *digest);
-        change.put(key, RowCondition::Version(version), row.encode_to_vec());
-        self.content.metadata.commit(change).await.map(drop)
+        let found = self.content.metadata.read(ManifestTable::key(name, digest)).await?;
+        let Some(row) = found.filter(|row| row.is_pinned) else { return Ok(()) };
+        self.content
+            .metadata
+            .apply([row.replace(&ManifestRow { is_pinned: false, ..row.value.clone() })])
+            .await
+            .map(drop)
     }
 }
 

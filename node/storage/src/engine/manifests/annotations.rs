@@ -1,20 +1,18 @@
 //! Rejects images that lack mandatory annotations (`extensions.lint`).
 
 use serde_json::Value;
-use zot_contract::{Blobs as _, CallContext, ManifestPush, RegistryError, Result};
+use zot_contract::{CallContext, ManifestPush, RegistryError, Result};
 use zot_oci::{Manifest, ManifestKind, RepositoryName};
+use zot_ports::metadata::retry_conflicts;
 
-use crate::{
-    engine::Engine,
-    metadata::{CommitOutcome, Transaction},
-};
+use super::writer::ManifestWriter;
 
 /// The type of the layers of an attestation.
 const ATTESTATION: &str = "application/vnd.in-toto+json";
 /// The type of the config of a build cache.
 const BUILD_CACHE: &str = "application/vnd.buildkit.cacheconfig.v0";
 
-impl Engine {
+impl ManifestWriter {
     /// Fails if an image has one of the annotations neither in its manifest nor as a label in its
     /// config. Their values do not matter.
     pub(super) async fn check_annotations(
@@ -34,7 +32,7 @@ impl Engine {
         else {
             return Ok(());
         };
-        let bytes = self.small_blob(repository, &config.digest).await?;
+        let bytes = self.content.small_blob(repository, &config.digest).await?;
         let labels: Value = serde_json::from_slice::<Value>(&bytes)
             .map(|mut config| config["config"]["Labels"].take())
             .unwrap_or_default();
@@ -42,11 +40,9 @@ impl Engine {
         if missing.is_empty() {
             return Ok(());
         }
-        let absent = matches!(
-            self.stat_blob(cx, repository, &config.digest).await,
-            Err(RegistryError::BlobUnknown { .. } | RegistryError::NameUnknown { .. })
-        );
-        if absent {
+        if self.content.renewed_link(repository, &config.digest).await?.is_none()
+            && self.content.manifest_row(repository, &config.digest).await?.is_none()
+        {
             return Err(RegistryError::ManifestBlobUnknown {
                 repository: repository.clone(),
                 digest: config.digest,
@@ -72,19 +68,13 @@ impl Engine {
             .tags
             .first()
             .map_or_else(|| push.digest.to_string(), |pushed| pushed.tag.to_string());
-        loop {
-            let events = self.content.new_events(cx, repository).await?;
-            let changes = events.image_refused(&reference, push);
-            if changes.is_empty() {
-                return Ok(());
-            }
-            if self.content.metadata.commit(Transaction::of(changes)).await?
-                == CommitOutcome::Committed
-            {
-                break;
-            }
-        }
-        self.content.wake();
+        retry_conflicts(|| async {
+            let changes =
+                self.events.new_events(cx, repository).await?.image_refused(&reference, push);
+            Ok(changes.is_empty() || self.content.metadata.apply(changes).await?)
+        })
+        .await?;
+        self.events.wake();
         Ok(())
     }
 }

@@ -8,42 +8,37 @@
 //! - *A client pushes the manifest again* meanwhile: its push either conflicts or is not affected.
 //!   See [`super::push`].
 
-use bytes::Bytes;
-use prost::Message;
 use zot_contract::{CallContext, ManifestCollisionPolicy, RegistryError, Result};
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::metadata::{CommitOutcome, RowChange, Transaction};
 
-use super::{immutable::undeletable, rows::packed};
+use super::writer::ManifestWriter;
 use crate::{
-    content::TagDeletion,
-    engine::{Engine, operations::unended},
-    metadata::{
-        CommitOutcome, RowChange, RowCondition, RowKey, RowRange, RowWrite, Transaction,
-        rows::{DeletedRow, TagRow},
+    changes::{ChangeOrigin, TagPlanner, packed},
+    operations::unended,
+    tables::{
+        DeletedManifestTable, ManifestTable, ReferrerTable, TagTable, projection_mark,
+        rows::DeletedRow,
     },
-    replication::{ChangeSource, OwnChange},
 };
 
 /// Tags read at a time to find those of a manifest.
 const TAGS_AT_A_TIME: usize = 1000;
 
-impl Engine {
+impl ManifestWriter {
     pub(super) async fn try_untag(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
+        origin: ChangeOrigin<'_>,
         tag: &Tag,
     ) -> Result<CommitOutcome> {
-        let key = RowKey::Tag(repository.clone(), tag.clone());
-        let Some(row) = self.content.metadata.get(&key).await? else {
-            return Err(self.manifest_unknown(repository, &tag.clone().into()).await?);
+        let Some(row) = self.content.metadata.read(TagTable::key(repository, tag)).await? else {
+            return Err(self.content.manifest_unknown(repository, &tag.clone().into()).await?);
         };
-        self.content.refresh_tag_rules(true).await?;
-        let Some(mut transaction) = self.content.untagging(cx, repository, tag, &row).await? else {
-            let digest = Digest::try_from(&row.read::<TagRow>(&key)?.digest)?;
-            return Err(undeletable(repository, tag, &digest));
-        };
-        transaction.changes.extend(self.ending(cx));
+        let mut transaction =
+            Transaction::of(self.tag_planner(cx, repository, origin).untag(tag, row).await?);
+        transaction.changes.extend(self.operations.ending(cx));
         Ok(self.content.metadata.commit(transaction).await?)
     }
 
@@ -51,13 +46,17 @@ impl Engine {
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
+        origin: ChangeOrigin<'_>,
         digest: &Digest,
         collisions: ManifestCollisionPolicy,
     ) -> Result<CommitOutcome> {
-        let Some((row, version)) = self.content.manifest_row(repository, digest).await? else {
-            return Err(self.manifest_unknown(repository, &(*digest).into()).await?);
+        let Some(row) = self.content.metadata.read(ManifestTable::key(repository, digest)).await?
+        else {
+            return Err(self.content.manifest_unknown(repository, &(*digest).into()).await?);
         };
-        if let Some(index) = self.blocking_manifest(cx, repository, digest).await? {
+        if let Some(index) =
+            self.reference_check.blocking_manifest(origin, repository, digest).await?
+        {
             return Err(RegistryError::ManifestReferenced {
                 repository: repository.clone(),
                 digest: *digest,
@@ -65,44 +64,37 @@ impl Engine {
             });
         }
         let subject = row.subject.as_ref().map(Digest::try_from).transpose()?;
-        let mut transaction = Transaction::new();
+        let mut planner = self.tag_planner(cx, repository, origin);
         // A concurrent push of a tag writes the manifest's row, so this version no longer exists.
-        transaction
-            .delete(RowKey::Manifest(repository.clone(), *digest), RowCondition::Version(version));
-        transaction.put(
-            RowKey::Unprojected(repository.clone(), *digest),
-            RowCondition::Anything,
-            Bytes::new(),
-        );
+        let mut transaction =
+            Transaction::of(vec![row.delete(), projection_mark(repository, digest)]);
         // The user may want it back.
         let deleted = DeletedRow {
-            manifest: row,
+            manifest: row.value,
             deleted_unix_ms: self.content.wall.unix_ms(),
             deleted_by: cx.subject.name().to_owned(),
         };
-        transaction.put(
-            RowKey::Deleted(repository.clone(), *digest),
-            RowCondition::Anything,
-            deleted.encode_to_vec(),
-        );
+        transaction.push(DeletedManifestTable::key(repository, digest).put(&deleted));
         transaction.changes.extend(self.content.candidate(repository, digest));
         // In zot, this event stands for its tags too.
-        transaction
-            .changes
-            .extend(self.content.image_deleted(cx, repository, &digest.to_string(), digest).await?);
-        transaction.changes.extend(self.ending(cx));
+        transaction.changes.extend(planner.deletion_event(&digest.to_string(), digest).await?);
+        transaction.changes.extend(self.operations.ending(cx));
         if let Some(subject) = subject {
-            transaction.delete(
-                RowKey::Referrer(repository.clone(), subject, *digest),
-                RowCondition::Anything,
-            );
+            transaction.push(ReferrerTable::key(repository, &subject, digest).delete());
         }
-        self.content.refresh_tag_rules(true).await?;
-        let tags = self.tags_of(cx, repository, digest).await?;
+        let mut tags = Vec::new();
+        let mut rows =
+            self.content.metadata.rows(TagTable::in_repository(repository), TAGS_AT_A_TIME);
+        while let Some(((_, tag), row)) = rows.next().await? {
+            if row.target()? == *digest {
+                let deletion = planner.delete(&tag, row).await?;
+                tags.push((tag, deletion));
+            }
+        }
         // A tag that is pushed from now on writes the manifest's row, so the deletion conflicts.
         // Another site deletes each tag by a change of its own. Those that are left are newer.
-        let tags_max = match (&self.content.source, collisions) {
-            (ChangeSource::OtherSite(_), _) => 0,
+        let tags_max = match (origin, collisions) {
+            (ChangeOrigin::Site(..), _) => 0,
             (_, ManifestCollisionPolicy::Refused) => 1,
             (_, ManifestCollisionPolicy::Accepted) => usize::MAX,
         };
@@ -113,10 +105,8 @@ impl Engine {
                 tags: tags.len(),
             });
         }
-        let (reference, deletion) = ([(*digest).into()], OwnChange::Deletion(cx, subject));
-        let stamps = self.content.stamps(repository, &reference, deletion).await?;
-        transaction.changes.extend(stamps.concat());
-        if self.delete_tags(cx, &mut transaction, repository, digest, tags).await?
+        transaction.changes.extend(planner.deletion_stamp((*digest).into(), subject).await?);
+        if self.delete_tags(&planner, &mut transaction, digest, tags).await?
             == CommitOutcome::Conflict
         {
             return Ok(CommitOutcome::Conflict);
@@ -130,88 +120,34 @@ impl Engine {
     /// before it.
     async fn delete_tags(
         &self,
-        cx: &CallContext,
+        planner: &TagPlanner<'_>,
         transaction: &mut Transaction,
-        repository: &RepositoryName,
         digest: &Digest,
-        mut tags: Vec<Vec<RowChange>>,
+        tags: Vec<(Tag, Vec<RowChange>)>,
     ) -> Result<CommitOutcome> {
         let changes_max = self.content.metadata.changes_max();
-        if self.imitates_distribution {
-            self.add_tag_events(cx, repository, digest, &mut tags).await?;
+        let has_tag_events = self.reference_check.imitates_distribution;
+        let mut earlier = Vec::new();
+        for (tag, mut deletion) in tags {
+            // A tag that may go without the manifest has an event of its own.
+            let is_earlier = transaction.len() + deletion.len() > changes_max;
+            if has_tag_events || is_earlier {
+                deletion.extend(planner.deletion_event(tag.as_str(), digest).await?);
+            }
+            if transaction.len() + deletion.len() > changes_max {
+                earlier.push(deletion);
+            } else {
+                transaction.changes.extend(deletion);
+            }
         }
-        while let Some(tag) = tags.pop_if(|tag| transaction.len() + tag.len() <= changes_max) {
-            transaction.changes.extend(tag);
-        }
-        if !self.imitates_distribution {
-            // They may go without the manifest, so each has an event of its own.
-            self.add_tag_events(cx, repository, digest, &mut tags).await?;
-        }
-        let unended = self.ending(cx).as_ref().map(unended);
-        for mut some in packed(tags, changes_max - 2) {
+        let unended = self.operations.ending(planner.cx).as_ref().map(unended);
+        for mut some in packed(earlier, changes_max - 2) {
             some.changes.extend(unended.clone());
-            some.put(
-                RowKey::Unprojected(repository.clone(), *digest),
-                RowCondition::Anything,
-                Bytes::new(),
-            );
+            some.push(projection_mark(planner.repository, digest));
             if self.content.metadata.commit(some).await? == CommitOutcome::Conflict {
                 return Ok(CommitOutcome::Conflict);
             }
         }
         Ok(CommitOutcome::Committed)
-    }
-
-    /// Adds an event to the deletion of each tag.
-    async fn add_tag_events(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        tags: &mut [Vec<RowChange>],
-    ) -> Result<()> {
-        for tag in tags {
-            if let Some(RowKey::Tag(_, name)) = tag.first().map(|change| change.key.clone()) {
-                tag.extend(
-                    self.content.image_deleted(cx, repository, name.as_str(), digest).await?,
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns, for each tag of a manifest, its deletion and the rows that remember it. Fails if
-    /// one of them cannot be deleted.
-    async fn tags_of(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<Vec<Vec<RowChange>>> {
-        let mut found = Vec::new();
-        let mut rows = self
-            .content
-            .metadata
-            .scan_all(RowRange::Tags(repository.clone(), None), TAGS_AT_A_TIME);
-        while let Some((key, row)) = rows.next().await? {
-            let RowKey::Tag(_, tag) = &key else { continue };
-            let tagged: TagRow = row.read(&key)?;
-            if Digest::try_from(&tagged.digest)? == *digest {
-                let TagDeletion::Allowed(tombstone) =
-                    self.content.decide_tag_deletion(repository, tag, digest).await?
-                else {
-                    return Err(undeletable(repository, tag, digest));
-                };
-                let past = self.content.past_tag(cx, repository, tag, tagged, true);
-                let (reference, deletion) = ([tag.clone().into()], OwnChange::Deletion(cx, None));
-                let stamps = self.content.stamps(repository, &reference, deletion).await?;
-                let expect = RowCondition::Version(row.version);
-                let removal = RowChange { key, expect, write: RowWrite::Delete };
-                found.push(
-                    [vec![removal, past], Vec::from_iter(tombstone), stamps.concat()].concat(),
-                );
-            }
-        }
-        Ok(found)
     }
 }

@@ -1,25 +1,52 @@
 //! Tag history and deleted manifests: what users can restore until garbage collection removes the
 //! content.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, time::Duration};
 
 use zot_contract::{
-    CallContext, ManifestOrigin, ManifestPush, Manifests, PAST_TAGS_MAX, PastTag, RegistryError,
-    Result, TagPush,
+    CallContext, ManifestOrigin, ManifestPush, PAST_TAGS_MAX, PastTag, RegistryError, Result,
+    TagPush,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_timing::milliseconds;
 
-use super::{PushRows, rows::FoundRows};
+use super::writer::ManifestWriter;
 use crate::{
-    engine::Engine,
-    metadata::{
-        RowKey, RowRange,
-        rows::{ManifestRow, PastTagRow, TagRow},
+    content::ContentStore,
+    tables::{
+        RetentionTable, TagHistoryTable,
+        rows::{ManifestRow, PastTagRow, RetentionRow, TagRow},
     },
 };
 
-impl Engine {
+/// How long retention leaves a repository alone after a user has restored tags that it had removed.
+pub const RESTORED_FOR: Duration = Duration::from_secs(72 * 60 * 60);
+
+/// The earlier values of the tags of a store.
+#[derive(Debug, Clone)]
+pub struct TagHistory {
+    pub(crate) content: ContentStore,
+    pub(crate) manifest_writer: ManifestWriter,
+}
+
+impl TagHistory {
+    /// Notes that a user restores tags that retention had removed. Returns the time until which it
+    /// leaves the repository alone, in milliseconds since the Unix epoch.
+    #[boxed]
+    pub async fn note_restored(&self, name: &RepositoryName) -> crate::Result<u64> {
+        let restored_unix_ms = self.content.wall.unix_ms();
+        let restored = |known: Option<RetentionRow>| {
+            Some(RetentionRow {
+                restored_unix_ms,
+                is_fault_confirmed: false,
+                ..known.unwrap_or_default()
+            })
+        };
+        self.content.metadata.update(RetentionTable::key(name), restored).await?;
+        Ok(restored_unix_ms.saturating_add(milliseconds(RESTORED_FOR)))
+    }
+
     /// Returns the earlier values of all tags of a repository, or of those after `after`: the
     /// oldest of each tag first, at most 1000.
     #[boxed]
@@ -31,17 +58,17 @@ impl Engine {
         let rows = self
             .content
             .metadata
-            .scan(&RowRange::PastTags(repository.clone(), after), PAST_TAGS_MAX)
+            .rows(TagHistoryTable::after(repository, after), PAST_TAGS_MAX)
+            .page()
             .await?;
         let mut found = Vec::with_capacity(rows.len());
-        for (key, row) in rows {
+        for ((_, tag, replaced_unix_ms), row) in rows {
+            let digest = row.tag.target()?;
             let PastTagRow {
-                tag: TagRow { digest, pushed_unix_ms, pushed_by, .. },
+                tag: TagRow { pushed_unix_ms, pushed_by, .. },
                 replaced_by,
                 was_deleted,
-            } = row.read(&key)?;
-            let RowKey::PastTag(_, tag, replaced_unix_ms) = key else { continue };
-            let digest = Digest::try_from(&digest)?;
+            } = row.value;
             found.push(PastTag {
                 tag,
                 digest,
@@ -80,7 +107,7 @@ impl Engine {
         tags: Vec<TagPush>,
     ) -> Result<()> {
         for push in self.restoring_pushes(repository, digest, tags).await? {
-            self.put_manifest(cx, repository, push).await?;
+            self.manifest_writer.clone().put(cx, repository, push).await?;
         }
         Ok(())
     }
@@ -93,15 +120,11 @@ impl Engine {
         digest: &Digest,
         tags: Vec<TagPush>,
     ) -> Result<Vec<ManifestPush>> {
-        let row = match self.content.manifest_row(repository, digest).await? {
-            Some((row, _)) => row,
-            None => self.content.deleted_manifest(repository, digest).await?.ok_or_else(|| {
-                RegistryError::ManifestUnknown {
-                    repository: repository.clone(),
-                    reference: (*digest).into(),
-                }
-            })?,
-        };
+        let row = self.content.restorable_manifest(repository, digest).await?;
+        let row = row.ok_or_else(|| RegistryError::ManifestUnknown {
+            repository: repository.clone(),
+            reference: (*digest).into(),
+        })?;
         let mut pushes = vec![self.push_again(repository, digest, &row, tags).await?];
         let (mut looked_at, mut seen) = (0, HashSet::new());
         while let Some(push) = pushes.get(looked_at) {
@@ -141,34 +164,5 @@ impl Engine {
             origin: ManifestOrigin::Registry,
             original: None,
         })
-    }
-
-    /// Adds rows that remember the values that the push replaces.
-    pub(super) fn remember_tags(
-        &self,
-        cx: &CallContext,
-        rows: &mut PushRows,
-        repository: &RepositoryName,
-        push: &ManifestPush,
-        found: &FoundRows,
-    ) -> crate::Result<()> {
-        let mut replaced = HashSet::from([push.digest]);
-        for tag in push.tags.iter().map(|pushed| &pushed.tag) {
-            let key = RowKey::Tag(repository.clone(), tag.clone());
-            let Some(row) = found.get(&key) else { continue };
-            let row: TagRow = row.read(&key)?;
-            let digest = Digest::try_from(&row.digest)?;
-            if digest != push.digest {
-                rows.remember(tag, [self.content.past_tag(cx, repository, tag, row, false)]);
-                rows.remember(
-                    tag,
-                    self.content.candidate(repository, &digest).filter(|_| replaced.insert(digest)),
-                );
-            }
-        }
-        if push.tags.is_empty() {
-            rows.own.extend(self.content.candidate(repository, &push.digest));
-        }
-        Ok(())
     }
 }

@@ -11,10 +11,11 @@ use zot_contract::{CallContext, RegistryError, Result, TagPush, TagRule};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 
+use super::history::TagHistory;
 use crate::{
-    Engine, RETENTION,
-    metadata::{
-        RowKey, RowRange,
+    RETENTION,
+    tables::{
+        TagHistoryTable, TagTable,
         rows::{ImageOrigin, PastTagRow},
     },
 };
@@ -57,7 +58,7 @@ struct LostTags {
 /// Lost tags by manifest, and by whether they were copied from an upstream.
 type LostByManifest = BTreeMap<(Digest, bool), LostTags>;
 
-impl Engine {
+impl TagHistory {
     /// Points all deleted tags of a repository to their last manifests again, or only those that
     /// retention has removed since a time. Leaves tags alone that exist. Reports how many manifests
     /// are done, of how many.
@@ -76,7 +77,7 @@ impl Engine {
         let mut restored = RestoredTags { present, ..RestoredTags::default() };
         if lost.values().any(|lost| lost.by_retention) {
             // First, because a run may begin meanwhile.
-            restored.held_until_unix_ms = Some(self.content.note_restored(name).await?);
+            restored.held_until_unix_ms = Some(self.note_restored(name).await?);
         }
         let (done, all) = (AtomicUsize::new(0), lost.len());
         let restoring = lost.into_iter().map(|((digest, is_copy), LostTags { tags, .. })| {
@@ -110,12 +111,10 @@ impl Engine {
         removed_since_unix_ms: Option<u64>,
     ) -> crate::Result<(LostByManifest, usize)> {
         let mut last = BTreeMap::<Tag, (u64, PastTagRow)>::new();
-        let mut rows = self.content.metadata.scan_all(RowRange::PastTags(name.clone(), None), PAGE);
-        while let Some((key, row)) = rows.next().await? {
-            let past = row.read(&key)?;
-            let RowKey::PastTag(_, tag, until) = key else { continue };
+        let mut rows = self.content.metadata.rows(TagHistoryTable::after(name, None), PAGE);
+        while let Some(((_, tag, until), past)) = rows.next().await? {
             // The last value of a tag comes last.
-            last.insert(tag, (until, past));
+            last.insert(tag, (until, past.value));
         }
         last.retain(|_, (until, past)| {
             let is_wanted = removed_since_unix_ms
@@ -123,19 +122,17 @@ impl Engine {
             past.was_deleted && is_wanted
         });
         let (mut lost, mut present) = (LostByManifest::new(), 0);
-        let keys: Vec<RowKey> =
-            last.keys().map(|tag| RowKey::Tag(name.clone(), tag.clone())).collect();
-        let mut exist = Vec::with_capacity(keys.len());
-        for some in keys.chunks(PAGE) {
-            exist.extend(self.content.metadata.get_many(some).await?.iter().map(Option::is_some));
-        }
-        for ((tag, (_, past)), exists) in last.into_iter().zip(exist) {
-            if exists {
+        let current = self
+            .content
+            .metadata
+            .read_many(last.keys().map(|tag| TagTable::key(name, tag)))
+            .await?;
+        for ((tag, (_, past)), current) in last.into_iter().zip(current) {
+            if current.is_some() {
                 present += 1;
                 continue;
             }
-            let manifest =
-                (Digest::try_from(&past.tag.digest)?, past.tag.provenance() == ImageOrigin::Copied);
+            let manifest = (past.tag.target()?, past.tag.provenance() == ImageOrigin::Copied);
             let tags = lost.entry(manifest).or_default();
             tags.tags.push(tag);
             tags.by_retention |= past.replaced_by == RETENTION;

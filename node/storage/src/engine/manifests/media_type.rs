@@ -8,18 +8,10 @@ use zot_contract::{ManifestPush, RegistryError, Result};
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, RepositoryName, Tag};
 
-use crate::{
-    engine::Engine,
-    metadata::{
-        RowKey, RowRange,
-        rows::{ManifestRow, PastTagRow, TagRow},
-    },
-};
+use super::writer::ManifestWriter;
+use crate::tables::rows::ManifestRow;
 
-/// Rows that are read at a time.
-const PAGE: usize = 1000;
-
-impl Engine {
+impl ManifestWriter {
     /// Gives `push` the media type to store: that of its `row`, or that of the row `before`. In the
     /// second case, returns the manifest as that type.
     pub(super) async fn settle_media_type(
@@ -54,43 +46,26 @@ impl Engine {
         for pushed in &push.tags {
             if self.was_deleted_from(repository, &pushed.tag, &push.digest).await? {
                 let index = self.content.referencing_manifest(repository, &push.digest).await?;
-                return Ok(index.is_none() && !self.has_any_tag(repository, &push.digest).await?);
+                return Ok(index.is_none()
+                    && self
+                        .content
+                        .tags(repository)
+                        .await?
+                        .iter()
+                        .all(|(_, digest)| *digest != push.digest));
             }
         }
         Ok(false)
     }
 
-    /// Whether a tag was deleted while it pointed to a manifest. Reads one page of its history.
+    /// Whether a tag was deleted while it pointed to a manifest.
     async fn was_deleted_from(
         &self,
         repository: &RepositoryName,
         tag: &Tag,
         digest: &Digest,
     ) -> crate::Result<bool> {
-        let range = RowRange::PastTags(repository.clone(), Some((tag.clone(), 0)));
-        for (key, row) in self.content.metadata.scan(&range, PAGE).await? {
-            if matches!(&key, RowKey::PastTag(_, found, _) if found == tag) {
-                let past: PastTagRow = row.read(&key)?;
-                if past.was_deleted && Digest::try_from(&past.tag.digest)? == *digest {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
-    }
-
-    async fn has_any_tag(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> crate::Result<bool> {
-        let mut rows =
-            self.content.metadata.scan_all(RowRange::Tags(repository.clone(), None), PAGE);
-        while let Some((key, row)) = rows.next().await? {
-            if Digest::try_from(&row.read::<TagRow>(&key)?.digest)? == *digest {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let history = self.content.tag_history(repository, tag).await?;
+        Ok(history.iter().any(|past| past.was_deleted && past.tag.digest == digest.into()))
     }
 }

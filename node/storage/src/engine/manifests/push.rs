@@ -40,103 +40,106 @@
 //! a copy needs its tags to be as it has read them too.
 //!
 //! *Another member of the cluster gets the same push*, because this one did not respond: see
-//! [`crate::engine::operations`]. From step 3 on, no transaction succeeds after the push was
+//! [`crate::operations`]. From step 3 on, no transaction succeeds after the push was
 //! acknowledged. References that are written late do no harm.
 //!
 //! *A client deletes the same manifest* while it is pushed again, or garbage collection removes it.
 //! Each transaction that removes its row or its references writes the mark too. So step 3
 //! conflicts, unless all of them came before step 1.
 
-use bytes::Bytes;
-use prost::Message;
-use zot_contract::{CallContext, ManifestOrigin, ManifestPush, RegistryError, Result, TagRule};
-use zot_oci::{Descriptor, Digest, Manifest, ManifestReference, RepositoryName, Tag};
+use zot_contract::{ManifestOrigin, ManifestPush, RegistryError, Result, TagPush, TagRule};
+use zot_oci::{Descriptor, Digest, InvalidManifest, Manifest, RepositoryName, Tag};
+use zot_ports::metadata::{CommitOutcome, RowChange, RowCondition, RowSet, Stored, Table};
 
-use super::{
-    PushRows,
-    rows::{FoundRows, PushTransactions},
-};
+use super::writer::ManifestWriter;
 use crate::{
+    changes::{ChangeOrigin, CheckedTag, PushRows, PushTransactions, TagPlanner, TagTarget},
     content::uncondemned,
-    engine::Engine,
-    events::NewEvents,
-    metadata::{
-        CommitOutcome, RowChange, RowCondition, RowKey, RowWrite, Transaction,
-        rows::{BlobRow, BytesLocation, ImageOrigin, LinkRow, ManifestRow, RepositoryRow, TagRow},
+    tables::{
+        BlobTable, LinkTable, ManifestTable, RepositoryTable, TagTable, projection_mark,
+        rows::{BytesLocation, ImageOrigin, LinkRow, ManifestRow, RepositoryRow, TagRow},
     },
-    replication::OwnChange,
 };
 
-impl Engine {
+impl ManifestWriter {
     pub(super) async fn try_push(
         &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
+        mut planner: TagPlanner<'_>,
         manifest: &Manifest,
         push: &mut ManifestPush,
         row: &ManifestRow,
     ) -> Result<CommitOutcome> {
-        let (found, events) = tokio::try_join!(
-            self.found_rows(repository, manifest, push),
-            self.content.new_events(cx, repository)
-        )?;
-        if cx.is_internal {
-            leave_pushed(repository, push, &found)?;
-        }
-        let fixed = self.check_immutable_tags(repository, manifest, push, &found).await?;
-        check_tags(repository, push, &found, &fixed.unchanged)?;
-        let home = RowKey::Repository(repository.clone());
+        let TagPlanner { cx, repository, .. } = planner;
+        let (found, events) =
+            tokio::try_join!(self.found_rows(repository, manifest, push), planner.events())?;
+        let tags = check_tags(&planner, manifest, push, &found).await?;
+        let is_new_repository = !found.contains(RepositoryTable::key(repository));
         // Pulls of upstream images always work.
-        if let Some(limit) = self
-            .repository_limit
-            .as_ref()
-            .filter(|_| push.origin == ManifestOrigin::Client && !found.contains_key(&home))
+        if let Some(limit) = &self.repository_limit
+            && push.origin == ManifestOrigin::Client
+            && is_new_repository
         {
             limit.admit(repository).await?;
         }
-        let key = RowKey::Manifest(repository.clone(), push.digest);
-        let before = found.get(&key).and_then(|row| row.read::<ManifestRow>(&key).ok());
+        let key = ManifestTable::key(repository, &push.digest);
+        let before = found.get(key.clone()).ok().flatten().map(|row| row.value);
         let as_stored = self.settle_media_type(repository, push, row, before.as_ref()).await?;
         let manifest = as_stored.as_ref().unwrap_or(manifest);
         // Clients still pin the image when it gets a tag, and when it loses that again.
         let is_pinned = row.is_pinned || before.is_some_and(|before| before.is_pinned);
         let row =
             &ManifestRow { is_pinned, media_type: push.media_type.to_string(), ..row.clone() };
-        let mut rows = PushRows::new(repository, manifest, push, row)?;
-        rows.expect_new(&found);
-        fixed.add_conditions(&mut rows, &found);
+        let mut rows = PushRows::new(repository, manifest, &push.digest, row);
+        // A row that is only created is in no cache, so no read lease has to be revoked. And without a tag,
+        // only the push that creates the manifest has an event.
+        let is_new = !found.contains(key.clone());
+        if let Some(own) =
+            rows.own.first_mut().filter(|_| is_new || tags.is_empty() && !events.is_empty())
+        {
+            own.expect = found.unchanged(&key.raw);
+        }
         self.take_up_blobs(&mut rows, repository, manifest, push.origin, &found).await?;
         self.take_up_manifests(&mut rows, repository, manifest, &found)?;
-        self.remember_tags(cx, &mut rows, repository, push, &found)?;
+
         rows.own.extend(row.address(repository, &push.digest).iter().map(uncondemned));
-        if !found.contains_key(&home) {
+        if is_new_repository {
             // The push may be backdated. An index of a removed repository has to be older than this.
             let created_unix_ms = self.content.wall.unix_ms();
-            let value = RepositoryRow { created_unix_ms, index: None }.encode_to_vec();
-            rows.own.push(RowChange {
-                key: home,
-                expect: RowCondition::Absent,
-                write: RowWrite::Put(value.into()),
-            });
+            rows.own.push(
+                RepositoryTable::key(repository)
+                    .create(&RepositoryRow { created_unix_ms, index: None }),
+            );
             rows.own.extend(events.repository_created());
         }
-        self.add_push_events(&mut rows, &events, repository, push, &found)?;
-        self.stamp_push(&mut rows, repository, push, row, &found).await?;
-        // A client may push one of the tags at this moment.
-        if cx.is_internal && !push.tags.is_empty() {
-            rows.pin(&found);
+        if tags.is_empty() {
+            rows.own.extend(self.content.candidate(repository, &push.digest));
+            if is_new {
+                rows.own.extend(events.image_updated(
+                    &push.digest.to_string(),
+                    &push.digest,
+                    &row.media_type,
+                ));
+            }
         }
-        let mark = RowKey::Unprojected(repository.clone(), push.digest);
-        let ending = self.ending(cx);
-        let pending =
-            self.content.journal_push(repository, (manifest, push, row), |key| found.get(key))?;
+        let target = TagTarget {
+            digest: push.digest,
+            media_type: &row.media_type,
+            manifest: Some(manifest),
+            row: TagRow::pushed_with(&push.digest, row),
+        };
+        let (tags, stamp) = planner.point(tags, &target, &events).await?;
+        rows.tags = tags;
+        rows.own.extend(stamp);
+        let mark = projection_mark(repository, &push.digest);
+        let ending = self.operations.ending(cx);
+        let pending = self.layouts.journal_push(repository, (manifest, push, row), &found)?;
         let is_large = rows.len() + 1 + ending.iter().len() > self.content.metadata.changes_max();
         let outcome = if is_large {
             self.push_in_steps(rows, &mark, ending, push).await?
         } else {
             let mut transaction = rows.into_transaction();
             transaction.changes.extend(ending);
-            transaction.put(mark, RowCondition::Anything, Bytes::new());
+            transaction.push(mark);
             self.content.metadata.commit(transaction).await?
         };
         if let Some(pending) = pending.filter(|_| outcome == CommitOutcome::Committed) {
@@ -152,22 +155,18 @@ impl Engine {
         repository: &RepositoryName,
         manifest: &Manifest,
         push: &ManifestPush,
-    ) -> crate::Result<FoundRows> {
-        let tags =
-            push.tags.iter().map(|pushed| RowKey::Tag(repository.clone(), pushed.tag.clone()));
+    ) -> crate::Result<RowSet> {
+        let tags = push.tags.iter().map(|pushed| TagTable::key(repository, &pushed.tag).raw);
         let blobs = manifest.blobs.iter().flat_map(|blob| {
-            [RowKey::Link(repository.clone(), blob.digest), RowKey::Blob(blob.digest)]
+            [LinkTable::key(repository, &blob.digest).raw, BlobTable::key(&blob.digest).raw]
         });
         let children = manifest.children.iter().filter(|_| self.content.kept_for.is_some());
-        let children = children.map(|child| RowKey::Manifest(repository.clone(), child.digest));
-        let itself = RowKey::Manifest(repository.clone(), push.digest);
-        let keys: Vec<RowKey> = tags
-            .chain(blobs)
-            .chain(children)
-            .chain([itself, RowKey::Repository(repository.clone())])
-            .collect();
-        let rows = self.content.metadata.get_many(&keys).await?;
-        Ok(keys.into_iter().zip(rows).filter_map(|(key, row)| Some((key, row?))).collect())
+        let children = children.map(|child| ManifestTable::key(repository, &child.digest).raw);
+        let own = [
+            ManifestTable::key(repository, &push.digest).raw,
+            RepositoryTable::key(repository).raw,
+        ];
+        self.content.metadata.read_set(tags.chain(blobs).chain(children).chain(own).collect()).await
     }
 
     /// Writes the rows of all blobs that the manifest needs again, so that a concurrent deletion of
@@ -178,43 +177,31 @@ impl Engine {
         repository: &RepositoryName,
         manifest: &Manifest,
         origin: ManifestOrigin,
-        found: &FoundRows,
+        found: &RowSet,
     ) -> Result<()> {
         for blob in blobs_of(manifest) {
             let (repository, digest) = (repository.clone(), blob.digest);
-            let key = RowKey::Link(repository.clone(), digest);
-            let size = match found.get(&key) {
-                Some(row) => {
-                    let known: LinkRow = row.read(&key)?;
-                    let no_candidate = self.no_candidate(&repository, &digest, &known);
+            let size = match found.get(LinkTable::key(&repository, &digest))? {
+                Some(Stored { key, value: known, .. }) => {
+                    let no_candidate = self.blob_writer.no_candidate(&repository, &digest, &known);
                     let link = LinkRow { touched_unix_ms: self.content.wall.unix_ms(), ..known };
                     if !self.is_held(&digest, &link, found).await? {
-                        self.drop_lost_link(&repository, &digest).await?;
+                        self.blob_writer.drop_lost_link(&repository, &digest).await?;
                         return Err(RegistryError::ManifestBlobUnknown { repository, digest });
                     }
-                    rows.touch(
-                        &digest,
-                        RowChange {
-                            key,
-                            expect: RowCondition::Present,
-                            write: RowWrite::Put(link.encode_to_vec().into()),
-                        },
-                    );
+                    rows.touch(&digest, key.put_if(RowCondition::Present, &link));
                     no_candidate.into_iter().for_each(|change| rows.touch(&digest, change));
                     link.size
                 }
                 // The content of an artifact may be a manifest.
-                None => match self.content.manifest_row(&repository, &digest).await? {
-                    Some((row, version)) => {
-                        let key = RowKey::Manifest(repository.clone(), digest);
-                        rows.touch(
-                            &digest,
-                            RowChange {
-                                key,
-                                expect: RowCondition::Version(version),
-                                write: RowWrite::Put(row.encode_to_vec().into()),
-                            },
-                        );
+                None => match self
+                    .content
+                    .metadata
+                    .read(ManifestTable::key(&repository, &digest))
+                    .await?
+                {
+                    Some(row) => {
+                        rows.touch(&digest, row.replace(&row));
                         row.size
                     }
                     None => return Err(RegistryError::ManifestBlobUnknown { repository, digest }),
@@ -231,83 +218,18 @@ impl Engine {
 
     /// Whether the blob of a link is there, and not known to be damaged. The process that wrote the
     /// link may have died before it found out that the blob was removed: see
-    /// [`crate::engine::links`].
+    /// `content/links.rs`.
     async fn is_held(
         &self,
         digest: &Digest,
         link: &LinkRow,
-        found: &FoundRows,
+        found: &RowSet,
     ) -> crate::Result<bool> {
         if link.location() == BytesLocation::Own {
             return Ok(!link.damaged);
         }
-        let key = RowKey::Blob(*digest);
-        let Some(row) = found.get(&key) else { return Ok(false) };
-        let blob: BlobRow = row.read(&key)?;
-        if blob.leaving || blob.damaged { self.stays(digest).await } else { Ok(true) }
-    }
-
-    /// Adds an event for each tag that the push moves, or one for a new manifest without a tag.
-    fn add_push_events(
-        &self,
-        rows: &mut PushRows,
-        events: &NewEvents<'_>,
-        repository: &RepositoryName,
-        push: &ManifestPush,
-        found: &FoundRows,
-    ) -> crate::Result<()> {
-        if events.is_empty() {
-            return Ok(());
-        }
-        rows.pin(found);
-        let updated = |reference: &str| {
-            events.image_updated(reference, &push.digest, push.media_type.as_str())
-        };
-        if push.tags.is_empty()
-            && !found.contains_key(&RowKey::Manifest(repository.clone(), push.digest))
-        {
-            rows.own.extend(updated(&push.digest.to_string()));
-        }
-        for tag in push.tags.iter().map(|pushed| &pushed.tag) {
-            let key = RowKey::Tag(repository.clone(), tag.clone());
-            let before = found
-                .get(&key)
-                .map(|row| Digest::try_from(&row.read::<TagRow>(&key)?.digest))
-                .transpose()?;
-            if before != Some(push.digest) {
-                rows.remember(tag, updated(tag.as_str()));
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the stamps of the tags and of the manifest, for other sites.
-    async fn stamp_push(
-        &self,
-        rows: &mut PushRows,
-        repository: &RepositoryName,
-        push: &ManifestPush,
-        row: &ManifestRow,
-        found: &FoundRows,
-    ) -> crate::Result<()> {
-        if self.content.site.is_none() {
-            return Ok(());
-        }
-        let tags = push.tags.iter().map(|pushed| pushed.tag.clone().into());
-        let references: Vec<ManifestReference> = tags.chain([push.digest.into()]).collect();
-        let change = OwnChange::Push(&push.digest, row);
-        let stamps = self.content.stamps(repository, &references, change).await?;
-        // The history has to name the image that the stamp replaces.
-        if !stamps.is_empty() && !push.tags.is_empty() {
-            rows.pin(found);
-        }
-        for (reference, stamp) in references.iter().zip(stamps) {
-            match reference {
-                ManifestReference::Tag(tag) => rows.remember(tag, stamp),
-                ManifestReference::Digest(_) => rows.own.extend(stamp),
-            }
-        }
-        Ok(())
+        let Some(blob) = found.get(BlobTable::key(digest))? else { return Ok(false) };
+        if blob.leaving || blob.damaged { self.content.stays(digest).await } else { Ok(true) }
     }
 
     /// Writes the manifests that an index lists again, so that garbage collection cannot remove one
@@ -317,22 +239,15 @@ impl Engine {
         rows: &mut PushRows,
         repository: &RepositoryName,
         manifest: &Manifest,
-        found: &FoundRows,
+        found: &RowSet,
     ) -> crate::Result<()> {
         for child in &manifest.children {
-            let key = RowKey::Manifest(repository.clone(), child.digest);
-            if let Some(row) = found.get(&key) {
-                let known: ManifestRow = row.read(&key)?;
+            if let Some(known) = found.get(ManifestTable::key(repository, &child.digest))? {
                 // It no longer waits for an index.
                 let touched_unix_ms = known.touched_unix_ms.min(self.content.wall.unix_ms());
-                let value = ManifestRow { touched_unix_ms, ..known }.encode_to_vec();
                 rows.touch(
                     &child.digest,
-                    RowChange {
-                        key,
-                        expect: RowCondition::Version(row.version),
-                        write: RowWrite::Put(value.into()),
-                    },
+                    known.replace(&ManifestRow { touched_unix_ms, ..known.value.clone() }),
                 );
             }
         }
@@ -342,20 +257,22 @@ impl Engine {
     async fn push_in_steps(
         &self,
         rows: PushRows,
-        mark: &RowKey,
+        mark: &RowChange,
         ending: Option<RowChange>,
         push: &mut ManifestPush,
     ) -> crate::Result<CommitOutcome> {
-        let mut begin = Transaction::new();
-        begin.put(mark.clone(), RowCondition::Anything, Bytes::new());
-        self.content.metadata.commit(begin).await?;
-        let Some(set) = self.content.metadata.get(mark).await? else {
+        self.content.metadata.apply([mark.clone()]).await?;
+        let Some(set) = self.content.metadata.get(&mark.key).await? else {
             return Ok(CommitOutcome::Conflict);
         };
         let PushTransactions { before, last, after } =
             rows.steps(mark, set.version, ending, self.content.metadata.changes_max());
         for transaction in before.into_iter().chain([last]).chain(after) {
-            let written: Vec<Tag> = transaction.changes.iter().filter_map(tag_of).collect();
+            let written: Vec<Tag> = transaction
+                .changes
+                .iter()
+                .filter_map(|change| Some(TagTable::id(&change.key)?.1))
+                .collect();
             if self.content.metadata.commit(transaction).await? == CommitOutcome::Conflict {
                 return Ok(CommitOutcome::Conflict);
             }
@@ -375,48 +292,67 @@ fn blobs_of(manifest: &Manifest) -> Vec<&Descriptor> {
     blobs
 }
 
-/// Takes the tags that clients pushed out of the push of a copy.
-fn leave_pushed(
+/// Fails if the push may only create a tag that exists, or may only move one that does not. Writing an
+/// immutable tag again moves nothing, so that needs no permission to move.
+fn check_permission(
     repository: &RepositoryName,
-    push: &mut ManifestPush,
-    found: &FoundRows,
-) -> crate::Result<()> {
-    let mut left = Vec::new();
-    for pushed in &push.tags {
-        let key = RowKey::Tag(repository.clone(), pushed.tag.clone());
-        let row = found.get(&key).map(|row| row.read::<TagRow>(&key)).transpose()?;
-        if row.is_none_or(|row| row.provenance() != ImageOrigin::Pushed) {
-            left.push(pushed.clone());
-        }
-    }
-    push.tags = left;
-    Ok(())
-}
-
-/// Fails if the push may only create a tag that exists, or may only move one that does not.
-fn check_tags(
-    repository: &RepositoryName,
-    push: &ManifestPush,
-    found: &FoundRows,
-    exempt: &[Tag],
+    checked: &CheckedTag,
+    digest: &Digest,
 ) -> Result<()> {
-    for pushed in push.tags.iter().filter(|pushed| !exempt.contains(&pushed.tag)) {
-        let (repository, tag) = (repository.clone(), pushed.tag.clone());
-        match (pushed.rule, found.contains_key(&RowKey::Tag(repository.clone(), tag.clone()))) {
-            (TagRule::New, true) => return Err(RegistryError::TagExists { repository, tag }),
-            (TagRule::Existing, false) => {
-                return Err(RegistryError::TagUnknown { repository, tag });
-            }
-            _ => {}
+    let (repository, tag) = (repository.clone(), checked.push.tag.clone());
+    match (checked.push.rule, &checked.current) {
+        (TagRule::New, Some(row)) if !checked.is_fixed || row.digest != digest.into() => {
+            Err(RegistryError::TagExists { repository, tag })
         }
+        (TagRule::Existing, None) => Err(RegistryError::TagUnknown { repository, tag }),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
-/// The tag that a change writes, if it writes one.
-fn tag_of(change: &RowChange) -> Option<Tag> {
-    match &change.key {
-        RowKey::Tag(_, tag) => Some(tag.clone()),
-        _ => None,
+/// Fails if an ordinary image would take a tag that cosign needs. The tag could never change again,
+/// so nobody could sign the image that it names.
+fn check_signature_tag(manifest: &Manifest, tag: &Tag) -> Result<()> {
+    let is_of_cosign = matches!(tag.as_str().rsplit_once('.'), Some((_, "sig" | "att")));
+    if !is_of_cosign || tag.digest_in_name().is_none() || manifest.is_attachment() {
+        return Ok(());
     }
+    let reason = format!(
+        "tag {tag} is reserved for a signature or attestation, and an ordinary image there would be immutable: use another tag"
+    );
+    Err(RegistryError::ManifestInvalid { reason: InvalidManifest::Schema { reason } })
+}
+
+/// Checks the tags of a push against the rules and the client's permissions. Takes those out of the push
+/// that it must leave alone.
+async fn check_tags(
+    planner: &TagPlanner<'_>,
+    manifest: &Manifest,
+    push: &mut ManifestPush,
+    found: &RowSet,
+) -> Result<Vec<CheckedTag>> {
+    let TagPlanner { repository, origin, .. } = *planner;
+    let mut tags = Vec::with_capacity(push.tags.len());
+    for pushed in &push.tags {
+        let current = found.get(TagTable::key(repository, &pushed.tag))?;
+        // The copy of an upstream image leaves the tags alone that clients pushed.
+        let is_pushed = current.as_ref().is_some_and(|row| row.provenance() == ImageOrigin::Pushed);
+        if !(is_pushed && matches!(origin, ChangeOrigin::Upstream))
+            && tags.iter().all(|(known, _): &(TagPush, _)| known.tag != pushed.tag)
+        {
+            tags.push((pushed.clone(), current));
+        }
+    }
+    push.tags = tags.iter().map(|(pushed, _)| pushed.clone()).collect();
+    let tags = planner.check(tags, &push.digest, Some(manifest)).await?;
+    for tag in &tags {
+        if tag.is_fixed
+            && tag.current.is_none()
+            && push.origin == ManifestOrigin::Client
+            && matches!(origin, ChangeOrigin::Client)
+        {
+            check_signature_tag(manifest, &tag.push.tag)?;
+        }
+        check_permission(repository, tag, &push.digest)?;
+    }
+    Ok(tags)
 }

@@ -7,14 +7,16 @@ use zot_contract::{
     RequestId, Result,
 };
 use zot_macros::boxed;
-use zot_oci::{Descriptor, ManifestReference, RepositoryName};
+use zot_oci::{ManifestReference, RepositoryName};
+use zot_ports::metadata::{CommitOutcome, ConflictRetries, Transaction};
 
+use super::writer::ManifestWriter;
 use crate::{
-    attempts::ConflictRetries,
-    content::too_late,
-    engine::Engine,
-    metadata::{CommitOutcome, RowChange, Transaction, rows::ManifestRow},
-    replication::{ChangeSource, StampedChange},
+    changes::ChangeOrigin,
+    content::ContentStore,
+    image_layouts::ImageLayouts,
+    replication::{ChangeCursor, KnownChange, ReplicationLog, StampedChange},
+    tables::rows::ManifestRow,
 };
 
 /// A push that arrives within this many milliseconds counts as made here: the pull statistics of
@@ -47,7 +49,38 @@ pub enum ReceivedOutcome {
     Needed,
 }
 
-impl Engine {
+/// The changes that this site exchanges with others.
+#[derive(Debug, Clone)]
+pub struct SiteChanges {
+    pub(crate) content: ContentStore,
+    pub(crate) layouts: Arc<ImageLayouts>,
+    pub(crate) replication: Arc<ReplicationLog>,
+    pub(crate) manifest_writer: ManifestWriter,
+}
+
+impl SiteChanges {
+    /// Returns the last change of each of these tags and manifests that has had one, in their order.
+    #[boxed]
+    pub async fn last_changes(
+        &self,
+        repository: &RepositoryName,
+        references: &[ManifestReference],
+    ) -> crate::Result<Vec<KnownChange>> {
+        self.layouts.compare_layout(repository).await;
+        self.replication.last_changes(repository, references).await
+    }
+
+    /// Returns some last changes of a repository, and where to continue; `None` at the end.
+    #[boxed]
+    pub async fn all_changes(
+        &self,
+        repository: &RepositoryName,
+        from: ChangeCursor,
+    ) -> crate::Result<(Vec<KnownChange>, Option<ChangeCursor>)> {
+        self.layouts.compare_layout(repository).await;
+        self.replication.all_changes(repository, from).await
+    }
+
     /// Applies a change of another site, unless the last change here is later.
     #[boxed]
     pub async fn apply_change(
@@ -55,16 +88,16 @@ impl Engine {
         repository: &RepositoryName,
         received: ReceivedChange<'_>,
     ) -> Result<ReceivedOutcome> {
-        let site = self.content.site.as_deref();
+        let site = self.replication.site.as_deref();
         let site = site.ok_or_else(|| RegistryError::internal("replication is not configured"))?;
         let ReceivedChange { change, manifest, from, may_move } = received;
-        self.content.find_layout(repository).await?;
-        self.content.compare_layout(repository).await;
+        self.layouts.find_layout(repository).await?;
+        self.layouts.compare_layout(repository).await;
         let (queues, mut attempts) =
             (site.onward_queues(repository, from), ConflictRetries::default());
         loop {
             let reference = std::slice::from_ref(&change.reference);
-            let mut states = self.content.stamped_states(site, repository, reference).await?;
+            let mut states = self.replication.stamped_states(site, repository, reference).await?;
             let state =
                 states.pop().ok_or_else(|| RegistryError::internal("a row has no state"))?;
             let last = state.last.as_ref();
@@ -75,16 +108,24 @@ impl Engine {
             if here.is_some() && change.digest.is_some() && here != change.digest && !may_move {
                 return Ok(ReceivedOutcome::Refused);
             }
-            let rows = self.content.stamp_rows(site, repository, change, state.unchanged, &queues);
+            let rows =
+                self.replication.stamp_rows(site, repository, change, state.unchanged, &queues);
             let cx = context(change, last.is_some_and(|last| change.conflicts_with(last)));
             let tried = if here == change.digest {
                 Ok(self.content.metadata.commit(Transaction::of(rows)).await?)
             } else {
-                self.receiving(change, rows).try_change(&cx, repository, change, manifest).await
+                self.try_change(
+                    &cx,
+                    repository,
+                    ChangeOrigin::Site(&change.reference, &rows),
+                    change,
+                    manifest,
+                )
+                .await
             };
             match tried {
                 Ok(CommitOutcome::Committed) => {
-                    self.content.wake();
+                    self.manifest_writer.wake();
                     return Ok(ReceivedOutcome::Applied(state.last.map(Box::new)));
                 }
                 Err(
@@ -116,47 +157,35 @@ impl Engine {
         change: &StampedChange,
         manifest: &ManifestPush,
     ) -> Result<()> {
-        self.content.find_layout(repository).await?;
-        let (engine, cx) = (self.receiving(change, Vec::new()), context(change, false));
+        self.layouts.find_layout(repository).await?;
+        let origin = ChangeOrigin::Site(&change.reference, &[]);
+        let cx = context(change, false);
         let mut attempts = ConflictRetries::default();
-        while engine.try_received(&cx, repository, change, manifest.clone()).await?
+        while self.try_received(&cx, repository, origin, change, manifest.clone()).await?
             == CommitOutcome::Conflict
         {
             attempts.again().await?;
         }
-        self.content.wake();
+        self.manifest_writer.wake();
         Ok(())
-    }
-
-    /// Fails if a blob does not fit into the quota of a repository, so that it is not fetched in vain.
-    #[boxed]
-    pub async fn check_room(&self, repository: &RepositoryName, blob: &Descriptor) -> Result<()> {
-        self.content.admit_blob(repository, Some(&blob.digest), blob.size).await
-    }
-
-    /// Whether images are refused for their annotations, which only a push finds out.
-    pub fn requires_annotations(&self) -> bool {
-        !self.mandatory_annotations.is_empty()
-    }
-
-    /// Returns a handle whose change of a reference writes `rows`, instead of a stamp of this site.
-    fn receiving(&self, change: &StampedChange, rows: Vec<RowChange>) -> Self {
-        let mut engine = self.clone();
-        engine.content.source = ChangeSource::OtherSite(Arc::new((change.reference.clone(), rows)));
-        engine
     }
 
     async fn try_change(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
+        origin: ChangeOrigin<'_>,
         change: &StampedChange,
         manifest: Option<&ManifestPush>,
     ) -> Result<CommitOutcome> {
         match (&change.reference, change.digest) {
-            (ManifestReference::Tag(tag), None) => self.try_untag(cx, repository, tag).await,
+            (ManifestReference::Tag(tag), None) => {
+                self.manifest_writer.try_untag(cx, repository, origin, tag).await
+            }
             (ManifestReference::Digest(digest), None) => {
-                self.try_delete(cx, repository, digest, ManifestCollisionPolicy::Accepted).await
+                self.manifest_writer
+                    .try_delete(cx, repository, origin, digest, ManifestCollisionPolicy::Accepted)
+                    .await
             }
             (reference, Some(digest)) => {
                 let manifest = manifest.filter(|manifest| manifest.digest == digest);
@@ -166,7 +195,7 @@ impl Engine {
                 if let ManifestReference::Tag(tag) = reference {
                     push.tags = vec![tag.clone().into()];
                 }
-                self.try_received(cx, repository, change, push).await
+                self.try_received(cx, repository, origin, change, push).await
             }
         }
     }
@@ -176,13 +205,14 @@ impl Engine {
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
+        origin: ChangeOrigin<'_>,
         change: &StampedChange,
         mut push: ManifestPush,
     ) -> Result<CommitOutcome> {
         let manifest = push.parse()?;
-        self.check_annotations(cx, repository, &manifest, &push).await?;
+        self.manifest_writer.check_annotations(cx, repository, &manifest, &push).await?;
         let _name = self.content.storing(&push.digest).await;
-        let row = self.place_manifest(cx, repository, &manifest, &push).await?;
+        let row = self.manifest_writer.store_manifest(cx, repository, &manifest, &push).await?;
         let (now, made) = (row.pushed_unix_ms, change.made_unix_ms);
         let unix_ms = if made == 0 { now } else { made.min(now) };
         // A site whose rows were rebuilt does not know where, or exactly when, a push was made.
@@ -192,12 +222,17 @@ impl Engine {
         if let Some(arrival) = row.arrival.as_mut().filter(|_| now - unix_ms < ON_TIME_MS) {
             arrival.unix_ms = unix_ms;
         }
-        let outcome = self.try_push(cx, repository, &manifest, &mut push, &row).await?;
-        if outcome == CommitOutcome::Conflict
-            && let Some(at) = row.address(repository, &push.digest)
-            && self.content.is_condemned(at.as_str()).await?
-        {
-            return Err(too_late().into());
+        let outcome = self
+            .manifest_writer
+            .try_push(
+                self.manifest_writer.tag_planner(cx, repository, origin),
+                &manifest,
+                &mut push,
+                &row,
+            )
+            .await?;
+        if outcome == CommitOutcome::Conflict {
+            self.manifest_writer.expect_uncondemned(repository, &push.digest, &row).await?;
         }
         Ok(outcome)
     }

@@ -1,27 +1,28 @@
 //! Restores a tag from its history for a client. It is a push, so everything that holds against a
 //! push holds against it: permissions, quotas and immutable tags.
 
-use zot_contract::{CallContext, OriginalPush, PAST_TAGS_MAX, Result, TagPush, TagRule};
+use zot_contract::{CallContext, OriginalPush, Result, TagPush, TagRule};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::metadata::Stored;
 
+use super::history::TagHistory;
 use crate::{
-    Engine, RETENTION,
-    metadata::{
-        RowCondition, RowKey, RowRange, Transaction,
-        rows::{ImageOrigin, PastTagRow, SchemaRow, TagRow, is_push_time_exact},
+    RETENTION,
+    tables::{
+        SchemaTable, TagHistoryTable,
+        rows::{ImageOrigin, TagRow, is_push_time_exact},
     },
 };
 
 /// The last entry in the history of a tag that has a manifest.
 struct HistoryEntry {
-    key: RowKey,
-    row: PastTagRow,
+    row: Stored<TagHistoryTable>,
     /// Whether the history has no later entry.
     is_last: bool,
 }
 
-impl Engine {
+impl TagHistory {
     #[boxed]
     pub(super) async fn restore_from_history(
         &self,
@@ -32,10 +33,10 @@ impl Engine {
     ) -> Result<()> {
         let Some(past) = self.find_in_history(repository, &tag.tag, digest).await? else {
             // Another member may have made the change, and removed the entry.
-            if self.was_made(cx).await? {
+            if self.manifest_writer.operations.was_made(cx).await? {
                 return Ok(());
             }
-            return Err(self.manifest_unknown(repository, &(*digest).into()).await?);
+            return Err(self.content.manifest_unknown(repository, &(*digest).into()).await?);
         };
         let is_undo = past.is_last
             && past.row.was_deleted
@@ -52,23 +53,21 @@ impl Engine {
         let mut pushes = self.restoring_pushes(repository, digest, vec![tag]).await?.into_iter();
         if is_undo && past.row.replaced_by == RETENTION {
             // Otherwise its next run would remove the tag again.
-            self.content.note_restored(repository).await?;
+            self.note_restored(repository).await?;
         }
         let own = pushes.next_back();
         // Only the last push completes the operation.
         let step = CallContext { operation: None, ..cx.clone() };
         for image in pushes {
-            self.push_manifest(&step, repository, image, pusher.clone()).await?;
+            self.manifest_writer.push_manifest(&step, repository, image, pusher.clone()).await?;
         }
         if let Some(mut push) = own {
             push.original = original;
-            self.push_manifest(&cx, repository, push, pusher).await?;
+            self.manifest_writer.push_manifest(&cx, repository, push, pusher).await?;
         }
         if is_undo {
-            let mut transaction = Transaction::new();
-            transaction.delete(past.key, RowCondition::Anything);
             // The tag is back, whatever happens to this entry.
-            if let Err(error) = self.content.metadata.commit(transaction).await {
+            if let Err(error) = self.content.metadata.apply([past.row.key.delete()]).await {
                 tracing::warn!(%repository, %error, "an undone deletion stays in the tag history");
             }
         }
@@ -81,27 +80,22 @@ impl Engine {
         tag: &Tag,
         digest: &Digest,
     ) -> crate::Result<Option<HistoryEntry>> {
-        let range = RowRange::PastTags(repository.clone(), Some((tag.clone(), 0)));
-        let mut rows = self.content.metadata.scan_all(range, PAST_TAGS_MAX);
-        let mut found = None::<HistoryEntry>;
-        while let Some((key, row)) = rows.next().await? {
-            if !matches!(&key, RowKey::PastTag(_, named, _) if named == tag) {
-                break;
-            }
-            let row: PastTagRow = row.read(&key)?;
-            if Digest::try_from(&row.tag.digest)? == *digest {
-                found = Some(HistoryEntry { key, row, is_last: true });
-            } else if let Some(found) = &mut found {
-                found.is_last = false;
-            }
-        }
-        Ok(found)
+        let mut history = self.content.tag_history(repository, tag).await?;
+        let position = history.iter().rposition(|past| past.tag.digest == digest.into());
+        Ok(position.map(|position| HistoryEntry {
+            is_last: position + 1 == history.len(),
+            row: history.swap_remove(position),
+        }))
     }
 
     async fn original_push(&self, tag: &TagRow) -> crate::Result<OriginalPush> {
-        let schema = self.content.metadata.get(&RowKey::Schema).await?;
-        let schema = schema.map(|row| row.read::<SchemaRow>(&RowKey::Schema)).transpose()?;
-        let since = schema.unwrap_or_default().tags_since_unix_ms;
+        let since = self
+            .content
+            .metadata
+            .value(SchemaTable::key())
+            .await?
+            .unwrap_or_default()
+            .tags_since_unix_ms;
         Ok(OriginalPush {
             unix_ms: tag.pushed_unix_ms,
             is_exact: is_push_time_exact(tag.pushed_unix_ms, tag.arrival, since),

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::time::timeout;
+use zot_local::blobs::FilesystemBlobs;
 
 use super::*;
-use crate::{blobs::FilesystemBlobs, engine::OpenUploads};
+use crate::engine::OpenUploads;
 
 const OPEN_MAX: usize = 8;
 const LEFT_MAX: usize = 4 * OPEN_MAX;
@@ -125,12 +126,12 @@ async fn a_process_lets_go_of_what_it_has_of_abandoned_uploads_and_leaves_their_
     let (cx, name) = (CallContext::internal(), "a".parse::<RepositoryName>().unwrap());
     let upload = engine.open_upload(&cx, &name, DigestAlgorithm::Sha256).await.unwrap();
     engine.append_upload(&cx, &name, upload, chunk(0, &[2; LARGE])).await.unwrap();
-    assert_eq!(engine.reap_open_uploads(Duration::ZERO).await.unwrap(), 0);
+    assert_eq!(engine.upload_manager().reap_open_uploads(Duration::ZERO).await.unwrap(), 0);
     assert_eq!(engine.uploads.all().len(), 0);
     assert_eq!(engine.upload_status(&cx, &name, upload).await.unwrap().offset, LARGE as u64);
 
-    engine.reap_open_uploads(Duration::ZERO).await.unwrap();
-    assert_eq!(engine.reap_saved_uploads(Duration::ZERO).await.unwrap(), 1);
+    engine.upload_manager().reap_open_uploads(Duration::ZERO).await.unwrap();
+    assert_eq!(engine.upload_manager().reap_saved_uploads(Duration::ZERO).await.unwrap(), 1);
     assert!(matches!(
         engine.upload_status(&cx, &name, upload).await,
         Err(RegistryError::UploadUnknown { .. })
@@ -154,7 +155,7 @@ async fn an_upload_is_resumed_although_its_client_gave_up_meanwhile() {
     former.append_upload(&cx, &name, upload, chunk(0, &[2; SMALL])).await.unwrap();
     assert!(next.upload_status(&cx, &name, upload).now_or_never().is_none());
     let resumed = async {
-        while !next.has_open_upload(upload) {
+        while !next.upload_manager().has_open_upload(upload) {
             tokio::task::yield_now().await;
         }
     };

@@ -1,9 +1,9 @@
 //! A finish that was refused, and is tried again.
 
 use zot_macros::boxed;
+use zot_ports::metadata::{Row, RowCursor, RowKey, RowKind, RowRange, Transaction};
 
 use super::*;
-use crate::metadata::{Row, RowCursor, RowKey, RowKind, RowRange, Transaction};
 
 #[derive(Debug, Default)]
 pub(super) struct FailingMetadata {

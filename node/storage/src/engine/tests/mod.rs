@@ -17,14 +17,15 @@ use futures::{StreamExt, TryStreamExt, stream};
 use zot_contract::{Blobs, CallContext, RegistryError, UploadChunk, UploadId, Uploads};
 use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, DigestAlgorithm, RepositoryName};
-
-use super::Engine;
-use crate::{
-    BlobAddress, BlobKey, Result,
+use zot_ports::{
+    BlobAddress, BlobKey,
     blobs::{BlobStore, MemoryBlobs, Opened, Pieces, StagedBytes, StagingProperties},
     metadata::{CommitOutcome, INLINE_BYTES_MAX, MemoryMetadata, MetadataStore},
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
 };
+
+use super::Engine;
+use crate::Result;
 
 /// Makes stores fail while it is set.
 type Switch = Arc<AtomicBool>;

@@ -5,9 +5,10 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use zot_oci::RepositoryName;
+use zot_ports::sessions::UploadSessionStore;
 use zot_timing::milliseconds;
 
-use crate::{Result, WallClock, sessions::UploadSessionStore};
+use crate::{Result, WallClock};
 
 /// The number of repositories at which the half that has been idle longest is forgotten.
 const REPOSITORIES_MAX: usize = 16_384;
@@ -17,7 +18,7 @@ const SESSIONS_READ_MAX: usize = 256;
 
 /// The upload requests of clients in this process, by repository.
 #[derive(Debug, Default)]
-pub(crate) struct UploadActivity(Mutex<HashMap<RepositoryName, RepositoryUploads>>);
+pub struct UploadActivity(Mutex<HashMap<RepositoryName, RepositoryUploads>>);
 
 #[derive(Debug, Default)]
 struct RepositoryUploads {
@@ -44,7 +45,7 @@ impl UploadActivity {
     }
 
     /// Returns when a client last uploaded to a repository: `now_unix_ms` while a request runs.
-    pub(crate) fn last(&self, repository: &RepositoryName, now_unix_ms: u64) -> Option<u64> {
+    pub fn last(&self, repository: &RepositoryName, now_unix_ms: u64) -> Option<u64> {
         let repositories = self.0.lock();
         let uploads = repositories.get(repository)?;
         Some(if uploads.running > 0 { now_unix_ms } else { uploads.last_unix_ms })
@@ -52,7 +53,7 @@ impl UploadActivity {
 
     /// Adds the uploads whose sessions were saved `within` this time. They may have gone to another
     /// node, or to this one before a restart.
-    pub(crate) async fn read_sessions(
+    pub async fn read_sessions(
         &self,
         sessions: &dyn UploadSessionStore,
         wall: &WallClock,

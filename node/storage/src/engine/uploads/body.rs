@@ -32,7 +32,7 @@ pub(super) struct UploadRequestGuard(
 );
 
 impl UploadBody {
-    pub(super) fn of(
+    pub(super) fn new(
         operation: Option<OperationAttempt>,
         chunk: UploadChunk,
     ) -> (Self, UploadRequestGuard) {

@@ -5,14 +5,16 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
 use zot_contract::{BoxError, LastUploadWrite, OperationId, UploadId};
 use zot_oci::{Digest, DigestAlgorithm, DigestHasher};
-
-use super::hashing::UploadHasher;
-use crate::{
-    BlobKey, Error, Result,
+use zot_ports::{
+    BlobKey,
     blobs::{BlobStore, StagedBytes, StagingProperties},
-    metadata::{INLINE_BYTES_MAX, rows::BlobRow},
+    metadata::INLINE_BYTES_MAX,
     sessions::SessionRecord,
 };
+use zot_runtime::telemetry::chain;
+
+use super::hashing::UploadHasher;
+use crate::{Error, Result, tables::rows::BlobRow};
 
 /// The content of an upload so far.
 #[derive(Debug)]
@@ -361,7 +363,7 @@ impl UploadContent {
             UploadBytes::Staged(staged) => {
                 if let Err(error) = staged.truncate(checkpoint.offset).await {
                     self.damaged = true;
-                    tracing::warn!(error = %crate::error::chain(&error), "could not undo a failed write to an upload; its client may have to start over");
+                    tracing::warn!(error = %chain(&error), "could not undo a failed write to an upload; its client may have to start over");
                 }
             }
             UploadBytes::Placed { .. } | UploadBytes::Lost => {}
@@ -388,9 +390,9 @@ mod tests {
     use futures::{executor::block_on, stream};
     use proptest::prelude::*;
     use prost::Message;
+    use zot_ports::blobs::MemoryBlobs;
 
     use super::*;
-    use crate::blobs::MemoryBlobs;
 
     fn hashed_by(hasher: DigestHasher, blobs: &MemoryBlobs) -> UploadContent {
         UploadContent {

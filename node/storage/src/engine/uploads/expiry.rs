@@ -5,17 +5,16 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zot_contract::UploadId;
 use zot_macros::boxed;
+use zot_ports::{blobs::BlobStore, metadata::CommitOutcome, sessions::UploadSessionStore};
+use zot_runtime::telemetry::chain;
 
-use super::left::LeftUpload;
-use crate::{
-    Engine, Result, blobs::BlobStore, error::chain, metadata::CommitOutcome,
-    sessions::UploadSessionStore,
-};
+use super::{UploadManager, left::LeftUpload};
+use crate::Result;
 
 /// Uploads ended at a time to make room: a remote store serves many requests as fast as one.
 const ENDED_AT_A_TIME: usize = 32;
 
-impl Engine {
+impl UploadManager {
     /// Drops uploads from the memory of this process if no client has written to them for `idle`.
     /// Returns how many ended.
     ///

@@ -11,13 +11,14 @@ use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 use zot_contract::{CallContext, CallSubject, OperationAttempt, RegistryError, Result, UploadId};
 use zot_oci::RepositoryName;
+use zot_ports::{metadata::CommitOutcome, sessions::SessionRecord};
+use zot_runtime::telemetry::chain;
 
 use super::{
-    Engine,
+    UploadManager,
     content::UploadContent,
     open::{KnownSession, OpenUpload},
 };
-use crate::{error::chain, metadata::CommitOutcome, sessions::SessionRecord};
 
 /// How long a process has to turn an upload into a blob. After that, other processes may try too:
 /// the same bytes become the same blob.
@@ -33,7 +34,7 @@ pub(super) enum UploadState {
     Finishing,
 }
 
-impl Engine {
+impl UploadManager {
     /// Whether another process has continued an upload that is open here. If so, drops it here.
     /// Fails if that is unknown.
     pub(super) async fn is_overtaken(&self, upload: &OpenUpload) -> crate::Result<bool> {
@@ -320,12 +321,12 @@ fn random_revision() -> u64 {
 
 /// Saves every upload that has unsaved bytes, so that the next process can continue it. If one
 /// fails, the others are still saved; returns the last failure.
-pub(in crate::engine) async fn save_all(engine: &Engine) -> crate::Result<()> {
+pub(in crate::engine) async fn save_all(manager: &UploadManager) -> crate::Result<()> {
     let mut saved = Ok(());
-    for upload in engine.uploads.all() {
+    for upload in manager.uploads.all() {
         let Some(content) = upload.content() else { continue };
         if let Some(content) = content.as_ref().filter(|_| upload.known_session().is_behind()) {
-            saved = engine.save(&upload, content.record(), UploadState::Open).await.and(saved);
+            saved = manager.save(&upload, content.record(), UploadState::Open).await.and(saved);
         }
     }
     saved

@@ -3,6 +3,7 @@
 //!
 //! | file | does |
 //! |---|---|
+//! | `requests.rs` | serves the requests of clients |
 //! | `open.rs` | holds the uploads in memory, up to a limit |
 //! | `activity.rs` | tells garbage collection which repositories receive uploads |
 //! | `left.rs` | tracks the uploads that were evicted from memory |
@@ -23,132 +24,34 @@ mod left;
 mod open;
 mod publish;
 mod quota;
+mod requests;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use zot_contract::{
-    CallContext, LastUploadWrite, OperationAttempt, RegistryError, Result, UploadChunk, UploadId,
-    UploadStatus, Uploads,
+    CallContext, LastUploadWrite, OperationAttempt, RegistryError, Result, UploadId, UploadStatus,
 };
-use zot_macros::boxed;
-use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
+use zot_oci::{Digest, RepositoryName};
+use zot_ports::{metadata::CommitOutcome, sessions::UploadSessionStore};
 use zot_runtime::tasks::spawn;
 
-use super::Engine;
-use crate::metadata::CommitOutcome;
-pub(crate) use activity::UploadActivity;
+use super::blob_writer::BlobWriter;
+use crate::{content::ContentStore, operations::Operations, quota::Quotas};
 use body::UploadBody;
-pub(super) use content::UploadBytes;
 use content::{TakeError, UploadCheckpoint, UploadContent};
-pub(crate) use expiry::remove_unsaved;
 use handover::UploadState;
-pub(super) use handover::save_all;
-pub(super) use open::OpenUploads;
 use open::{AddedUpload, OpenUpload, UPLOADS_OPEN_MAX};
 use quota::{QuotaReservation, is_over_quota};
 
+pub use activity::UploadActivity;
+pub(super) use content::UploadBytes;
+pub(crate) use expiry::remove_unsaved;
+pub(super) use handover::save_all;
+pub(super) use open::OpenUploads;
+
 /// When a client should retry if too many uploads are open.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-
-#[boxed]
-impl Uploads for Engine {
-    async fn open_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        algorithm: DigestAlgorithm,
-    ) -> Result<UploadId> {
-        let id = UploadId::random();
-        let upload = self
-            .add_upload(OpenUpload::new(
-                id,
-                repository,
-                cx.subject.clone(),
-                UploadContent::new(algorithm, self.content.blobs.staging()),
-                None,
-            ))
-            .await?;
-        if self.sessions.shared()
-            && let Some(content) = upload.content().as_deref().and_then(Option::as_ref)
-        {
-            self.save(&upload, content.record(), UploadState::Open).await?;
-        }
-        Ok(id)
-    }
-
-    async fn upload_status(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<UploadStatus> {
-        let found = self.upload(cx, repository, upload).await;
-        // An upload that cannot continue at the moment still has its acknowledged offset.
-        if matches!(found, Err(RegistryError::Unavailable { .. }))
-            && let Some(offset) = self.saved_offset(cx, repository, upload).await?
-        {
-            return Ok(UploadStatus { offset });
-        }
-        let FoundUpload { upload, doubt } = found?;
-        doubt.map_or(Ok(UploadStatus { offset: upload.acknowledged() }), Err)
-    }
-
-    async fn append_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-    ) -> Result<UploadStatus> {
-        let FoundUpload { upload, doubt } = self.upload(cx, repository, upload).await?;
-        let _running =
-            (!cx.is_internal).then(|| self.activity.begin(repository, &self.content.wall));
-        let engine = self.clone();
-        let (body, _wanted) = UploadBody::of(cx.operation, chunk);
-        detached(async move { doubted(engine.append(&upload, body).await, doubt) }).await
-    }
-
-    async fn finish_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-        chunk: UploadChunk,
-        digest: &Digest,
-    ) -> Result<()> {
-        let FoundUpload { upload, doubt } = match self.upload(cx, repository, upload).await {
-            Ok(found) => found,
-            Err(error) => return self.refuse(cx, error).await,
-        };
-        let _running =
-            (!cx.is_internal).then(|| self.activity.begin(repository, &self.content.wall));
-        let (engine, cx, digest) = (self.clone(), cx.clone(), *digest);
-        let (body, _wanted) = UploadBody::of(cx.operation, chunk);
-        detached(async move {
-            match doubted(engine.finish(&cx, &upload, body, &digest).await, doubt) {
-                Ok(()) => Ok(()),
-                Err(error) => engine.refuse(&cx, error).await,
-            }
-        })
-        .await
-    }
-
-    async fn cancel_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<()> {
-        let FoundUpload { upload, .. } = self.upload(cx, repository, upload).await?;
-        let mut guard = upload.content().ok_or(RegistryError::UploadBusy { upload: upload.id })?;
-        let content = guard.take().ok_or(RegistryError::UploadUnknown { upload: upload.id })?;
-        match self.end(&upload, Some(content)).await? {
-            CommitOutcome::Committed => Ok(()),
-            CommitOutcome::Conflict => Err(self.lost(upload.id).await),
-        }
-    }
-}
 
 /// An upload that was found for a request.
 struct FoundUpload {
@@ -193,7 +96,18 @@ pub(super) async fn detached<T: Send + 'static>(
     spawn(zot_traces::carry(work)).await.map_err(RegistryError::internal)?
 }
 
-impl Engine {
+/// The uploads of a store.
+#[derive(Debug, Clone)]
+pub struct UploadManager {
+    pub(crate) content: ContentStore,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) operations: Operations,
+    pub(crate) blob_writer: BlobWriter,
+    pub(crate) sessions: Arc<dyn UploadSessionStore>,
+    pub(super) uploads: Arc<OpenUploads>,
+}
+
+impl UploadManager {
     /// Adds an upload. If others have to end to make room, waits for that: uploads are not opened
     /// faster than others end.
     pub(super) async fn add_upload(&self, upload: OpenUpload) -> Result<Arc<OpenUpload>> {
@@ -204,9 +118,9 @@ impl Engine {
                 source: format!("{UPLOADS_OPEN_MAX} uploads are open already").into(),
             })?;
         if !given_up.is_empty() {
-            let engine = self.clone();
+            let manager = self.clone();
             detached(async move {
-                engine.give_up_uploads(given_up).await;
+                manager.give_up_uploads(given_up).await;
                 Ok(())
             })
             .await?;
@@ -247,8 +161,8 @@ impl Engine {
         id: UploadId,
         operation: Option<OperationAttempt>,
     ) -> Result<Option<Arc<OpenUpload>>> {
-        let engine = self.clone();
-        detached(async move { engine.resume(id, operation).await }).await
+        let manager = self.clone();
+        detached(async move { manager.resume(id, operation).await }).await
     }
 
     async fn append(&self, upload: &OpenUpload, mut body: UploadBody) -> Result<UploadStatus> {
@@ -436,11 +350,11 @@ impl Engine {
         let published = if found == *digest {
             room.begin_publishing();
             // Mounts, and pushes through other processes, may have taken the room meanwhile.
-            match self.content.admit_blob(&upload.repository, Some(digest), content.offset()).await
-            {
+            match self.quotas.admit_blob(&upload.repository, Some(digest), content.offset()).await {
                 Ok(()) => {
                     let (size, bytes) = (content.offset(), &mut content.bytes);
-                    self.publish_blob(cx, &upload.repository, digest, size, bytes)
+                    self.blob_writer
+                        .publish_blob(cx, &upload.repository, digest, size, bytes)
                         .await
                         .map_err(RegistryError::from)
                 }

@@ -15,6 +15,7 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 use zot_contract::{CallContext, CallSubject, UploadId};
 use zot_metrics::GaugeGuard;
 use zot_oci::RepositoryName;
+use zot_runtime::telemetry::chain;
 
 use super::{
     content::UploadContent,
@@ -214,7 +215,7 @@ impl OpenUploads {
     pub(crate) fn sessions_reached(&self, failure: Option<&crate::Error>) {
         match (self.sessions_lost.swap(failure.is_some(), Ordering::AcqRel), failure) {
             (false, Some(error)) => {
-                let error = crate::error::chain(error);
+                let error = chain(error).to_string();
                 tracing::warn!(
                     error,
                     "the upload session store is unreachable; uploads continue in the memory of this process"

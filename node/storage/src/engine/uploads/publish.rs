@@ -1,19 +1,22 @@
 //! Turns uploaded bytes into a blob of a repository: first the bytes, then the rows that refer to
 //! them.
 
-use prost::Message;
 use zot_contract::CallContext;
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::{
+    BlobKey,
+    metadata::{CommitOutcome, ConflictRetries, RowCondition, Transaction},
+};
+use zot_runtime::telemetry::chain;
 
 use super::UploadBytes;
 use crate::{
-    BlobKey, Error, Result,
-    attempts::ConflictRetries,
-    content::{too_late, uncondemned},
-    engine::{Engine, operations::unended},
-    error::chain,
-    metadata::{
-        CommitOutcome, RowCondition, RowKey, Transaction,
+    Error, Result,
+    content::{removed_by_cleanup, uncondemned},
+    engine::blob_writer::BlobWriter,
+    operations::unended,
+    tables::{
+        BlobTable, DamagedBlobTable,
         rows::{BlobRow, BytesLocation, DamagedRow, LinkRow},
     },
 };
@@ -22,7 +25,7 @@ use crate::{
 /// day, because the other blobs of a large image come one after the other.
 const COPIED_LONGER_MS: u64 = 24 * 60 * 60 * 1000;
 
-impl Engine {
+impl BlobWriter {
     /// Stores content with the given `digest` and links it into the repository. If another
     /// repository shares the same blob, `bytes` are not needed. If it fails after the bytes were
     /// stored, `bytes` remember where, for another attempt.
@@ -35,7 +38,7 @@ impl Engine {
         bytes: &mut UploadBytes,
     ) -> Result<()> {
         let mut attempts = ConflictRetries::default();
-        self.content.find_layout(repository).await?;
+        self.layouts.find_layout(repository).await?;
         let _name = self.content.storing(digest).await;
         loop {
             let (shared, replaced) = if self.content.dedupe {
@@ -46,57 +49,53 @@ impl Engine {
             let known = shared.is_some();
             let blob = match shared {
                 Some(blob) => blob,
-                None => self.place(repository, digest, size, bytes).await?,
+                None => self.store_bytes(repository, digest, size, bytes).await?,
             };
             let mut transaction = Transaction::new();
             let (now, place) = (self.content.wall.unix_ms(), blob.place.clone());
             let touched_unix_ms = if cx.is_internal { now + COPIED_LONGER_MS } else { now };
             let link =
                 LinkRow { size, location: blob.location, touched_unix_ms, place, damaged: false };
-            let expected = self.content.expected_link(repository, digest).await?;
+            let expected = self.quotas.expected_link(repository, digest).await?;
             self.add_link(&mut transaction, repository, digest, &link, expected);
             if self.content.dedupe && !known {
-                transaction.put(RowKey::Blob(*digest), replaced, blob.encode_to_vec());
+                transaction.push(BlobTable::key(digest).put_if(replaced, &blob));
                 if replaced != RowCondition::Absent {
                     // Image layouts may still show the damaged file.
                     let damaged = DamagedRow { found_unix_ms: now, is_settled: false };
-                    transaction.put(
-                        RowKey::Damaged(*digest),
-                        RowCondition::Anything,
-                        damaged.encode_to_vec(),
-                    );
+                    transaction.push(DamagedBlobTable::key(digest).put(&damaged));
                 }
             }
             // Cleanup may have condemned these bytes while this process was paused.
             let placed = if known { None } else { link.address(repository, digest) };
             transaction.changes.extend(placed.iter().map(uncondemned));
             let ending = if known {
-                self.ending(cx).as_ref().map(unended)
+                self.operations.ending(cx).as_ref().map(unended)
             } else {
-                self.ending_if_again(cx)
+                self.operations.ending_if_again(cx)
             };
             transaction.changes.extend(ending);
             if self.content.metadata.commit(transaction).await? == CommitOutcome::Committed {
-                self.content.count_added(repository, digest, &link, expected).await;
+                self.quotas.count_added(repository, digest, &link, expected).await;
                 if cx.is_internal && !known {
-                    self.content.note_copied_blob(digest, size);
+                    self.cache_size.note_copied_blob(digest, size);
                 }
-                if known && !self.stays(digest).await? {
+                if known && !self.content.stays(digest).await? {
                     // Garbage collection removed the blob, because no repository had it any more,
                     // or it was found damaged: store it again.
                     attempts.again().await?;
                     continue;
                 }
-                if known && self.end_if_again(cx).await? == CommitOutcome::Conflict {
+                if known && self.operations.end_if_again(cx).await? == CommitOutcome::Conflict {
                     // Fails if the other attempt refused the change.
-                    self.was_made(cx).await?;
+                    self.operations.was_made(cx).await?;
                 }
                 self.drop_superfluous(digest, bytes, &blob).await;
                 bytes.finish();
                 return Ok(());
             }
             // Another attempt has stored the blob. Cleanup will find the bytes of this one.
-            if self.was_made(cx).await? {
+            if self.operations.was_made(cx).await? {
                 bytes.finish();
                 return Ok(());
             }
@@ -104,7 +103,7 @@ impl Engine {
                 && self.content.is_condemned(at.as_str()).await?
             {
                 *bytes = UploadBytes::Lost;
-                return Err(too_late());
+                return Err(removed_by_cleanup());
             }
             // Another push stored the same blob at the same time: use that one.
             attempts.again().await?;
@@ -130,24 +129,23 @@ impl Engine {
         &self,
         digest: &Digest,
     ) -> Result<(Option<BlobRow>, RowCondition)> {
-        let key = RowKey::Blob(*digest);
-        let Some(row) = self.content.metadata.get(&key).await? else {
+        let Some(blob) = self.content.metadata.read(BlobTable::key(digest)).await? else {
             return Ok((None, RowCondition::Absent));
         };
-        let (blob, unchanged) = (row.read::<BlobRow>(&key)?, RowCondition::Version(row.version));
+        let unchanged = RowCondition::Version(blob.version);
         let is_whole = match blob.address(digest) {
             _ if blob.damaged => false,
             Some(at) => self.content.blobs.size(&at).await? == Some(blob.size),
             None => true,
         };
         if is_whole {
-            return Ok((Some(blob), unchanged));
+            return Ok((Some(blob.value), unchanged));
         }
         tracing::warn!(%digest, "the stored bytes of a blob are missing or damaged; the next upload or restore of the blob replaces them");
         Ok((None, unchanged))
     }
 
-    async fn place(
+    async fn store_bytes(
         &self,
         repository: &RepositoryName,
         digest: &Digest,

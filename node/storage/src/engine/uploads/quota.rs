@@ -11,13 +11,11 @@ use tokio::time::{Instant, sleep};
 use zot_contract::{RegistryError, Result, UploadId};
 use zot_macros::boxed;
 use zot_oci::Digest;
+use zot_ports::sessions::SessionRecord;
+use zot_runtime::telemetry::chain;
 
-use super::{Engine, open::OpenUpload};
-use crate::{
-    error::chain,
-    quota::{ABANDONED_AFTER, HeldBytes, QuotaScope, UploadAdmission},
-    sessions::SessionRecord,
-};
+use super::{UploadManager, open::OpenUpload};
+use crate::quota::{ABANDONED_AFTER, HeldBytes, QuotaScope, UploadAdmission};
 
 /// The pause between two scans of the session store.
 const SCAN_EVERY: Duration = Duration::from_secs(10);
@@ -37,7 +35,7 @@ const LOADED_AT_A_TIME: usize = 16;
 /// The room that one request has for its upload. When it is dropped, the upload holds its
 /// acknowledged bytes.
 pub(super) struct QuotaReservation<'a> {
-    engine: &'a Engine,
+    manager: &'a UploadManager,
     upload: &'a OpenUpload,
     /// The digest of the blob, if this request finishes the upload.
     digest: Option<&'a Digest>,
@@ -52,13 +50,13 @@ pub(super) struct QuotaReservation<'a> {
 
 impl<'a> QuotaReservation<'a> {
     pub(super) fn new(
-        engine: &'a Engine,
+        manager: &'a UploadManager,
         upload: &'a OpenUpload,
         digest: Option<&'a Digest>,
     ) -> Self {
-        let scopes = engine.content.quota_scopes(&upload.repository);
+        let scopes = manager.quotas.quota_scopes(&upload.repository);
         Self {
-            engine,
+            manager,
             upload,
             digest,
             scopes,
@@ -76,7 +74,7 @@ impl<'a> QuotaReservation<'a> {
         let OpenUpload { id, repository, .. } = self.upload;
         let mut idle = None;
         loop {
-            let admission = self.engine.content.admit_upload(*id, repository, self.digest, size);
+            let admission = self.manager.quotas.admit_upload(*id, repository, self.digest, size);
             let mut shortage = match admission.await? {
                 UploadAdmission::Held => {
                     self.allowed = Some(size);
@@ -93,7 +91,7 @@ impl<'a> QuotaReservation<'a> {
                 UploadAdmission::Refused(shortage) => shortage,
             };
             let idle = idle.get_or_insert_with(|| std::mem::take(&mut shortage.idle).into_iter());
-            if !self.engine.reclaim_one(idle, *id).await {
+            if !self.manager.reclaim_one(idle, *id).await {
                 // The upload ends. Others that are short of room at this moment can go on.
                 self.hold(0, None);
                 return Err(shortage.refuse(repository, size));
@@ -104,7 +102,7 @@ impl<'a> QuotaReservation<'a> {
     /// Notes that the bytes become a blob next. They hold their room until the blob counts.
     pub(super) fn begin_publishing(&self) {
         if !self.scopes.is_empty()
-            && let Some(mut ledger) = self.engine.content.open_upload_ledger()
+            && let Some(mut ledger) = self.manager.quotas.open_upload_ledger()
         {
             ledger.begin_publishing(self.upload.id);
         }
@@ -112,7 +110,7 @@ impl<'a> QuotaReservation<'a> {
 
     fn hold(&self, bytes: u64, abandoned_at: Option<Instant>) {
         if !self.scopes.is_empty()
-            && let Some(mut ledger) = self.engine.content.open_upload_ledger()
+            && let Some(mut ledger) = self.manager.quotas.open_upload_ledger()
         {
             ledger.hold(
                 self.upload.id,
@@ -127,19 +125,19 @@ impl Drop for QuotaReservation<'_> {
         if self.scopes.is_empty() {
             return;
         }
-        let is_open = self.engine.uploads.get(self.upload.id).is_some();
-        let patience = if self.is_interrupted { Duration::ZERO } else { ABANDONED_AFTER };
+        let is_open = self.manager.uploads.get(self.upload.id).is_some();
+        let grace_period = if self.is_interrupted { Duration::ZERO } else { ABANDONED_AFTER };
         self.hold(
             if is_open { self.upload.acknowledged() } else { 0 },
-            Some(Instant::now() + patience),
+            Some(Instant::now() + grace_period),
         );
     }
 }
 
-impl Engine {
+impl UploadManager {
     /// Notes that an upload holds nothing any more.
     pub(super) fn release_quota(&self, id: UploadId) {
-        if let Some(mut ledger) = self.content.open_upload_ledger() {
+        if let Some(mut ledger) = self.quotas.open_upload_ledger() {
             ledger.release(id);
         }
     }
@@ -169,7 +167,7 @@ impl Engine {
 
     /// Ends an upload if it is abandoned, and releases it if another process has ended it.
     async fn reclaim(&self, id: UploadId) -> crate::Result<bool> {
-        let is_abandoned = self.content.open_upload_ledger().is_some_and(|it| it.is_abandoned(id));
+        let is_abandoned = self.quotas.open_upload_ledger().is_some_and(|it| it.is_abandoned(id));
         if let Some(upload) = self.uploads.get(id) {
             if !is_abandoned {
                 return Ok(false);
@@ -212,7 +210,7 @@ impl Engine {
     /// Counts all saved uploads against quotas, once. Calls must not overlap.
     #[boxed]
     pub async fn count_open_uploads(&self) -> crate::Result<()> {
-        let ledger = || self.content.open_upload_ledger();
+        let ledger = || self.quotas.open_upload_ledger();
         if ledger().map(|mut ledger| ledger.begin_scan()).is_none() {
             return Ok(());
         }
@@ -234,7 +232,7 @@ impl Engine {
             let idle = self.content.wall.now().duration_since(saved_at).unwrap_or_default();
             let abandoned_at = Some(Instant::now() + ABANDONED_AFTER.saturating_sub(idle));
             Ok::<_, crate::Error>(saved.and_then(|saved| {
-                let scopes = self.content.quota_scopes(&saved.repository.parse().ok()?);
+                let scopes = self.quotas.quota_scopes(&saved.repository.parse().ok()?);
                 let held = HeldBytes { scopes, bytes: saved.offset, abandoned_at };
                 (!held.scopes.is_empty()).then_some((id, held))
             }))

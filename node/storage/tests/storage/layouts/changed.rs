@@ -99,7 +99,7 @@ async fn tags_of_another_program_are_there_and_stay() {
         assert_eq!(client.repository("fresh/b").tags().await, ["v1"]);
 
         client.push_image(3, &["next"]).await;
-        store.local.engine.content.project().await.unwrap();
+        store.local.engine.layouts.project().await.unwrap();
         assert_eq!(index(root.path(), "a"), ["moved", "next", "ours", "theirs"]);
     }
 }
@@ -110,10 +110,10 @@ async fn a_push_keeps_what_another_program_added_while_the_registry_runs() {
     let store = open(root.path(), true).await;
     let client = client(&store);
     client.push_image(1, &["ours"]).await;
-    store.local.engine.content.project().await.unwrap();
+    store.local.engine.layouts.project().await.unwrap();
     push_elsewhere(root.path(), "a", "theirs", &image(2));
     client.push_image(3, &["next"]).await;
-    store.local.engine.content.project().await.unwrap();
+    store.local.engine.layouts.project().await.unwrap();
     assert_eq!(client.tags().await, ["next", "ours", "theirs"]);
     assert_eq!(index(root.path(), "a"), ["next", "ours", "theirs"]);
 }
@@ -179,7 +179,7 @@ async fn a_file_that_is_lost_from_a_layout_is_back_after_a_stop() {
         )
         .await
         .unwrap();
-    store.local.engine.content.project().await.unwrap();
+    store.local.engine.layouts.project().await.unwrap();
     let file = root.path().join("a/blobs/sha256").join(Digest::sha256(&layer).hex());
     fs::remove_file(&file).unwrap();
     close(store).await;
@@ -197,7 +197,7 @@ async fn a_tag_that_another_program_deleted_stays_deleted() {
     let image = client.image(1).await.push(&[]);
     assert_eq!(client.get(image.digest).await.unwrap().bytes, image.bytes);
     // The index lists the manifest of the deleted tag again, without the tag.
-    store.local.engine.content.project().await.unwrap();
+    store.local.engine.layouts.project().await.unwrap();
     assert_eq!(index(root.path(), "a"), ["", "kept"]);
 }
 
@@ -292,7 +292,7 @@ async fn an_image_in_dockers_format_that_left_the_index_keeps_its_tag() {
     let store = open(root.path(), true).await;
     assert_eq!(client(&store).tags().await, ["collected", "kept"]);
     // The layout shows the image again, for the next tool that reads it.
-    store.local.engine.content.project().await.unwrap();
+    store.local.engine.layouts.project().await.unwrap();
     assert_eq!(index(root.path(), "a"), ["collected", "kept"]);
 }
 

@@ -81,12 +81,12 @@ async fn a_layout_shows_every_manifest_once_for_each_tag() {
         let client = SuiteClient::new(&store.registry, "a/b");
         client.push_image(1, &["v1", "latest"]).await;
         let untagged = client.push_image(2, &[]).await;
-        store.local.engine.content.project().await.unwrap();
+        store.local.engine.layouts.project().await.unwrap();
         assert_eq!(index(root.path(), "a/b"), ["", "latest", "v1"]);
 
         client.delete(untagged.digest).await.unwrap();
         client.delete("v1".parse::<zot_oci::Tag>().unwrap()).await.unwrap();
-        store.local.engine.content.project().await.unwrap();
+        store.local.engine.layouts.project().await.unwrap();
         assert_eq!(index(root.path(), "a/b"), ["latest"]);
         assert!(!root.path().join(format!("a/b/blobs/sha256/{}", untagged.digest.hex())).exists());
     }
@@ -104,7 +104,7 @@ async fn large_blobs_are_on_disk_once() {
         let image = ManifestBuilder::image(&describe(CONFIG, &layer), &[describe(LAYER, &layer)]);
         client.put(image.push(&["latest"])).await.unwrap();
     }
-    store.local.engine.content.project().await.unwrap();
+    store.local.engine.layouts.project().await.unwrap();
     let hex = zot_oci::Digest::sha256(&layer).hex();
     let inode = |path: String| fs::metadata(root.path().join(path)).unwrap().ino();
     assert_eq!(inode(format!("one/blobs/sha256/{hex}")), inode(format!("two/blobs/sha256/{hex}")));
@@ -122,7 +122,7 @@ async fn a_layout_is_never_the_only_place_of_anything() {
             .annotation("large", &"x".repeat(50_000));
         let push = image.push(&["v1"]);
         client.put(push.clone()).await.unwrap();
-        store.local.engine.content.project().await.unwrap();
+        store.local.engine.layouts.project().await.unwrap();
 
         fs::remove_dir_all(root.path().join("a")).unwrap();
         assert_eq!(client.read(&zot_oci::Digest::sha256(&layer)).await.unwrap(), layer);
@@ -245,7 +245,7 @@ async fn an_index_that_is_not_all_of_use_is_kept_as_it_was_found() {
         let store = open(root.path(), true).await;
         assert_eq!(store.local.adopted.map(|adopted| adopted.damaged), Some(damaged));
         SuiteClient::new(&store.registry, "a").push_image(2, &["v2"]).await;
-        store.local.engine.content.project().await.unwrap();
+        store.local.engine.layouts.project().await.unwrap();
         assert_ne!(fs::read(&index).unwrap(), found);
         assert_eq!(fs::read(&kept).ok(), (damaged > 0).then_some(found));
     }

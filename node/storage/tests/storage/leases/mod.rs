@@ -12,9 +12,8 @@ use zot_contract::{
     RegistryError,
 };
 use zot_oci::ManifestReference;
-use zot_storage::metadata::{
-    CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction, lower_format,
-};
+use zot_ports::metadata::{CommitOutcome, MetadataStore, RowCondition, RowKey, Transaction};
+use zot_storage::format::lower_format;
 
 use world::{
     CALL, CachingNode, LeaseCluster, STALE_FOR, app, config, cx, image, latest, tagged_image,
@@ -162,7 +161,7 @@ async fn statistics_and_renewals_for_garbage_collection_revoke_nothing() {
     let before = world.rows.get(&key).await.unwrap();
     collecting.stat_blob(&cx(), &app(), &config()).await.unwrap();
     collecting.get_manifest(&cx(), &app(), &image(1).digest.into()).await.unwrap();
-    collecting.save_pulls().await.unwrap();
+    collecting.pulls.save_pulls().await.unwrap();
     assert_ne!(world.rows.get(&key).await.unwrap(), before);
     assert!(holder.serves_from_memory().await);
 }
@@ -263,8 +262,8 @@ async fn a_revocation_waits_for_the_gateways_of_the_holder() {
     };
     let (renewals, took) = tokio::join!(gateway, push);
     assert!((19..=21).contains(&renewals) && took < 20 * CALL, "{renewals}, {took:?}");
-    holder.engine.save_pulls().await.unwrap();
-    assert_eq!(holder.engine.content.pulls(&app()).await.unwrap()[&latest()].count, 1000);
+    holder.engine.pulls.save_pulls().await.unwrap();
+    assert_eq!(holder.engine.pulls.pulls(&app()).await.unwrap()[&latest()].count, 1000);
 
     // This gateway never responds.
     assert!(holder.heat().await);

@@ -18,14 +18,18 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, DigestAlgorithm, ManifestReference, RepositoryName};
-use zot_storage::{
-    Engine, Error, FormatCheck, Result,
+use zot_ports::{
     blobs::MemoryBlobs,
     metadata::{
-        CommitOutcome, LeaseRevoker, MemoryMetadata, MetadataCache, MetadataCacheOptions,
-        MetadataStore, Row, RowCondition, RowCursor, RowKey, RowKind, RowRange, Transaction,
+        CommitOutcome, MemoryMetadata, MetadataStore, Row, RowCondition, RowCursor, RowKey,
+        RowKind, RowRange, Transaction,
     },
     sessions::MemorySessions,
+};
+use zot_storage::{
+    Engine, Error, Result,
+    format::FormatCheck,
+    metadata_cache::{LeaseRevoker, MetadataCache, MetadataCacheOptions},
 };
 
 /// The time of one call of the database, half of it before and half after it takes effect.

@@ -17,10 +17,12 @@ use zot_contract::{
     },
 };
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{
-    BlobAddress, BlobKey, Engine, GarbageCollectionResult, RetentionRules, SCANNER, UntaggedRules,
-    WallClock,
+use zot_ports::{
+    BlobAddress, BlobKey,
     metadata::{RowCondition, RowKey, RowKind, RowRange, Transaction},
+};
+use zot_storage::{
+    Engine, GarbageCollectionResult, RetentionRules, SCANNER, UntaggedRules, WallClock,
 };
 
 use super::{
@@ -60,7 +62,7 @@ impl CollectionFixture {
 
     pub(super) fn engine(&self) -> Engine {
         let hours = self.hours.clone();
-        let wall = WallClock::of(move || {
+        let wall = WallClock::new(move || {
             UNIX_EPOCH + HOUR * u32::try_from(hours.load(Ordering::Relaxed)).unwrap()
         });
         self.stores.engine().with_wall_clock(wall).with_collection(HOUR)

@@ -12,23 +12,25 @@ use super::retention::{HOUR, RECENT, RetentionFixture, client};
 /// Says that `a:v1` is needed for some hours.
 async fn need(engine: &Engine, hours: u64) {
     let (repository, tag): (RepositoryName, _) = ("a".parse().unwrap(), "v1".parse().unwrap());
-    let needed_until_unix_ms = engine.content.now_unix_ms() + hours * HOUR.as_millis() as u64;
+    let needed_until_unix_ms = engine.content.wall.unix_ms() + hours * HOUR.as_millis() as u64;
     let record = CooldownRecord { record: "a record".into(), needed_until_unix_ms };
-    let before = engine.content.cooldown_record(&repository, &tag).await.unwrap();
+    let before = engine.cooldowns().cooldown_record(&repository, &tag).await.unwrap();
     let version = before.map(|(_, version)| version);
     let saved = engine
-        .content
+        .cooldowns()
         .save_cooldown_record(&repository, &tag, Some(record.clone()), version, None)
         .await;
     assert!(saved.unwrap());
-    let stale =
-        engine.content.save_cooldown_record(&repository, &tag, None, Some(u64::MAX), None).await;
+    let stale = engine
+        .cooldowns()
+        .save_cooldown_record(&repository, &tag, None, Some(u64::MAX), None)
+        .await;
     assert!(!stale.unwrap());
-    let all = engine.content.cooldown_records(None).await.unwrap();
+    let all = engine.cooldowns().cooldown_records(None).await.unwrap();
     assert_eq!(all, [(repository.clone(), tag, record)]);
-    assert_eq!(engine.content.cooldown_records(Some(&repository)).await.unwrap(), all);
+    assert_eq!(engine.cooldowns().cooldown_records(Some(&repository)).await.unwrap(), all);
     let other: RepositoryName = "a/b".parse().unwrap();
-    assert_eq!(engine.content.cooldown_records(Some(&other)).await.unwrap(), []);
+    assert_eq!(engine.cooldowns().cooldown_records(Some(&other)).await.unwrap(), []);
 }
 
 #[tokio::test]

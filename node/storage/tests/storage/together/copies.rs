@@ -10,10 +10,8 @@ use std::{
 
 use zot_contract::{CallContext, Registry, suite::SuiteClient};
 use zot_oci::Digest;
-use zot_storage::{
-    Engine, TrimmedCopies, WallClock,
-    metadata::{RowCondition, RowKey, Transaction},
-};
+use zot_ports::metadata::{RowCondition, RowKey, Transaction};
+use zot_storage::{Engine, TrimmedCopies, WallClock};
 
 use super::{Stores, collect::NoRetention};
 
@@ -37,7 +35,7 @@ async fn copies_that_were_not_pulled_for_longest_make_room_and_pushed_images_sta
     stores.metadata.commit(schema).await.unwrap();
     let hours = Arc::new(AtomicU64::new(500_000));
     let clock = Arc::clone(&hours);
-    let wall = WallClock::of(move || {
+    let wall = WallClock::new(move || {
         UNIX_EPOCH + HOUR * u32::try_from(clock.load(Ordering::Relaxed)).unwrap()
     });
     let engine = stores
@@ -70,7 +68,7 @@ async fn copies_that_were_not_pulled_for_longest_make_room_and_pushed_images_sta
     for seed in 6..=7 {
         more.push_image(seed, &[&format!("v{seed}")]).await;
     }
-    engine.save_pulls().await.unwrap();
+    engine.pulls.save_pulls().await.unwrap();
     // Room for a tenth more is made: five of seven images stay.
     assert_eq!(
         engine.collector().trim_copies().await.unwrap(),
@@ -93,7 +91,7 @@ async fn collecting(size: Option<u64>) -> (Engine, Arc<AtomicU64>) {
     stores.metadata.commit(schema).await.unwrap();
     let hours = Arc::new(AtomicU64::new(500_000));
     let clock = Arc::clone(&hours);
-    let wall = WallClock::of(move || {
+    let wall = WallClock::new(move || {
         UNIX_EPOCH + HOUR * u32::try_from(clock.load(Ordering::Relaxed)).unwrap()
     });
     (stores.engine().with_wall_clock(wall).with_collection(HOUR).with_size_of_copies(size), hours)
@@ -123,7 +121,7 @@ async fn a_cached_image_without_a_tag_stays_for_a_week_after_its_last_use() {
     assert_eq!(collected_after(&engine, &clock, 6 * 24).await, 0);
     run(&engine, pinned).await;
     assert_eq!(collected_after(&engine, &clock, 7 * 24 - 1).await, 0);
-    let pulls = engine.content.pulls(&"cached".parse().unwrap()).await.unwrap();
+    let pulls = engine.pulls.pulls(&"cached".parse().unwrap()).await.unwrap();
     assert_eq!(pulls[&pinned.into()].count, 0, "a use is no pull");
     assert_eq!(collected_after(&engine, &clock, 2).await, 1);
 }
@@ -136,7 +134,7 @@ async fn an_image_counts_although_the_cache_was_measured_before_its_manifest_cam
     clock.fetch_add(1, Ordering::Relaxed);
     let manifest = copies.image(2).await;
     // This stores what has been counted so far.
-    engine.content.replace_limits(None, Some(2 * IMAGE - 1)).await;
+    engine.cache_size.replace(Some(2 * IMAGE - 1)).await;
     assert_eq!(engine.collector().trim_copies().await.unwrap(), TrimmedCopies::default());
     copies.put(manifest.push(&["v2"])).await.unwrap();
     // By then, the process reads the corrected count.
@@ -162,7 +160,7 @@ async fn in_a_cache_with_a_size_it_stays_until_the_room_is_needed() {
 
     // An evicted tag does not leave its image behind.
     run(&engine, copies.push_image(4, &[]).await.digest).await;
-    engine.content.replace_limits(None, Some(3 * IMAGE - 2)).await;
+    engine.cache_size.replace(Some(3 * IMAGE - 2)).await;
     clock.fetch_add(1, Ordering::Relaxed);
     assert_eq!(engine.collector().trim_copies().await.unwrap().tags, 1);
     assert_eq!(collected_after(&engine, &clock, 2).await, 1);

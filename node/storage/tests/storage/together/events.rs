@@ -31,13 +31,13 @@ fn client(engine: &Engine, repository: &str) -> SuiteClient {
 /// An engine whose clock is `seconds` after the epoch.
 fn engine_at(stores: &Stores, seconds: u64) -> Engine {
     let now = move || UNIX_EPOCH + Duration::from_secs(seconds);
-    stores.engine().with_wall_clock(WallClock::of(now)).with_events(SINKS.to_vec())
+    stores.engine().with_wall_clock(WallClock::new(now)).with_events(SINKS.to_vec())
 }
 
 async fn waiting(engine: &Engine, sink: u64) -> Vec<Event> {
     let (mut all, mut after) = (Vec::new(), None);
     loop {
-        let (events, next) = engine.content.waiting_events(sink, after).await.unwrap();
+        let (events, next) = engine.events.waiting_events(sink, after).await.unwrap();
         all.extend(events);
         after = next;
         if after.is_none() {
@@ -91,7 +91,7 @@ async fn each_change_queues_one_event_per_sink() {
     }
     let events = waiting(&engine, SINKS[0]).await;
     engine
-        .content
+        .events
         .forget_events(SINKS[0], &events[0].repository, &[events[0].number])
         .await
         .unwrap();
@@ -100,7 +100,7 @@ async fn each_change_queues_one_event_per_sink() {
     let EventKind::ImageUpdated(image) = &events[1].kind else { panic!("{events:?}") };
     assert_eq!((image.digest, image.media_type.as_str()), (first, push.media_type.as_str()));
     assert_eq!(
-        engine.content.event_manifest(&events[1].repository, &first).await.unwrap(),
+        engine.content.restorable_bytes(&events[1].repository, &first).await.unwrap(),
         Some(push.bytes),
         "though it was deleted"
     );
@@ -182,16 +182,16 @@ async fn the_oldest_events_go_if_too_many_wait_or_they_wait_too_long() {
     let limited =
         |waiting, dropped| SINKS.map(|sink| (sink, LimitedEvents { waiting, dropped })).into();
     let limits = EventLimits { events: 6, age: Duration::from_secs(400) };
-    assert_eq!(engine.content.limit_events(&|_| limits).await.unwrap(), limited(6, 0));
+    assert_eq!(engine.events.limit_events(&|_| limits).await.unwrap(), limited(6, 0));
     assert_eq!(queued_for(&engine, SINKS[0]).await, all);
     assert_eq!(
-        engine.content.limit_events(&|_| EventLimits { events: 3, ..limits }).await.unwrap(),
+        engine.events.limit_events(&|_| EventLimits { events: 3, ..limits }).await.unwrap(),
         limited(3, 3)
     );
     assert_eq!(queued_for(&engine, SINKS[1]).await, [all[2], all[4], all[5]]);
     assert_eq!(
         engine
-            .content
+            .events
             .limit_events(&|_| EventLimits { age: Duration::from_secs(150), ..limits })
             .await
             .unwrap(),
@@ -199,10 +199,10 @@ async fn the_oldest_events_go_if_too_many_wait_or_they_wait_too_long() {
     );
     assert_eq!(queued_for(&engine, SINKS[0]).await, [all[5]]);
     assert_eq!(
-        engine.content.limit_events(&|_| EventLimits { events: 0, ..limits }).await.unwrap(),
+        engine.events.limit_events(&|_| EventLimits { events: 0, ..limits }).await.unwrap(),
         limited(0, 1)
     );
-    assert!(engine.content.limit_events(&|_| limits).await.unwrap().is_empty());
+    assert!(engine.events.limit_events(&|_| limits).await.unwrap().is_empty());
 }
 
 /// Applies all events in their order, and compares the result with the repository.
@@ -305,7 +305,7 @@ fn the_time_of_an_event_is_that_of_its_change() {
     runtime.block_on(async {
         let engine = Stores::new().engine().with_events(vec![1]);
         client(&engine, "app").put(ManifestBuilder::index(&[]).push(&["v1"])).await.unwrap();
-        let (events, _) = engine.content.waiting_events(1, None).await.unwrap();
+        let (events, _) = engine.events.waiting_events(1, None).await.unwrap();
         assert!(
             events.iter().all(|event| event.unix_ms >= before && event.unix_ms < before + 60_000)
         );

@@ -12,13 +12,13 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use zot_contract::UploadId;
 use zot_macros::boxed;
-use zot_storage::{
-    Error, Result,
+use zot_ports::{
     metadata::{
         CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Transaction,
     },
     sessions::{MemorySessions, SessionRecord, UploadSessionStore},
 };
+use zot_storage::{Error, Result};
 
 /// Sessions that can be unreachable, and can be lost.
 #[derive(Debug)]

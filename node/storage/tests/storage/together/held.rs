@@ -10,10 +10,10 @@ use std::{
 
 use zot_contract::{Registry, suite::SuiteClient};
 use zot_oci::RepositoryName;
+use zot_ports::metadata::{RowCondition, RowKey, Transaction};
 use zot_storage::{
     Engine, ImageTimes, KnownTimes, RestoredTags, RetentionDecision, RetentionRules, RulesInForce,
     UntaggedRules, WallClock,
-    metadata::{RowCondition, RowKey, Transaction},
 };
 
 use super::Stores;
@@ -103,7 +103,7 @@ impl HeldImageFixture {
     /// A process that has just started.
     fn engine(&self) -> Engine {
         let hours = self.hours.clone();
-        let wall = WallClock::of(move || {
+        let wall = WallClock::new(move || {
             UNIX_EPOCH + HOUR * u32::try_from(hours.load(Ordering::Relaxed)).unwrap()
         });
         self.stores.engine().with_wall_clock(wall).with_collection(HOUR)
@@ -202,8 +202,9 @@ async fn all_tags_that_retention_removed_come_back_and_stay_for_a_while() {
     assert_eq!(scene.run(72, rules).await, (10, 0));
     let new = client.push_image(4, &["s3"]).await.digest;
     let engine = scene.engine();
-    let restore =
-        async |since| engine.restore_tags(&client.cx, &name, since, &|_, _| {}).await.unwrap();
+    let restore = async |since| {
+        engine.tag_history().restore_tags(&client.cx, &name, since, &|_, _| {}).await.unwrap()
+    };
     assert_eq!(restore(Some((removed_since + 1) * HOUR_MS)).await, RestoredTags::default());
     let restored = restore(Some(removed_since * HOUR_MS)).await;
     assert_eq!(

@@ -40,6 +40,7 @@ async fn a_restored_image_has_its_signatures() {
     client.delete(image.digest).await.unwrap();
     scene.collect_by(&WithReferrers).await;
     engine
+        .tag_history()
         .restore_tag(&client.cx, &client.repository, &"v1".parse().unwrap(), &image.digest)
         .await
         .unwrap();
@@ -70,6 +71,7 @@ async fn an_index_comes_back_with_its_images() {
     }
     scene
         .engine()
+        .tag_history()
         .restore_tag(&client.cx, &client.repository, &"v1".parse().unwrap(), &outer.digest)
         .await
         .unwrap();
@@ -90,9 +92,9 @@ async fn a_deleted_tag_and_a_deleted_image_can_be_restored_until_they_are_collec
     let engine = scene.engine();
     let (name, tag) = ("a".parse().unwrap(), "v1".parse().unwrap());
     for by_digest in [false, true] {
-        let past = engine.past_tags(&name, None).await.unwrap();
+        let past = engine.tag_history().past_tags(&name, None).await.unwrap();
         assert!(past.iter().any(|past| past.digest == old && past.tag == tag), "{past:?}");
-        engine.restore_tag(&client.cx, &name, &tag, &old).await.unwrap();
+        engine.tag_history().restore_tag(&client.cx, &name, &tag, &old).await.unwrap();
         scene.pass(2);
         scene.collect().await;
         pull(&client, "v1").await;
@@ -105,7 +107,7 @@ async fn a_deleted_tag_and_a_deleted_image_can_be_restored_until_they_are_collec
     }
     scene.pass(1);
     scene.collect().await;
-    let error = engine.restore_tag(&client.cx, &name, &tag, &old).await.unwrap_err();
+    let error = engine.tag_history().restore_tag(&client.cx, &name, &tag, &old).await.unwrap_err();
     assert!(
         matches!(error, RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }),
         "{error:?}"
@@ -146,6 +148,7 @@ async fn an_image_that_is_deleted_during_a_collection_can_be_restored() {
             }
             scene
                 .engine()
+                .tag_history()
                 .restore_tag(&client.cx, &client.repository, &"v1".parse().unwrap(), &image)
                 .await
                 .unwrap();
@@ -225,7 +228,8 @@ async fn what_a_client_deleted_is_remembered_after_the_image_is_gone() {
     let were_deleted = async || {
         let tags = ["v1", "v2", "copied"].map(|tag| ManifestReference::Tag(tag.parse().unwrap()));
         let all = tags.into_iter().chain([old.into()]).collect::<Vec<_>>();
-        let asked = all.iter().map(|one| engine.content.was_deleted(&client.repository, one, &old));
+        let deletions = engine.client_deletions();
+        let asked = all.iter().map(|one| deletions.was_deleted(&client.repository, one, &old));
         try_join_all(asked).await.unwrap()
     };
     assert_eq!(were_deleted().await, [false; 4]);
@@ -233,7 +237,7 @@ async fn what_a_client_deleted_is_remembered_after_the_image_is_gone() {
     assert_eq!(were_deleted().await, [false, true, false, true], "`v1` was moved before");
     scene.pass(5);
     collector.collect(&WithReferrers, &|_| true, &|_, _| {}).await.unwrap();
-    assert_eq!(engine.past_tags(&client.repository, None).await.unwrap(), []);
+    assert_eq!(engine.tag_history().past_tags(&client.repository, None).await.unwrap(), []);
     assert_eq!(were_deleted().await, [false, true, false, true]);
     push(&client, 1, "v2").await;
     assert_eq!(were_deleted().await, [false; 4], "it is there again");

@@ -15,11 +15,13 @@ use zot_contract::{
     CallContext, ManifestPush, RegistryError, TagProtection, TagPush, TagRule,
     suite::{SuiteClient, content},
 };
+use zot_local::DistributionDirectory;
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::distribution::REPOSITORIES;
 use zot_storage::{
     ComparedTag, Engine, Error, ImmutableTagRules, LocalEngine, LocalOptions, Result,
-    adoption::{AdoptionContext, DistributionAdoption, DistributionDirectory, REPOSITORIES},
+    adoption::{AdoptionContext, DistributionAdoption},
 };
 
 use super::{
@@ -72,7 +74,7 @@ impl ImmutableTagRules for StaleRules {
 }
 
 fn enforcing(engine: Engine) -> Engine {
-    engine.content.enforce_immutable_tags(Arc::new(ByPrefix));
+    engine.immutable_tags.enforce_immutable_tags(Arc::new(ByPrefix));
     engine
 }
 
@@ -198,9 +200,15 @@ async fn retention_and_undo_keep_to_the_rules() {
 
     let (new, name) = (client.push_image(2, &["new"]).await.digest, &client.repository);
     for tag in ["both", "unmovable"] {
-        assert_immutable(engine.restore_tag(&client.cx, name, &content::tag(tag), &new).await, old);
+        assert_immutable(
+            engine.tag_history().restore_tag(&client.cx, name, &content::tag(tag), &new).await,
+            old,
+        );
     }
-    assert_eq!(engine.restore_tags(&client.cx, name, None, &|_, _| {}).await.unwrap().tags, 2);
+    assert_eq!(
+        engine.tag_history().restore_tags(&client.cx, name, None, &|_, _| {}).await.unwrap().tags,
+        2
+    );
     assert_eq!(client.resolve("unmovable").await, Some(old));
 }
 
@@ -212,7 +220,8 @@ async fn a_conflict_is_on_record_until_its_site_agrees() {
     let compare = async |site: &str, there| {
         let compared = |tag| ComparedTag { tag: content::tag(tag), here: Some(here), there };
         let tags = vec![compared("free"), compared("both")];
-        let found = engine.content.compare_immutable_tags(&client.repository, site, tags).await;
+        let found =
+            engine.immutable_tags.compare_immutable_tags(&client.repository, site, tags).await;
         let asked = [content::tag("both")];
         let shown = client.registry.describe_tags(&client.cx, &client.repository, &asked).await;
         let are_new: Vec<bool> = found.unwrap().into_iter().map(|(_, is_new)| is_new).collect();
@@ -267,7 +276,7 @@ async fn adoption_neither_moves_nor_deletes_an_immutable_tag() {
     let options = LocalOptions { root: root.to_owned(), durable: false, dedupe: true };
     let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
     let engine = local.engine.clone();
-    engine.content.enforce_immutable_tags(Arc::<StaleRules>::default());
+    engine.immutable_tags.enforce_immutable_tags(Arc::<StaleRules>::default());
     let client = client(&engine);
     let name = &client.repository;
     let tree = Arc::new(DistributionDirectory::new(root.to_owned(), root.to_owned()));

@@ -9,7 +9,7 @@ use zot_contract::{
     suite::content::{ManifestBuilder, blob_of, describe},
 };
 use zot_oci::Digest;
-use zot_storage::metadata::{RowCondition, RowKey, Transaction};
+use zot_ports::metadata::{RowCondition, RowKey, Transaction};
 
 use super::{
     collect::{CollectionFixture, LARGE, pull, push},
@@ -60,6 +60,7 @@ async fn change(scene: &CollectionFixture, change: Change) -> bool {
             let (name, tag) = ("a".parse().unwrap(), "v1".parse().unwrap());
             return scene
                 .engine()
+                .tag_history()
                 .restore_tag(&cx, &name, &tag, &image.push(&[]).digest)
                 .await
                 .is_ok();

@@ -21,11 +21,13 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{
-    BlobKey, Engine, Error, Mine, RebuildResult, Result, SharedStores, WallClock,
+use zot_ports::{
+    BlobKey,
     layouts::{LayoutBlob, LayoutChange, LayoutStore, MemoryLayouts},
     metadata::{MemoryMetadata, MetadataStore},
-    show_all,
+};
+use zot_storage::{
+    Engine, Error, RebuildResult, RepositoryOwner, Result, SharedStores, WallClock, project_offline,
 };
 
 use super::{
@@ -33,7 +35,7 @@ use super::{
     collect::{self, HOUR},
 };
 
-fn shared(stores: &Stores, layouts: Arc<dyn LayoutStore>, mine: Mine) -> SharedStores {
+fn shared(stores: &Stores, layouts: Arc<dyn LayoutStore>, owner: RepositoryOwner) -> SharedStores {
     let Stores { metadata, blobs, sessions, .. } = stores.clone();
     SharedStores {
         metadata,
@@ -41,7 +43,7 @@ fn shared(stores: &Stores, layouts: Arc<dyn LayoutStore>, mine: Mine) -> SharedS
         sessions,
         layouts,
         dedupe: true,
-        mine: Some(mine),
+        owner: Some(owner),
         format_check: None,
     }
 }
@@ -50,7 +52,7 @@ pub(super) async fn open(
     stores: &Stores,
     layouts: Arc<dyn LayoutStore>,
 ) -> (Engine, Option<RebuildResult>) {
-    shared(stores, layouts, Arc::new(|_| true)).open(&|_, _| {}).await.unwrap()
+    shared(stores, layouts, RepositoryOwner::new(|_| true)).open(&|_, _| {}).await.unwrap()
 }
 
 pub(super) fn client(engine: &Engine, repository: &str) -> SuiteClient {
@@ -76,7 +78,7 @@ async fn lost_rows_come_back_from_the_layouts_to_one_of_those_who_open() {
     let pushed = client(&engine, "a").push_image(1, &["v1", "latest"]).await;
     let (image, blobs) = super::manifests::image(&client(&engine, "a/b"), 120, &["big"]).await;
     client(&engine, "a/b").put(image.clone()).await.unwrap();
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
 
     let stores = Stores { metadata: Arc::new(MemoryMetadata::limited(100)), ..stores };
     let mut opening = JoinSet::new();
@@ -113,16 +115,17 @@ async fn what_repositories_shared_stays_for_the_others_after_a_rebuild_without_d
         client.push_blob(layer.clone()).await;
         client.put(image.clone()).await.unwrap();
     }
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
 
     let stores = Stores { metadata: Arc::<MemoryMetadata>::default(), ..stores };
-    let apart = SharedStores { dedupe: false, ..shared(&stores, layouts, Arc::new(|_| true)) };
+    let apart =
+        SharedStores { dedupe: false, ..shared(&stores, layouts, RepositoryOwner::new(|_| true)) };
     let (engine, _) = apart.open(&|_, _| {}).await.unwrap();
     let later = |hours| {
         engine
             .clone()
             .with_collection(HOUR)
-            .with_wall_clock(WallClock::of(move || SystemTime::now() + HOUR * hours))
+            .with_wall_clock(WallClock::new(move || SystemTime::now() + HOUR * hours))
     };
     client(&later(10), "a").delete(image.digest).await.unwrap();
     let collected =
@@ -146,7 +149,7 @@ async fn large_blobs_stay_where_they_are_when_rows_are_rebuilt() {
         .put(zot_contract::suite::content::ManifestBuilder::image(&layer, &[]).push(&["v1"]))
         .await
         .unwrap();
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
 
     let stores = Stores { metadata: Arc::<MemoryMetadata>::default(), ..stores };
     let (engine, _) = open(&stores, layouts).await;
@@ -158,18 +161,20 @@ async fn a_process_projects_what_is_its_own() {
     let stores = Stores::new();
     let layouts = Arc::<MemoryLayouts>::default();
     let owner = Arc::new(AtomicBool::new(false));
-    let mine: Mine = {
+    let mine = {
         let owner = owner.clone();
-        Arc::new(move |repository| repository.as_str() == "mine" || owner.load(Ordering::Acquire))
+        RepositoryOwner::new(move |repository| {
+            repository.as_str() == "mine" || owner.load(Ordering::Acquire)
+        })
     };
     let (engine, _) = shared(&stores, layouts.clone(), mine).open(&|_, _| {}).await.unwrap();
     for repository in ["mine", "yours"] {
         client(&engine, repository).push_image(1, &["v1"]).await;
     }
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(layouts.repositories().await.unwrap(), [name("mine")]);
     owner.store(true, Ordering::Release);
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(layouts.repositories().await.unwrap(), [name("mine"), name("yours")]);
 }
 
@@ -178,24 +183,26 @@ async fn a_process_that_replaces_another_one_with_rows_of_its_own_keeps_its_imag
     let (stores, layouts) = (Stores::new(), Arc::<MemoryLayouts>::default());
     let start = async |metadata: Arc<dyn MetadataStore>| {
         let stores = Stores { metadata, ..stores.clone() };
-        let shared =
-            SharedStores { mine: None, ..shared(&stores, layouts.clone(), Arc::new(|_| true)) };
+        let shared = SharedStores {
+            owner: None,
+            ..shared(&stores, layouts.clone(), RepositoryOwner::new(|_| true))
+        };
         shared.open(&|_, _| {}).await.unwrap().0
     };
     let old = start(stores.metadata.clone()).await;
     client(&old, "a").push_image(1, &["v1"]).await;
-    old.content.project().await.unwrap();
+    old.layouts.project().await.unwrap();
     let new = start(Arc::<MemoryMetadata>::default()).await;
     // The old process still serves when the new one has read the layouts.
     client(&old, "a").push_image(2, &["v2"]).await;
     client(&old, "b").push_image(3, &["v1"]).await;
-    old.content.project().await.unwrap();
+    old.layouts.project().await.unwrap();
     client(&new, "a").push_image(4, &["v3"]).await;
-    new.content.project().await.unwrap();
+    new.layouts.project().await.unwrap();
     assert_eq!(client(&new, "a").tags().await, ["v1", "v2", "v3"]);
     let index = shown(layouts.as_ref(), "a").await;
     assert!(["v1", "v2", "v3"].iter().all(|tag| index.contains(tag)), "{index}");
-    new.content.take_over_layouts().await.unwrap();
+    new.layouts.take_over_layouts().await.unwrap();
     client(&new, "b").get("v1").await.unwrap();
 }
 
@@ -203,17 +210,19 @@ async fn a_process_that_replaces_another_one_with_rows_of_its_own_keeps_its_imag
 async fn what_rows_hold_is_shown_before_they_go() {
     let stores = Stores::new();
     let layouts = Arc::<MemoryLayouts>::default();
-    let (engine, _) =
-        shared(&stores, layouts.clone(), Arc::new(|_| false)).open(&|_, _| {}).await.unwrap();
+    let (engine, _) = shared(&stores, layouts.clone(), RepositoryOwner::new(|_| false))
+        .open(&|_, _| {})
+        .await
+        .unwrap();
     client(&engine, "a").push_image(1, &["v1"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(layouts.repositories().await.unwrap(), []);
     let show = |metadata: Result<Arc<dyn MetadataStore>>| {
-        show_all(
+        project_offline(
             async { metadata },
             stores.blobs.clone(),
             layouts.clone(),
-            Some(Arc::new(|_| true)),
+            Some(RepositoryOwner::new(|_| true)),
         )
     };
     show(Ok(stores.metadata.clone())).await.unwrap();
@@ -273,13 +282,13 @@ impl EventfulLayouts {
             Some((_, Event::DeleteAndProject(engine, tag, digest))) => {
                 client(&engine, "a").delete(tag).await.unwrap();
                 client(&engine, "a").delete(digest).await.unwrap();
-                return engine.content.project().await;
+                return engine.layouts.project().await;
             }
             Some((_, Event::Push(engine))) => (engine, false),
             Some((_, Event::PushAndProject(engine))) => (engine, true),
         };
         client(&engine, "a").push_image(2, &["v2"]).await;
-        if project { engine.content.project().await } else { Ok(()) }
+        if project { engine.layouts.project().await } else { Ok(()) }
     }
 }
 
@@ -347,15 +356,15 @@ async fn a_slow_projector_does_not_have_the_last_word() {
         // The fast projector restores the image that the slow one removes.
         let deleted = client(&fast, "a").push_image(2, &["v2"]).await;
         client(&fast, "a").push_image(1, &["v1"]).await;
-        fast.content.project().await.unwrap();
+        fast.layouts.project().await.unwrap();
         client(&fast, "a").delete(deleted.digest).await.unwrap();
         let (slow, _) = open(
             &stores,
             EventfulLayouts::new(&layouts, call, Event::PushAndProject(fast.clone())),
         )
         .await;
-        slow.content.project().await.unwrap();
-        slow.content.project().await.unwrap();
+        slow.layouts.project().await.unwrap();
+        slow.layouts.project().await.unwrap();
         let index = shown(layouts.as_ref(), "a").await;
         assert!(index.contains("\"v1\"") && index.contains("\"v2\""), "{index}");
         assert!(layouts.read(&name("a"), &deleted.digest).await.unwrap().is_some());
@@ -371,14 +380,14 @@ async fn a_slow_projector_does_not_undo_a_deletion() {
     let (fast, _) = open(&stores, layouts.clone()).await;
     let first = client(&fast, "a").push_image(1, &["v1", "v2"]).await;
     let second = client(&fast, "a").push_image(2, &["v3"]).await;
-    fast.content.project().await.unwrap();
+    fast.layouts.project().await.unwrap();
     client(&fast, "a").push_image(3, &["v4"]).await;
     let deletion = Event::DeleteAndProject(fast.clone(), "v2", second.digest);
     let (slow, _) = open(&stores, EventfulLayouts::new(&layouts, Call::WriteIndex, deletion)).await;
-    slow.content.project().await.unwrap();
+    slow.layouts.project().await.unwrap();
     for engine in [slow, fast, open(&stores, layouts.clone()).await.0] {
         client(&engine, "a").push_image(4, &["v5"]).await;
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         assert_eq!(client(&engine, "a").tags().await, ["v1", "v4", "v5"]);
         assert_eq!(client(&engine, "a").resolve("v1").await, Some(first.digest));
         assert!(!shown(layouts.as_ref(), "a").await.contains("\"v2\""));
@@ -406,9 +415,9 @@ async fn an_index_lists_nothing_that_is_not_there_yet() {
         let (engine, _) =
             open(&stores, EventfulLayouts::new(&layouts, call, Event::Push(other.clone()))).await;
         client(&engine, "a").push_image(1, &["v1"]).await;
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         check_listed(layouts.as_ref()).await;
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         assert!(shown(layouts.as_ref(), "a").await.contains("\"v2\""));
     }
 }
@@ -419,13 +428,13 @@ async fn what_was_deleted_goes_after_the_index_that_lists_it() {
     let layouts = Arc::<MemoryLayouts>::default();
     let (engine, _) = open(&stores, layouts.clone()).await;
     let deleted = client(&engine, "a").push_image(1, &["v1"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     client(&engine, "a").delete(deleted.digest).await.unwrap();
     let (full, _) =
         open(&stores, EventfulLayouts::new(&layouts, Call::WriteIndex, Event::Fail)).await;
-    assert!(full.content.project().await.is_err());
+    assert!(full.layouts.project().await.is_err());
     check_listed(layouts.as_ref()).await;
-    full.content.project().await.unwrap();
+    full.layouts.project().await.unwrap();
     assert!(layouts.read(&name("a"), &deleted.digest).await.unwrap().is_none());
 }
 
@@ -436,13 +445,13 @@ async fn a_full_disk_gets_back_the_space_of_deleted_content() {
         let layouts = Arc::<MemoryLayouts>::default();
         let (engine, _) = open(&stores, layouts.clone()).await;
         let deleted = client(&engine, "a").push_image(1, &["v1"]).await;
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         client(&engine, "a").delete(deleted.digest).await.unwrap();
         client(&engine, "a").push_image(2, &["v2"]).await;
         let (full, _) = open(&stores, EventfulLayouts::new(&layouts, call, Event::Full)).await;
-        assert!(full.content.project().await.is_err());
+        assert!(full.layouts.project().await.is_err());
         assert!(layouts.read(&name("a"), &deleted.digest).await.unwrap().is_none());
-        full.content.project().await.unwrap();
+        full.layouts.project().await.unwrap();
         check_listed(layouts.as_ref()).await;
         assert!(shown(layouts.as_ref(), "a").await.contains("\"v2\""));
     }
@@ -462,7 +471,7 @@ async fn what_another_program_changes_in_a_shared_layout_is_taken_over() {
     let (engine, _) = open(&stores, layouts.clone()).await;
     let client = client(&engine, "a");
     let pushed = client.push_image(1, &["deleted", "kept"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     edit(layouts.as_ref(), |entries| {
         entries.retain(|entry| !entry.to_string().contains("\"deleted\""));
         let mut theirs = entries[0].clone();
@@ -471,7 +480,7 @@ async fn what_another_program_changes_in_a_shared_layout_is_taken_over() {
     })
     .await;
     client.push_image(2, &["next"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(client.tags().await, ["kept", "next", "theirs"]);
     assert_eq!(client.resolve("theirs").await, Some(pushed.digest));
     let index = shown(layouts.as_ref(), "a").await;

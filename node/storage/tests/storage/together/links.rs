@@ -6,9 +6,10 @@ use zot_contract::{
     BlobRequest, FetchedBlob, Registry, RegistryError,
     suite::{SuiteClient, content::blob_of},
 };
+use zot_ports::{BlobAddress, BlobKey, blobs::BlobStore};
 use zot_storage::{
-    BlobAddress, BlobKey, Engine,
-    blobs::{BlobCache, BlobStore, CachedBlobs},
+    Engine,
+    blob_cache::{BlobCache, CachedBlobs},
 };
 
 use super::Stores;

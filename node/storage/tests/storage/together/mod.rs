@@ -32,12 +32,12 @@ mod uploads;
 use std::sync::Arc;
 
 use zot_contract::{Registry, suite::SuiteClient};
-use zot_storage::{
-    Engine,
+use zot_ports::{
     blobs::{BlobStore, MemoryBlobs},
     metadata::{MemoryMetadata, MetadataStore},
     sessions::{MemorySessions, UploadSessionStore},
 };
+use zot_storage::Engine;
 
 /// The stores that engines share.
 #[derive(Clone)]

@@ -12,11 +12,11 @@ use zot_contract::{
     },
 };
 use zot_oci::Digest;
-use zot_storage::{
-    Engine, WallClock,
+use zot_ports::{
     layouts::{LayoutStore, MemoryLayouts},
     metadata::{MemoryBackup, MemoryMetadata, MetadataStore, RowKey},
 };
+use zot_storage::{Engine, WallClock};
 
 use super::{
     Stores,
@@ -52,11 +52,11 @@ impl OlderReleaseFixture {
         let engine = self.start().await;
         let app = client(&engine, "app");
         push_large(&app, 1, &["a", "latest"]).await;
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         let backup = self.rows.backup();
         let newer = push_large(&app, 2, &["b", "latest"]).await;
         push_large(&client(&engine, "new/app"), 3, &["v1"]).await;
-        engine.content.project().await.unwrap();
+        engine.layouts.project().await.unwrap();
         (backup, newer)
     }
 
@@ -94,7 +94,7 @@ async fn a_restored_backup_loses_no_newer_image() {
     let engine = scene.start().await;
     let app = client(&engine, "app");
     push_large(&app, 4, &["c"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(app.tags().await, ["a", "b", "c", "latest"]);
     assert_eq!(app.resolve("latest").await, Some(newer));
     pulls(&app, 2, "b").await;
@@ -113,12 +113,12 @@ async fn a_backup_that_is_restored_while_the_registry_runs_loses_nothing_that_is
     let scene = OlderReleaseFixture::new();
     let (backup, newer) = scene.push_and_back_up().await;
     let engine = scene.start().await;
-    engine.content.take_over_layouts().await.unwrap();
+    engine.layouts.take_over_layouts().await.unwrap();
     // Afterwards, the process has compared everything.
     engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     scene.rows.restore(&backup);
     push_large(&client(&engine, "app"), 4, &["c"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(client(&engine, "app").tags().await, ["a", "b", "c", "latest"]);
     assert_eq!(client(&engine, "app").resolve("latest").await, Some(newer));
     // Now it knows that others may be missing too.
@@ -137,7 +137,7 @@ async fn pushes_that_no_layout_has_yet_survive_a_restore_under_the_running_regis
     push_large(&client(&engine, "newest"), 7, &["v1"]).await;
     scene.rows.restore(&backup);
     let later = push_large(&app, 8, &["moved"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(app.resolve("latest").await, Some(last.digest));
     assert_eq!(app.resolve("moved").await, Some(later), "a replay undoes no later push");
     app.get(untagged.digest).await.unwrap();
@@ -151,11 +151,11 @@ async fn a_push_that_another_process_has_projected_is_not_replayed() {
     let scene = OlderReleaseFixture::new();
     let one = scene.start().await;
     // With this clock, the deletion seems to be older than the push.
-    let other = scene.start().await.with_wall_clock(WallClock::of(|| SystemTime::now() - HOUR));
+    let other = scene.start().await.with_wall_clock(WallClock::new(|| SystemTime::now() - HOUR));
     let digest = push_large(&client(&one, "app"), 1, &["v1"]).await;
     client(&other, "app").delete(digest).await.unwrap();
-    other.content.project().await.unwrap();
-    one.content.project().await.unwrap();
+    other.layouts.project().await.unwrap();
+    one.layouts.project().await.unwrap();
     assert_eq!(client(&one, "app").resolve("v1").await, None);
 }
 
@@ -177,7 +177,7 @@ async fn clients_get_newer_images_at_once() {
     let backup = scene.rows.backup();
     engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     push_large(&client(&engine, "app"), 5, &["last"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     scene.rows.lose_changes_since(&backup);
     pulls(&client(&engine, "app"), 5, "last").await;
 }
@@ -193,7 +193,7 @@ async fn a_push_before_the_comparison_wins_and_the_other_image_can_be_restored()
     let app = client(&engine, "app");
     assert_eq!(app.resolve("latest").await, Some(pushed));
     assert!(app.get(newer).await.is_ok());
-    let past = engine.past_tags(&name("app"), None).await.unwrap();
+    let past = engine.tag_history().past_tags(&name("app"), None).await.unwrap();
     assert!(
         past.iter().any(|past| past.tag.as_str() == "latest" && past.digest == newer),
         "{past:?}"
@@ -208,7 +208,7 @@ async fn nothing_is_collected_before_the_comparison() {
     for hours in [10, 20, 30] {
         let engine = scene.start().await.with_collection(HOUR);
         let engine =
-            engine.with_wall_clock(WallClock::of(move || SystemTime::now() + HOUR * hours));
+            engine.with_wall_clock(WallClock::new(move || SystemTime::now() + HOUR * hours));
         engine.collector().sweep(HOUR, u32::MAX).await.unwrap();
         engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
         engine.collector().reap_places(scene.stores.places()).await.unwrap();
@@ -229,12 +229,12 @@ async fn all_processes_compare_again_before_they_collect() {
         [scene.start().await, scene.start().await].map(|engine| engine.with_collection(HOUR));
     for engine in [&one, &other] {
         engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
-        assert!(engine.content.has_all_rows());
+        assert!(engine.layouts.has_all_rows());
     }
     scene.rows.restore(&backup);
     push_large(&client(&one, "app"), 4, &["c"]).await;
-    one.content.project().await.unwrap();
-    assert!(!one.content.has_all_rows());
+    one.layouts.project().await.unwrap();
+    assert!(!one.layouts.has_all_rows());
     one.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     // One that looks again finds nothing, so that the processes do not wake each other for ever.
     for engine in [&other, &one, &other] {
@@ -270,17 +270,17 @@ async fn a_slow_process_of_an_older_release_undoes_no_deletion() {
     let app = client(&engine, "app");
     let kept = push_large(&app, 1, &["v1", "v2"]).await;
     let deleted = push_large(&app, 2, &["v3"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     let old = shown(scene.layouts.as_ref(), "app").await;
     app.delete("v2").await.unwrap();
     app.delete(deleted).await.unwrap();
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     write_as_before(scene.layouts.as_ref(), &old).await;
     let engine = scene.start().await;
     let app = client(&engine, "app");
     assert_eq!(app.tags().await, ["v1"]);
     app.push_image(3, &["v4"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(
         (app.tags().await, app.resolve("v1").await),
         (vec!["v1".to_owned(), "v4".to_owned()], Some(kept))
@@ -314,12 +314,13 @@ async fn what_garbage_collection_removed_does_not_come_back() {
     push_large(&kept, 1, &["v1"]).await;
     let deleted = push_large(&kept, 2, &["v2"]).await;
     let removed = push_large(&gone, 3, &["v1"]).await;
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     kept.delete(deleted).await.unwrap();
     gone.delete(removed).await.unwrap();
     for hours in [10, 20] {
-        let later =
-            engine.clone().with_wall_clock(WallClock::of(move || SystemTime::now() + HOUR * hours));
+        let later = engine
+            .clone()
+            .with_wall_clock(WallClock::new(move || SystemTime::now() + HOUR * hours));
         later.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     }
     // The process dies before it projects that. So the layouts still list everything.
@@ -327,7 +328,7 @@ async fn what_garbage_collection_removed_does_not_come_back() {
     let engine = scene.start().await;
     assert_eq!(client(&engine, "app").tags().await, ["v1"]);
     assert!(client(&engine, "gone").get("v1").await.is_err());
-    engine.content.project().await.unwrap();
+    engine.layouts.project().await.unwrap();
     assert_eq!(scene.layouts.repositories().await.unwrap(), [name("app")]);
     assert!(!shown(scene.layouts.as_ref(), "app").await.contains("\"v2\""));
     let registry: Arc<dyn Registry> = Arc::new(engine);

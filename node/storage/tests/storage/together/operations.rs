@@ -15,10 +15,8 @@ use zot_contract::{
     },
 };
 use zot_oci::Digest;
-use zot_storage::{
-    WallClock,
-    metadata::{MetadataStore, RowRange},
-};
+use zot_ports::metadata::{MetadataStore, RowRange};
+use zot_storage::WallClock;
 
 use super::{Stores, faults::EventfulMetadata, manifests::image};
 
@@ -226,7 +224,7 @@ async fn a_blob_that_was_deleted_since_is_not_there_again_because_its_upload_end
             move |again, client| {
                 async move {
                     // So late that it may try.
-                    let later = WallClock::of(|| SystemTime::now() + Duration::from_secs(120));
+                    let later = WallClock::new(|| SystemTime::now() + Duration::from_secs(120));
                     let again = SuiteClient {
                         registry: Arc::new(others.engine().with_wall_clock(later)),
                         ..again
@@ -279,7 +277,7 @@ async fn it_is_forgotten_what_ended_long_ago() {
         (0, 1)
     );
     let later = |days: u64| {
-        WallClock::of(move || SystemTime::now() + Duration::from_secs(days * 24 * 60 * 60))
+        WallClock::new(move || SystemTime::now() + Duration::from_secs(days * 24 * 60 * 60))
     };
     assert_eq!(
         stores.engine().with_wall_clock(later(6)).collector().forget_operations().await.unwrap(),

@@ -13,10 +13,11 @@ use zot_contract::{
     },
 };
 use zot_oci::Digest;
-use zot_storage::{
-    BlobAddress, BlobKey, GarbageCollector,
+use zot_ports::{
+    BlobAddress, BlobKey,
     metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction},
 };
+use zot_storage::GarbageCollector;
 
 use super::{
     Stores,

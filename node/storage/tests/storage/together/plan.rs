@@ -11,10 +11,10 @@ use zot_contract::suite::{
     content::{ManifestBuilder, blob_of, describe},
 };
 use zot_oci::{Digest, RepositoryName};
+use zot_ports::metadata::{RowKey, RowKind, RowRange};
 use zot_storage::{
     GarbageCollectionPlan, PlannedRemoval, RemovalReason, RetentionRules, TagDecision,
     UntaggedRules,
-    metadata::{RowKey, RowKind, RowRange},
 };
 
 use super::collect::{CollectionFixture, HOUR, push};

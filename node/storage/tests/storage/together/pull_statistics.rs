@@ -12,10 +12,8 @@ use zot_contract::{
     Registry,
     suite::{SuiteClient, content::describe},
 };
-use zot_storage::{
-    LocalEngine, LocalOptions, RetentionResult,
-    metadata::{RowCondition, RowKey, Transaction},
-};
+use zot_ports::metadata::{RowCondition, RowKey, Transaction};
+use zot_storage::{LocalEngine, LocalOptions, RetentionResult};
 
 use super::retention::{AllUntagged, HOUR, RECENT, RetentionFixture, client, counts, files};
 
@@ -43,10 +41,10 @@ async fn pulls_are_counted_for_the_tag_and_its_manifest_by_all_members_together(
             client.get(digest).await.unwrap();
         }
         assert_eq!(counts(&members[0]).await, BTreeMap::new());
-        let (one, other) = tokio::join!(members[0].save_pulls(), members[1].close(HOUR));
+        let (one, other) = tokio::join!(members[0].pulls.save_pulls(), members[1].close(HOUR));
         one.and(other).unwrap();
         assert_eq!(counts(&members[0]).await, expected);
-        members[0].save_pulls().await.unwrap();
+        members[0].pulls.save_pulls().await.unwrap();
         assert_eq!(counts(&members[0]).await, expected);
     }
 }
@@ -67,7 +65,7 @@ async fn signatures_are_not_counted_and_statistics_go_with_their_image() {
     for reference in [signature, "referrer".into(), referrer.digest.to_string(), "v2".into()] {
         client.get(reference).await.unwrap();
     }
-    engine.save_pulls().await.unwrap();
+    engine.pulls.save_pulls().await.unwrap();
     let expected = BTreeMap::from([("v2".to_owned(), 1), (image.digest.to_string(), 1)]);
     assert_eq!(counts(&engine).await, expected);
     client.delete("v2").await.unwrap();
@@ -79,7 +77,7 @@ async fn signatures_are_not_counted_and_statistics_go_with_their_image() {
     client.get(image.digest).await.unwrap();
     scene.pass(1);
     engine.collector().collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
-    engine.save_pulls().await.unwrap();
+    engine.pulls.save_pulls().await.unwrap();
     assert_eq!(counts(&engine).await, BTreeMap::new());
 }
 
@@ -161,7 +159,7 @@ async fn statistics_begin_again_when_a_layout_is_copied_in() {
     let options = LocalOptions { root: directory.path().to_owned(), durable: false, dedupe: true };
     let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
     client(&local.engine).push_image(1, &["v1"]).await;
-    local.engine.content.project().await.unwrap();
+    local.engine.layouts.project().await.unwrap();
     let since = async |repository: &str| {
         let planned = local
             .engine
@@ -188,6 +186,6 @@ async fn statistics_begin_again_when_a_layout_is_copied_in() {
     // In a bucket, layouts are looked for in the background.
     copy("c");
     tokio::time::sleep(Duration::from_millis(2)).await;
-    local.engine.content.take_over_layouts().await.unwrap();
+    local.engine.layouts.take_over_layouts().await.unwrap();
     assert!(since("c").await > found);
 }

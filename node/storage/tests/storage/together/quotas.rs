@@ -14,10 +14,8 @@ use zot_contract::{
     suite::{SuiteClient, content::blob_of},
 };
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{
-    Engine, QuotaCounters, SpaceQuota,
-    metadata::{MetadataStore, RowCondition, RowKey, Transaction},
-};
+use zot_ports::metadata::{MetadataStore, RowCondition, RowKey, Transaction};
+use zot_storage::{Engine, QuotaCounters, SpaceQuota};
 
 use super::{
     Stores,
@@ -56,12 +54,12 @@ pub(super) fn client(engine: &Engine, repository: &str) -> SuiteClient {
 }
 
 async fn recount(stores: &Stores) -> bool {
-    engine(stores).content.recount_quotas(Duration::ZERO).await.unwrap()
+    engine(stores).quotas.recount_quotas(Duration::ZERO).await.unwrap()
 }
 
 async fn usage(engine: &Engine) -> [Option<u64>; 2] {
     let usage: Vec<_> =
-        engine.content.quota_usage().await.into_iter().map(|quota| quota.used).collect();
+        engine.quotas.quota_usage().await.into_iter().map(|quota| quota.used).collect();
     usage.try_into().unwrap()
 }
 
@@ -129,7 +127,7 @@ async fn every_process_learns_what_the_others_stored() {
     let (one, other) = (engine(&stores), engine(&stores));
     assert_eq!(usage(&other).await, [Some(0); 2]);
     let saving = one.clone();
-    let saving = tokio::spawn(async move { saving.content.keep_saving_usage().await });
+    let saving = tokio::spawn(async move { saving.quotas.keep_saving_usage().await });
     client(&one, "a/x").push_blob(blob_of(1, 900_000)).await;
     tokio::time::sleep(Duration::from_millis(2500)).await;
     assert_eq!(usage(&other).await, [Some(900_000), Some(0)]);
@@ -283,14 +281,14 @@ async fn a_recount_corrects_what_changes_at_the_same_time_left() {
 async fn a_recount_comes_when_it_is_due() {
     let stores = counted(true).await;
     let day = Duration::from_secs(24 * 60 * 60);
-    assert!(!engine(&stores).content.recount_quotas(day).await.unwrap());
-    let tomorrow = zot_storage::WallClock::of(move || SystemTime::now() + 2 * day);
-    assert!(engine(&stores).with_wall_clock(tomorrow).content.recount_quotas(day).await.unwrap());
+    assert!(!engine(&stores).quotas.recount_quotas(day).await.unwrap());
+    let tomorrow = zot_storage::WallClock::new(move || SystemTime::now() + 2 * day);
+    assert!(engine(&stores).with_wall_clock(tomorrow).quotas.recount_quotas(day).await.unwrap());
     // Another pattern before it may take repositories away from a quota.
     let quota = |name: &str| SpaceQuota { name: name.to_owned(), limit: LIMIT };
     let other =
         stores.engine().with_quotas(QuotaCounters::new(vec![quota("a/x"), quota("b/*")], |_| None));
     assert_eq!(usage(&other).await, [None; 2]);
-    assert!(other.content.recount_quotas(day).await.unwrap());
+    assert!(other.quotas.recount_quotas(day).await.unwrap());
     assert_eq!(usage(&engine(&stores)).await, [Some(0); 2]);
 }

@@ -52,10 +52,10 @@ async fn a_project_counts_what_it_adopts_and_both_limits_apply() {
 
     // It has no manifest yet, so the count does not find it.
     unlimited.push_blob(blob_of(4, 20_000)).await;
-    engine.content.count_new_projects().await.unwrap();
+    engine.quotas.count_new_projects().await.unwrap();
     assert_eq!(usage(&limited).await[0], (Project, Some(10_000), Some(2200)));
     assert_eq!(usage(&unlimited).await[0], (Project, None, Some(20_000)));
-    assert!(engine.content.recount_quotas(Duration::ZERO).await.unwrap());
+    assert!(engine.quotas.recount_quotas(Duration::ZERO).await.unwrap());
     tokio::time::sleep(Duration::from_secs(2)).await;
     let expected = [(Project, None, Some(21_100)), (Group, Some(50_000), Some(23_300))];
     assert_eq!(usage(&unlimited).await, expected);
@@ -84,7 +84,7 @@ async fn an_open_upload_stays_with_its_project_when_an_older_one_is_deleted() {
     let (uploading, other) = (client(&engine, "b"), client(&engine, "c"));
     uploading.append(uploading.open().await, UploadChunk::of(blob_of(1, 900))).await.unwrap();
 
-    engine.content.replace_limits(quotas(&["b", "c"]), None).await;
+    engine.quotas.replace(quotas(&["b", "c"])).await;
     other.push_blob(blob_of(2, 900)).await;
     assert_eq!(refusing(&uploading, 900).await, "project b");
 }
@@ -101,10 +101,10 @@ async fn the_report_has_the_fullest_projects_that_have_a_limit() {
     };
     let of = |name: &RepositoryName| name.as_str().split('/').next()?.parse::<usize>().ok();
     let quotas = || QuotaCounters::with_projects(None, (0..30).map(project).collect(), of);
-    stores.engine().with_quotas(quotas()).content.count_new_projects().await.unwrap();
+    stores.engine().with_quotas(quotas()).quotas.count_new_projects().await.unwrap();
 
     // Another process, which has read no usage yet.
-    let report = stores.engine().with_quotas(quotas()).content.quota_usage().await;
+    let report = stores.engine().with_quotas(quotas()).quotas.quota_usage().await;
     let first: Vec<_> = report.iter().take(3).map(|it| (it.quota.as_str(), it.used)).collect();
     let expected = [("project 29", Some(1100)), ("project 7", Some(1100)), ("project 1", Some(0))];
     assert_eq!((first.as_slice(), report.len()), (expected.as_slice(), 20));

@@ -93,7 +93,7 @@ async fn abandoned_uploads_end_when_their_room_is_needed() {
     let x = client(&engine, "a/x");
     let killed = x.open().await;
     x.append(killed, streamed(6, true)).await.unwrap_err();
-    engine.count_open_uploads().await.unwrap();
+    engine.upload_manager().count_open_uploads().await.unwrap();
     let small = hold(&x, 100_000).await.unwrap();
     assert_eq!(x.status(killed).await.unwrap(), 600_000, "it can be resumed while there is room");
     let retry = hold(&x, 600_000).await.unwrap();
@@ -110,12 +110,12 @@ async fn the_uploads_of_other_processes_count() {
     let (one, other) = (engine(&stores), engine(&stores));
     let (x, y) = (client(&one, "a/x"), client(&other, "a/y"));
     let first = hold(&x, 600_000).await.unwrap();
-    other.count_open_uploads().await.unwrap();
+    other.upload_manager().count_open_uploads().await.unwrap();
     assert!(is_over(hold(&y, 600_000).await, 600_000));
     // Nothing is refused because of an upload that has ended since the last count.
     x.cancel(first).await.unwrap();
     let second = hold(&y, 600_000).await.unwrap();
-    one.count_open_uploads().await.unwrap();
+    one.upload_manager().count_open_uploads().await.unwrap();
     tokio::time::advance(Duration::from_secs(301)).await;
     hold(&x, 600_000).await.unwrap();
     assert!(has_ended(&y, second).await);

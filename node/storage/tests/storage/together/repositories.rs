@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use futures::{FutureExt, future::join_all};
 use zot_contract::{Registry, RegistryError, suite::SuiteClient};
-use zot_storage::{Engine, RepositoryLimit, metadata::MetadataStore};
+use zot_ports::metadata::MetadataStore;
+use zot_storage::{Engine, RepositoryLimit};
 
 use super::{
     Stores,

@@ -13,14 +13,16 @@ use std::{
 use futures::FutureExt;
 use zot_contract::{
     ManifestPush, OriginalPush, Registry,
-    suite::SuiteClient,
-    suite::content::{ManifestBuilder, describe},
+    suite::{
+        SuiteClient,
+        content::{ManifestBuilder, describe},
+    },
 };
 use zot_oci::RepositoryName;
+use zot_ports::metadata::{RowCondition, RowKey, Transaction};
 use zot_storage::{
     Engine, ImageTimes, KnownTimes, LocalEngine, LocalOptions, RetentionDecision, RetentionResult,
     RetentionRules, UntaggedRules, WallClock,
-    metadata::{RowCondition, RowKey, Transaction},
 };
 
 use super::{
@@ -112,7 +114,7 @@ impl RetentionFixture {
 
     fn timed(&self, engine: Engine) -> Engine {
         let hours = self.hours.clone();
-        let wall = WallClock::of(move || {
+        let wall = WallClock::new(move || {
             UNIX_EPOCH + HOUR * u32::try_from(hours.load(Ordering::Relaxed)).unwrap()
         });
         engine.with_wall_clock(wall).with_collection(HOUR)
@@ -134,7 +136,7 @@ pub(super) fn client(engine: &Engine) -> SuiteClient {
 
 /// How often each tag and manifest was pulled.
 pub(super) async fn counts(engine: &Engine) -> BTreeMap<String, u64> {
-    let pulls = engine.content.pulls(&"a".parse().unwrap()).await.unwrap();
+    let pulls = engine.pulls.pulls(&"a".parse().unwrap()).await.unwrap();
     pulls.into_iter().map(|(reference, pulls)| (reference.to_string(), pulls.count)).collect()
 }
 
@@ -169,7 +171,7 @@ async fn tags_that_no_client_used_go_and_can_be_restored() {
         );
         assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().tags, 2);
         assert_eq!(client.tags().await, ["by-digest", "by-tag", "new"]);
-        let past = engine.past_tags(&client.repository, None).await.unwrap();
+        let past = engine.tag_history().past_tags(&client.repository, None).await.unwrap();
         assert!(
             past.iter().all(|past| past.digest == old
                 && past.was_deleted
@@ -177,6 +179,7 @@ async fn tags_that_no_client_used_go_and_can_be_restored() {
             "{past:?}"
         );
         engine
+            .tag_history()
             .restore_tag(&client.cx, &client.repository, &"unused".parse().unwrap(), &old)
             .await
             .unwrap();
@@ -251,7 +254,7 @@ async fn manifests_without_tags_go_by_their_own_rules() {
     for reference in [pulled, index.digest] {
         client.get(reference).await.unwrap();
     }
-    engine.save_pulls().await.unwrap();
+    engine.pulls.save_pulls().await.unwrap();
     let untagged = client.resolve("moved").await.unwrap();
     client.push_image(5, &["moved"]).await;
     let retained = engine.collector().retain(&RECENT, &|_| true).await.unwrap();
@@ -327,7 +330,7 @@ async fn an_image_whose_tag_is_a_digest_is_kept_and_removed_like_any_other() {
     engine.collector().retain(&with_referrers, &|_| true).await.unwrap();
     assert_eq!(client.tags().await, tags);
     client.get(&tags[0]).await.unwrap();
-    engine.save_pulls().await.unwrap();
+    engine.pulls.save_pulls().await.unwrap();
     assert_eq!(counts(&engine).await.len(), 2, "its pulls count too");
     scene.pass(3);
     assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().tags, 2);

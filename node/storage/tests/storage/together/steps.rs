@@ -12,7 +12,7 @@ use zot_contract::{
     },
 };
 use zot_oci::Digest;
-use zot_storage::metadata::MetadataStore;
+use zot_ports::metadata::MetadataStore;
 
 use super::{
     Stores,

@@ -311,7 +311,7 @@ async fn an_upload_whose_process_died_at_its_end_goes_on_where_it_was_acknowledg
             let (stores, bytes) = (Stores::new(), blob_of(6, first + last));
             let operation = OperationAttempt { id: OperationId::new(), again: false };
             let (upload, stuck) = stuck_at_its_end(&stores, operation, &bytes, first).await;
-            let later = WallClock::of(|| SystemTime::now() + Duration::from_secs(120));
+            let later = WallClock::new(|| SystemTime::now() + Duration::from_secs(120));
             let registry: Arc<dyn Registry> = Arc::new(stores.engine().with_wall_clock(later));
             let two = SuiteClient::new(&registry, "a");
             assert_eq!(two.status(upload).await.unwrap(), first as u64);
@@ -396,9 +396,12 @@ async fn an_upload_that_is_being_written_to_is_not_given_up() {
         async move { client.append(upload, chunk).await }
     });
     hold.reached().await;
-    one.reap_open_uploads(Duration::from_secs(3600)).await.unwrap();
+    one.upload_manager().reap_open_uploads(Duration::from_secs(3600)).await.unwrap();
     assert!(stores.sessions.list().await.unwrap()[0].1 > opened[0].1);
-    assert_eq!(two.reap_saved_uploads(Duration::from_secs(3600)).await.unwrap(), 0);
+    assert_eq!(
+        two.upload_manager().reap_saved_uploads(Duration::from_secs(3600)).await.unwrap(),
+        0
+    );
     hold.release();
     assert_eq!(writer.await.unwrap().unwrap(), 2 * LARGE as u64);
 }
@@ -416,9 +419,12 @@ async fn one_process_gives_up_what_nobody_continues() {
     .await
     .unwrap();
     append(&one, upload).await.unwrap();
-    assert_eq!(two.reap_saved_uploads(Duration::from_secs(3600)).await.unwrap(), 0);
+    assert_eq!(
+        two.upload_manager().reap_saved_uploads(Duration::from_secs(3600)).await.unwrap(),
+        0
+    );
     append(&one, upload).await.unwrap();
-    assert_eq!(two.reap_saved_uploads(Duration::ZERO).await.unwrap(), 1);
+    assert_eq!(two.upload_manager().reap_saved_uploads(Duration::ZERO).await.unwrap(), 1);
     assert_eq!(stores.blobs.staged().await.unwrap(), []);
     assert!(matches!(append(&one, upload).await, Err(RegistryError::UploadUnknown { .. })));
 }

@@ -16,7 +16,7 @@ use zot_graph::{GraphOptions, RegistryRepository, RootWrite};
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue, natural_order};
 use zot_registry_client::{PeerError, TargetClient, TargetState};
-use zot_storage::{ChangeCursor, ContentStore, KnownChange, StampedChange};
+use zot_storage::{ChangeCursor, KnownChange, SiteChanges, StampedChange};
 
 use self::{
     deletion::{IndexContents, ManifestsInUse},
@@ -112,8 +112,8 @@ impl ChangeRecipient for PushTarget {
             in_use: OnceCell::new(),
         };
         let pushed = match references {
-            Some(references) => push.push_queued(&engine.content, references).await,
-            None => push.push_all(&engine.content).await,
+            Some(references) => push.push_queued(&engine.site_changes(), references).await,
+            None => push.push_all(&engine.site_changes()).await,
         };
         match &pushed {
             Err(PeerError::Unreachable { reason, .. }) => self.peer.progress.unreachable(reason),
@@ -126,24 +126,24 @@ impl ChangeRecipient for PushTarget {
 impl RepositoryPush<'_> {
     async fn push_queued(
         &self,
-        content: &ContentStore,
+        site: &SiteChanges,
         references: &[ManifestReference],
     ) -> Result<Vec<FailedChange>, PeerError> {
         // New tags must not overtake those that wait for the first comparison, which reports its
         // own failures.
         if self.target.peer.progress.awaits_first_comparison(self.source.name) {
-            self.push_all(content).await?;
+            self.push_all(site).await?;
         }
-        let changes = content.last_changes(self.source.name, references).await;
+        let changes = site.last_changes(self.source.name, references).await;
         self.push_changes(changes.map_err(PeerError::failed)?, true).await
     }
 
-    async fn push_all(&self, content: &ContentStore) -> Result<Vec<FailedChange>, PeerError> {
+    async fn push_all(&self, site: &SiteChanges) -> Result<Vec<FailedChange>, PeerError> {
         let (mut all, mut from) = (Vec::new(), Some(ChangeCursor::default()));
         while let Some(cursor) = from.take() {
             let changes;
             (changes, from) =
-                content.all_changes(self.source.name, cursor).await.map_err(PeerError::failed)?;
+                site.all_changes(self.source.name, cursor).await.map_err(PeerError::failed)?;
             all.extend(changes);
         }
         // Tags from an image layout have no push times.

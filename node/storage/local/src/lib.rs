@@ -1,0 +1,20 @@
+//! The storage driver for a local directory: rows in redb, and everything else in files.
+
+mod backups;
+pub mod blobs;
+mod distribution;
+mod layouts;
+mod lock;
+mod metadata;
+mod parallel;
+mod paths;
+mod sessions;
+
+pub use backups::BackupDirectory;
+pub use blobs::FilesystemBlobs;
+pub use distribution::DistributionDirectory;
+pub use layouts::FilesystemLayouts;
+pub use lock::DirectoryLock;
+pub use metadata::{RedbMetadata, keep_users};
+pub use paths::StoragePaths;
+pub use sessions::FilesystemSessions;

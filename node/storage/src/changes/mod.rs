@@ -1,0 +1,18 @@
+//! Builds the rows of changes to tags and manifests. It commits nothing, so that callers keep their
+//! own batches.
+
+mod manifest_rows;
+mod origin;
+mod tags;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::{
+    manifest_rows::PushTransactions,
+    tags::{CheckedTag, first_tag, undeletable},
+};
+pub use self::{
+    manifest_rows::{PushRows, packed},
+    origin::ChangeOrigin,
+    tags::{TagError, TagPlanner, TagTarget},
+};
