@@ -131,8 +131,8 @@ impl ManifestWriter {
             return Err(RegistryError::DigestMismatch { expected: push.digest, found });
         }
         self.layouts.find_layout(repository).await?;
-        self.check_annotations(cx, repository, &manifest, &push).await?;
         self.layouts.compare_layout(repository).await;
+        self.check_annotations(cx, repository, &manifest, &push).await?;
         let _name = self.content.storing(&push.digest).await;
         let row = self.store_manifest(cx, repository, &manifest, &push).await?;
         let row = ManifestRow { pushed_by, ..row };
