@@ -91,7 +91,8 @@ pub use piece::{
 };
 pub use policies::{
     DESCRIBED_TAGS_MAX, HELD_UNTIL_CONFIRMED_UNIX_MS, PREVIEWED_REMOVALS_MAX, QuotaKind,
-    QuotaStatus, RetentionPreview, RetentionRemoval, TagConflict, TagProtection, TagStatus,
+    QuotaStatus, RetentionPreview, RetentionRemoval, TAG_RULES_VALID_FOR, TagConflict,
+    TagProtection, TagStatus,
 };
 pub use projects::{
     PROJECT_READS_MAX, PROJECT_RESPONSE_BYTES, PROJECT_ROW_BYTES_MAX, PROJECT_WRITES_MAX,

@@ -1,6 +1,11 @@
 //! The effects of policies on a repository: immutable tags, retention and quotas.
 
+use std::time::Duration;
+
 use zot_oci::{Digest, Tag};
+
+/// How long after it has read the immutable tag rules a node may begin to commit a change of a tag.
+pub const TAG_RULES_VALID_FOR: Duration = Duration::from_millis(500);
 
 /// The most tags that one call describes.
 pub const DESCRIBED_TAGS_MAX: usize = 1000;

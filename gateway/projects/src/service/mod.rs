@@ -12,7 +12,7 @@ mod roles;
 use std::{fmt, sync::Arc, time::Duration};
 
 use zot_auth::RECENT_LOGIN;
-use zot_contract::{CallContext, Registry};
+use zot_contract::{CallContext, Registry, TAG_RULES_VALID_FOR};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::{
@@ -28,6 +28,10 @@ use crate::{
     file_settings::FileSettings,
     plan::{ChangePlan, PlannedChanges},
 };
+
+/// How long changes that were checked against the previous immutable tag rules may still commit: half of
+/// it is for the commit itself.
+const TAG_RULES_APPLY_AFTER: Duration = TAG_RULES_VALID_FOR.saturating_mul(2);
 
 /// How often a write is planned again because other writes came first, and its pauses.
 const CONFLICTS_MAX: usize = 30;
@@ -119,7 +123,9 @@ impl ProjectService {
     pub(crate) async fn write(&self, build: PlanBuilder<'_>) -> Result<WriteOutcome, ProjectError> {
         let (actor, request) = (self.caller.name().to_owned(), self.caller.request.clone());
         let author = ChangeAuthor { actor, request };
-        let (_turn, mut pauses) = (self.directory.write_turn().await, PAUSES);
+        let turn = self.directory.write_turn().await;
+        let mut pauses = PAUSES;
+        let mut has_new_tag_rules = false;
         let (mut changes, mut conflicts) = (Vec::new(), 0);
         let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         'planning: while conflicts < CONFLICTS_MAX {
@@ -135,6 +141,7 @@ impl ProjectService {
                     continue 'planning;
                 }
                 let audit = transaction.audit.clone();
+                has_new_tag_rules |= sets_tag_rules(&snapshot, &transaction);
                 let committed = self.directory.commit(&snapshot, &author, transaction).await;
                 if matches!(committed, Err(ProjectWriteError::Conflict)) {
                     conflicts += 1;
@@ -143,6 +150,10 @@ impl ProjectService {
                 }
                 (snapshot, expected) = (committed?, expected + 1);
                 changes.extend(audit);
+            }
+            drop(turn);
+            if has_new_tag_rules {
+                tokio::time::sleep(TAG_RULES_APPLY_AFTER).await;
             }
             return Ok(WriteOutcome { snapshot, changes, notes, warnings });
         }
@@ -222,4 +233,13 @@ impl fmt::Debug for ProjectService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ProjectService").field("caller", &self.caller).finish_non_exhaustive()
     }
+}
+
+/// Whether a transaction gives a project immutable tag rules that it does not have.
+fn sets_tag_rules(snapshot: &ProjectSnapshot, transaction: &ProjectTransaction) -> bool {
+    transaction.changes.iter().any(|change| {
+        let ProjectChange::PutProject(project) = change else { return false };
+        let before = snapshot.project(&project.name).map(|entry| &entry.project.immutable_tags);
+        project.immutable_tags.iter().any(|rule| before.is_none_or(|rules| !rules.contains(rule)))
+    })
 }

@@ -355,3 +355,13 @@ async fn an_administrator_without_update_sees_everything_and_changes_nothing() {
         registry.refuses("viewer", request, body, "403").await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn saving_a_new_immutable_tag_rule_waits_for_changes_in_progress() {
+    let registry = team(&[]).await;
+    for (rules, waits) in [(json!([{"tags": ["v*"]}]), true), (json!([]), false)] {
+        let begun = tokio::time::Instant::now();
+        registry.ok("alice", "PATCH /projects/a", json!({"immutableTags": rules})).await;
+        assert_eq!(begun.elapsed() > zot_contract::TAG_RULES_VALID_FOR, waits);
+    }
+}

@@ -21,7 +21,7 @@ use zot_ports::{
 use super::images::{TreeBlob, TreeImage, WantedTag};
 use crate::{
     ContentStore, Result,
-    changes::{ChangeOrigin, PushRows, TagError, TagTarget, packed},
+    changes::{ChangeOrigin, PushRows, TagError, TagPlanner, TagTarget, packed},
     content::uncondemned,
     engine::ManifestWriter,
     quota::CacheSize,
@@ -79,7 +79,7 @@ impl AdoptionWriter<'_> {
             .collect();
         let places = self.tree.keep(files).await?;
         let mut attempts = ConflictRetries::default();
-        while !self.commit(self.blob_changes(blobs, &places, true).await?, report).await? {
+        while !self.commit(self.blob_changes(blobs, &places, true).await?, None, report).await? {
             attempts.again().await?;
         }
         self.create_repository().await?;
@@ -87,7 +87,7 @@ impl AdoptionWriter<'_> {
             attempts.again().await?;
         }
         // Garbage collection may have removed a blob before it saw the new link.
-        while !self.commit(self.blob_changes(blobs, &places, false).await?, report).await? {
+        while !self.commit(self.blob_changes(blobs, &places, false).await?, None, report).await? {
             attempts.again().await?;
         }
         drop(names);
@@ -201,7 +201,7 @@ impl AdoptionWriter<'_> {
                 groups.extend(self.manifest_changes(image, stored, tags).await?);
             }
         }
-        self.commit(groups, report).await
+        self.commit(groups, Some(&planner), report).await
     }
 
     /// Whether an absent manifest was deleted here after Distribution last got it.
@@ -344,7 +344,12 @@ impl AdoptionWriter<'_> {
 
     /// Commits groups in their order, in as few transactions as possible. Returns `false` at the first
     /// conflict.
-    async fn commit(&self, groups: Vec<ChangeGroup>, report: &mut MigrationReport) -> Result<bool> {
+    async fn commit(
+        &self,
+        groups: Vec<ChangeGroup>,
+        planner: Option<&TagPlanner<'_>>,
+        report: &mut MigrationReport,
+    ) -> Result<bool> {
         let mut groups = groups.into_iter().peekable();
         while let Some(mut all) = groups.next() {
             // A transaction changes a row once, and the groups of a large manifest repeat rows.
@@ -357,8 +362,12 @@ impl AdoptionWriter<'_> {
                 all.added.merge(next.added);
                 all.new_bytes += next.new_bytes;
             }
-            let transaction = Transaction { changes: all.changes, adds_content: true };
-            if self.content.metadata.commit(transaction).await? == CommitOutcome::Conflict {
+            let transaction = Transaction { adds_content: true, ..Transaction::of(all.changes) };
+            let outcome = match planner {
+                Some(planner) => planner.commit(transaction).await?,
+                None => self.content.metadata.commit(transaction).await?,
+            };
+            if outcome == CommitOutcome::Conflict {
                 return Ok(false);
             }
             report.merge(all.added);

@@ -84,6 +84,7 @@ impl PushRows {
         Transaction {
             changes: self.own.into_iter().chain(groups.flatten()).collect(),
             adds_content: true,
+            precondition: None,
         }
     }
 

@@ -1,6 +1,7 @@
-//! Builds the rows of changes to tags and manifests. It commits nothing, so that callers keep their
-//! own batches.
+//! Builds the rows of changes to tags and manifests. Callers keep their own batches, and commit
+//! them with [`TagPlanner::commit`].
 
+mod checked_rules;
 mod manifest_rows;
 mod origin;
 mod tags;

@@ -5,14 +5,21 @@
 //! concurrent pushes of different manifests to an immutable tag, exactly one creates it, and the others
 //! start over and are refused.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
-use zot_contract::{CallContext, RegistryError, TagPush, TagRule};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use zot_contract::{CallContext, RegistryError, TagProtection, TagPush, TagRule};
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
-use zot_ports::metadata::{Key, RowChange, RowCondition, RowKey, Stored, Table, Writable};
+use zot_ports::metadata::{
+    CommitOutcome, Key, RowChange, RowCondition, RowKey, Stored, Table, Transaction, Writable,
+};
 
-use super::origin::{ChangeOrigin, ChangeStamp};
+use super::{
+    checked_rules::CheckedRules,
+    origin::{ChangeOrigin, ChangeStamp},
+};
 use crate::{
     content::ContentStore,
     events::{EventOutbox, NewEvents},
@@ -59,6 +66,10 @@ pub struct TagPlanner<'a> {
     pub(crate) origin: ChangeOrigin<'a>,
     /// Whether the rules are new enough for deletions.
     are_rules_fresh: bool,
+    /// The start of the first refresh of the rules.
+    refreshed: Option<Instant>,
+    /// The protection of each tag that was checked.
+    protections: Vec<(Tag, TagProtection)>,
     /// The manifests that have lost a tag. A transaction may write their candidate only once.
     replaced: HashSet<Digest>,
 }
@@ -111,6 +122,8 @@ impl<'a> TagPlanner<'a> {
             repository,
             origin,
             are_rules_fresh: false,
+            refreshed: None,
+            protections: Vec::new(),
             replaced: HashSet::new(),
         }
     }
@@ -132,6 +145,36 @@ impl<'a> TagPlanner<'a> {
         Ok(tags.into_iter().flat_map(|tag| tag.rows).collect())
     }
 
+    /// Commits planned rows. It is a conflict if the rules for one of the tags have changed.
+    #[boxed]
+    pub async fn commit(&self, mut transaction: Transaction) -> crate::Result<CommitOutcome> {
+        let has_tag = transaction.changes.iter().any(|change| TagTable::id(&change.key).is_some());
+        if let Some(refreshed) = self.refreshed.filter(|_| has_tag) {
+            transaction.precondition = Some(Arc::new(CheckedRules {
+                rules: self.rules.clone(),
+                repository: self.repository.clone(),
+                tags: self.protections.clone(),
+                refreshed: Mutex::new(refreshed),
+            }));
+        }
+        if transaction.is_outdated().await? {
+            return Ok(CommitOutcome::Conflict);
+        }
+        self.content.metadata.commit(transaction).await
+    }
+
+    async fn refresh_rules(&mut self, is_destructive: bool) -> crate::Result<()> {
+        self.refreshed.get_or_insert_with(Instant::now);
+        self.rules.refresh_tag_rules(is_destructive).await
+    }
+
+    /// Returns the protection that the name of a tag has, and records it for the commit.
+    fn record_protection(&mut self, tag: &Tag) -> crate::Result<TagProtection> {
+        let protection = self.rules.protection_by_name(self.repository, tag)?;
+        self.protections.push((tag.clone(), protection));
+        Ok(protection)
+    }
+
     /// Begins the events of the change.
     pub(crate) async fn events(&self) -> crate::Result<NewEvents<'a>> {
         match self.outboxes.filter(|_| self.origin.reports().has_event) {
@@ -142,7 +185,7 @@ impl<'a> TagPlanner<'a> {
 
     /// Fails if one of the tags is immutable and would point to another manifest.
     pub(crate) async fn check(
-        &self,
+        &mut self,
         tags: Vec<(TagPush, Option<Stored<TagTable>>)>,
         digest: &Digest,
         manifest: Option<&Manifest>,
@@ -150,12 +193,12 @@ impl<'a> TagPlanner<'a> {
         if !tags.is_empty() {
             let moves =
                 tags.iter().flat_map(|(_, current)| current).any(|row| row.digest != digest.into());
-            self.rules.refresh_tag_rules(moves).await?;
+            self.refresh_rules(moves).await?;
         }
         let mut checked = Vec::with_capacity(tags.len());
         for (push, current) in tags {
             let tag = &push.tag;
-            let is_fixed = self.rules.protection_by_name(self.repository, tag)?.prevents_move;
+            let is_fixed = self.record_protection(tag)?.prevents_move;
             let mut tombstone = None;
             let fixed_to = match &current {
                 _ if !is_fixed => None,
@@ -263,11 +306,16 @@ impl<'a> TagPlanner<'a> {
         row: Stored<TagTable>,
     ) -> Result<Vec<RowChange>> {
         if !self.are_rules_fresh {
-            self.rules.refresh_tag_rules(true).await?;
+            self.refresh_rules(true).await?;
             self.are_rules_fresh = true;
         }
         let digest = row.target()?;
-        let protection = self.rules.tag_protection(self.repository, tag, &digest).await?;
+        let mut protection = self.record_protection(tag)?;
+        if protection.is_protected()
+            && self.rules.is_attached_by(self.repository, tag, &digest).await?
+        {
+            protection = TagProtection::default();
+        }
         if protection.prevents_delete {
             return Err(undeletable(self.repository, tag, &digest));
         }

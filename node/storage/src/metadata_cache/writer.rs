@@ -77,6 +77,9 @@ impl MetadataCache {
             for (key, expect) in keys.iter().zip(try_join_all(revocations).await?) {
                 guarded.delete(key.clone(), expect);
             }
+            if transaction.is_outdated().await? {
+                return Ok(CommitOutcome::Conflict);
+            }
             if self.observed(self.database.commit(guarded).await)? == CommitOutcome::Committed {
                 // The commit itself may be the first call to reach a new primary.
                 self.wait_for_lost_leases().await;

@@ -13,7 +13,7 @@ mod retries;
 pub(crate) mod suite;
 mod table;
 
-use std::fmt::Debug;
+use std::{fmt::Debug, sync::Arc};
 
 use bytes::Bytes;
 
@@ -145,6 +145,16 @@ pub struct Transaction {
     /// Whether they add content, as a push does. A store on a full disk refuses these first, so
     /// that deletions still work. Stores without such a limit ignore it.
     pub adds_content: bool,
+    /// The caller checks it before the commit. A store that waits for read leases checks it again
+    /// afterwards, and reports a conflict if it no longer holds. Drivers ignore it.
+    pub precondition: Option<Arc<dyn CommitPrecondition>>,
+}
+
+/// A condition of a transaction that is not about the rows of its store, so it cannot be atomic.
+#[boxed]
+pub trait CommitPrecondition: Debug + Send + Sync {
+    /// Whether the transaction may be committed now.
+    async fn holds(&self) -> Result<bool>;
 }
 
 /// A change to one row.
@@ -224,7 +234,15 @@ impl Transaction {
 
     /// Creates a transaction with these changes, which add no content.
     pub fn of(changes: Vec<RowChange>) -> Self {
-        Self { changes, adds_content: false }
+        Self { changes, ..Self::default() }
+    }
+
+    /// Whether the transaction has a precondition that no longer holds.
+    pub async fn is_outdated(&self) -> Result<bool> {
+        match &self.precondition {
+            Some(precondition) => Ok(!precondition.holds().await?),
+            None => Ok(false),
+        }
     }
 
     /// Adds a change that writes a row.

@@ -4,6 +4,7 @@
 use futures::{StreamExt, stream};
 use zot_contract::{CallContext, CallSubject};
 use zot_oci::{Digest, RepositoryName, Tag};
+use zot_ports::metadata::{CommitOutcome, Transaction};
 use zot_timing::printable_time;
 
 use super::TagDecision;
@@ -67,12 +68,8 @@ impl GarbageCollector {
         {
             return Ok(false);
         }
-        let removal = match self
-            .manifest_writer
-            .tag_planner(cx, name, ChangeOrigin::Cleanup)
-            .untag(tag, row)
-            .await
-        {
+        let mut planner = self.manifest_writer.tag_planner(cx, name, ChangeOrigin::Cleanup);
+        let removal = match planner.untag(tag, row).await {
             Ok(removal) => removal,
             Err(TagError::Immutable { .. }) => return Ok(false),
             Err(TagError::Store(error)) => return Err(error),
@@ -82,7 +79,8 @@ impl GarbageCollector {
             .release_copy(name, &decision.digest, self.content.wall.unix_ms())
             .await
             .ok();
-        let is_removed = self.content.metadata.apply(removal).await?;
+        let is_removed =
+            planner.commit(Transaction::of(removal)).await? == CommitOutcome::Committed;
         if is_removed {
             let manifest = self.content.manifest_row(name, &decision.digest).await.ok().flatten();
             log_removed(decision, false, manifest.map(|manifest| manifest.media_type).as_deref());

@@ -36,10 +36,10 @@ impl ManifestWriter {
         let Some(row) = self.content.metadata.read(TagTable::key(repository, tag)).await? else {
             return Err(self.content.manifest_unknown(repository, &tag.clone().into()).await?);
         };
-        let mut transaction =
-            Transaction::of(self.tag_planner(cx, repository, origin).untag(tag, row).await?);
+        let mut planner = self.tag_planner(cx, repository, origin);
+        let mut transaction = Transaction::of(planner.untag(tag, row).await?);
         transaction.changes.extend(self.operations.ending(cx));
-        Ok(self.content.metadata.commit(transaction).await?)
+        Ok(planner.commit(transaction).await?)
     }
 
     pub(super) async fn try_delete(
@@ -113,7 +113,7 @@ impl ManifestWriter {
         }
         // Its references stay, so that garbage collection keeps its blobs for as long as it can be
         // restored.
-        Ok(self.content.metadata.commit(transaction).await?)
+        Ok(planner.commit(transaction).await?)
     }
 
     /// Adds the deletion of a manifest's tags to the transaction. Tags that do not fit are deleted
@@ -144,7 +144,7 @@ impl ManifestWriter {
         for mut some in packed(earlier, changes_max - 2) {
             some.changes.extend(unended.clone());
             some.push(projection_mark(planner.repository, digest));
-            if self.content.metadata.commit(some).await? == CommitOutcome::Conflict {
+            if planner.commit(some).await? == CommitOutcome::Conflict {
                 return Ok(CommitOutcome::Conflict);
             }
         }

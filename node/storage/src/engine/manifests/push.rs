@@ -72,7 +72,7 @@ impl ManifestWriter {
         let TagPlanner { cx, repository, .. } = planner;
         let (found, events) =
             tokio::try_join!(self.found_rows(repository, manifest, push), planner.events())?;
-        let tags = check_tags(&planner, manifest, push, &found).await?;
+        let tags = check_tags(&mut planner, manifest, push, &found).await?;
         let is_new_repository = !found.contains(RepositoryTable::key(repository));
         // Pulls of upstream images always work.
         if let Some(limit) = &self.repository_limit
@@ -135,12 +135,12 @@ impl ManifestWriter {
         let pending = self.layouts.journal_push(repository, (manifest, push, row), &found)?;
         let is_large = rows.len() + 1 + ending.iter().len() > self.content.metadata.changes_max();
         let outcome = if is_large {
-            self.push_in_steps(rows, &mark, ending, push).await?
+            self.push_in_steps(&planner, rows, &mark, ending, push).await?
         } else {
             let mut transaction = rows.into_transaction();
             transaction.changes.extend(ending);
             transaction.push(mark);
-            self.content.metadata.commit(transaction).await?
+            planner.commit(transaction).await?
         };
         if let Some(pending) = pending.filter(|_| outcome == CommitOutcome::Committed) {
             pending.acknowledge();
@@ -256,6 +256,7 @@ impl ManifestWriter {
 
     async fn push_in_steps(
         &self,
+        planner: &TagPlanner<'_>,
         rows: PushRows,
         mark: &RowChange,
         ending: Option<RowChange>,
@@ -273,7 +274,7 @@ impl ManifestWriter {
                 .iter()
                 .filter_map(|change| Some(TagTable::id(&change.key)?.1))
                 .collect();
-            if self.content.metadata.commit(transaction).await? == CommitOutcome::Conflict {
+            if planner.commit(transaction).await? == CommitOutcome::Conflict {
                 return Ok(CommitOutcome::Conflict);
             }
             // If the push starts over, the tags that it has written must not be in its way.
@@ -325,7 +326,7 @@ fn check_signature_tag(manifest: &Manifest, tag: &Tag) -> Result<()> {
 /// Checks the tags of a push against the rules and the client's permissions. Takes those out of the push
 /// that it must leave alone.
 async fn check_tags(
-    planner: &TagPlanner<'_>,
+    planner: &mut TagPlanner<'_>,
     manifest: &Manifest,
     push: &mut ManifestPush,
     found: &RowSet,

@@ -1,5 +1,6 @@
 //! Read leases and the metadata cache. The clock is paused, so times are exact.
 
+mod immutable_tags;
 mod world;
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
