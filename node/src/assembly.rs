@@ -130,6 +130,8 @@ impl StorageNode {
             routes.insert(route.clone(), serving(&stores[number], store));
             numbers.insert(route.clone(), number);
         }
+        let tag_rules = NodeTagRules::enforce(config, &projects, ownership, &stores);
+        stores::import_changed_layouts(&stores).await?;
         let project_markers = ProjectMarkers::open(config, &projects, &stores, &numbers).await?;
         let events = EventHub::open(config, &projects, &stores)?;
         let limit = RepositoryLimit::new(
@@ -171,7 +173,7 @@ impl StorageNode {
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
         let node = Self {
             registry: events.around(guarded(registry, &stores)),
-            tag_rules: NodeTagRules::enforce(config, &projects, ownership, &stores),
+            tag_rules,
             stores,
             routes: numbers,
             projects,

@@ -174,3 +174,25 @@ async fn a_restore_keeps_an_immutable_tag_and_a_regular_expression_is_refused() 
     assert_eq!(resolve(&registry.client(), "app", "v1").await, new.digest());
     assert_eq!(resolve(&registry.client(), "app", "latest").await, old.digest());
 }
+
+#[tokio::test]
+async fn an_index_that_changed_while_the_registry_was_stopped_moves_no_immutable_tag() {
+    let mut registry = Sandbox::builder().set("/storage/immutableTags", rules()).start().await;
+    let [old, new] = [1, 2].map(Image::small);
+    for (tag, image) in [("v1", &old), ("latest", &old), ("other", &new)] {
+        registry.client().push_image("app", tag, image).await;
+    }
+    registry.terminate().await;
+    let path = registry.root().join("app/index.json");
+    let read_index = || std::fs::read_to_string(&path).unwrap();
+    std::fs::write(&path, read_index().replace(&old.digest(), &new.digest()) + "\n").unwrap();
+
+    registry.restart().await;
+    assert_eq!(resolve(&registry.client(), "app", "v1").await, old.digest());
+    assert_eq!(resolve(&registry.client(), "app", "latest").await, new.digest());
+    wait::until("the index is corrected", async || {
+        read_index().matches(&old.digest()).count() == 1
+    })
+    .await;
+    assert_eq!(registry.logs().text().matches("ignored the change of an immutable tag").count(), 1);
+}

@@ -18,7 +18,7 @@ pub(super) async fn open(
     store: &StoreConfig,
     progress: Progress<'_>,
 ) -> Result<OpenedStore, BoxError> {
-    let local = LocalEngine::open(&options(store), progress).await?;
+    let local = LocalEngine::open_without_import(&options(store), progress).await?;
     let place = store.place();
     adopted(&place, local.adopted);
     let (engine, collector) = configured(local.engine.clone(), config, store)?;

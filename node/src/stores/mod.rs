@@ -114,6 +114,16 @@ pub(crate) async fn open(
     }
 }
 
+/// Imports what other tools have changed in image layouts. The stores must enforce the immutable tag
+/// rules by then.
+pub(crate) async fn import_changed_layouts(stores: &[OpenedStore]) -> Result<(), OpenStoreError> {
+    for store in stores {
+        let imported = store.engine.layouts.import_changed().await;
+        imported.map_err(|error| OpenStoreError::new(store.place(), error))?;
+    }
+    Ok(())
+}
+
 /// Gives an engine the options of its store. Returns what removes garbage from the store too.
 fn configured(
     engine: Engine,

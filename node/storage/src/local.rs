@@ -68,6 +68,18 @@ impl LocalEngine {
     /// there is no metadata, otherwise those that another tool has changed.
     #[boxed]
     pub async fn open(options: &LocalOptions, progress: Progress<'_>) -> Result<Self> {
+        let local = Self::open_without_import(options, progress).await?;
+        local.engine.layouts.import_changed().await?;
+        Ok(local)
+    }
+
+    /// Like [`Self::open`], but only finds the changed layouts. The caller sets the immutable tag rules,
+    /// and then calls [`ImageLayouts::import_changed`](crate::ImageLayouts::import_changed).
+    #[boxed]
+    pub async fn open_without_import(
+        options: &LocalOptions,
+        progress: Progress<'_>,
+    ) -> Result<Self> {
         let layout = StoragePaths::new(&options.root);
         let lock = lock(&layout)?;
         let (path, durable) = (layout.metadata(), options.durable);
@@ -86,9 +98,11 @@ impl LocalEngine {
         let adopted = adopt(layouts.as_ref(), metadata.as_ref(), options.dedupe, progress).await?;
         let content = ContentStore::new(metadata.clone(), blobs, options.dedupe, None);
         let projector = Arc::new(Projector::new(content.clone(), layouts.clone()));
-        if adopted.is_none() && projector.importer.take_over_all(layouts.stamps().await?).await? {
-            forget_pulls(metadata.as_ref()).await?;
-        } else if was_off && let Err(error) = forget_pulls(metadata.as_ref()).await {
+        if adopted.is_none() {
+            let changed = projector.importer.changed_layouts(layouts.stamps().await?).await?;
+            *projector.unimported.lock() = changed;
+        }
+        if was_off && let Err(error) = forget_pulls(metadata.as_ref()).await {
             // A full disk takes no changes, and clients can still pull from it.
             tracing::warn!(error = %chain(&error), "could not record the registry's downtime: retention may remove images that look unused");
         }

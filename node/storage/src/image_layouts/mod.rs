@@ -115,6 +115,17 @@ impl ImageLayouts {
         }
     }
 
+    /// Imports the layouts that [`LocalEngine::open_without_import`](crate::LocalEngine::open_without_import)
+    /// has found changed. While the immutable tag rules cannot be read, it leaves that to
+    /// [`Self::keep_projecting`].
+    #[boxed]
+    pub async fn import_changed(&self) -> Result<()> {
+        match &self.projector {
+            Some(projector) => projector.import_changed().await,
+            None => Ok(()),
+        }
+    }
+
     /// Keeps image layouts up to date until the future is dropped.
     #[boxed]
     pub async fn keep_projecting(&self) {
@@ -185,7 +196,9 @@ impl ImageLayouts {
     /// Whether the rows lack nothing that the image layouts list, as far as this process knows.
     /// Redis may lose rows while garbage is collected.
     pub fn has_all_rows(&self) -> bool {
-        self.projector.as_ref().is_none_or(|projector| projector.is_compared())
+        self.projector.as_ref().is_none_or(|projector| {
+            projector.is_compared() && projector.unimported.lock().is_empty()
+        })
     }
 
     /// Puts files back into the image layouts that another tool removed, so that other tools can

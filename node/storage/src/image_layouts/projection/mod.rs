@@ -75,6 +75,9 @@ const POLL_EVERY: Duration = Duration::from_secs(30);
 /// The pause after a round that failed.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 
+/// How often to check whether the immutable tag rules are known, while layouts wait for them.
+const CHECK_RULES_EVERY: Duration = Duration::from_secs(1);
+
 /// How often a file in the place of a layout is logged, and how many such files are remembered.
 const OBSTACLE_LOGGED_EVERY: Duration = Duration::from_secs(3600);
 const OBSTACLES_MAX: usize = 1024;
@@ -92,6 +95,8 @@ pub(crate) struct Projector {
     /// Held while an unknown layout is read into rows, so that concurrent requests do not all read
     /// it.
     finding: Mutex<()>,
+    /// Layouts that have changed while the registry was not running, until they are imported.
+    pub(crate) unimported: parking_lot::Mutex<Vec<RepositoryName>>,
     comparison: LayoutComparison,
     journal: PushJournal,
     logged_obstacles: parking_lot::Mutex<ExpiringCache<String, ()>>,
@@ -118,6 +123,7 @@ impl Projector {
             changed: Notify::new(),
             round: Mutex::new(()),
             finding: Mutex::new(()),
+            unimported: parking_lot::Mutex::default(),
             comparison: LayoutComparison::default(),
             journal: PushJournal::default(),
             logged_obstacles: parking_lot::Mutex::new(ExpiringCache::new(OBSTACLES_MAX)),
@@ -180,6 +186,40 @@ impl Projector {
         taken
     }
 
+    /// Imports the [unimported](Self::unimported) layouts. Those that change tags wait while the immutable tag
+    /// rules are unknown.
+    ///
+    /// A layout that cannot be read is left for later: its changes are taken over before its index is
+    /// next written.
+    pub(crate) async fn import_changed(&self) -> Result<()> {
+        let names = self.unimported.lock().clone();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let _one = self.round.lock().await;
+        let (any, postponed) = match self.importer.immutable_tags.refresh_tag_rules(false).await {
+            Ok(()) => (self.importer.take_over_each(names.into_iter()).await.0, Vec::new()),
+            Err(_) => self.importer.take_over_without_rules(names).await,
+        };
+        *self.unimported.lock() = postponed;
+        if any {
+            self.wake();
+            forget_pulls(self.content.metadata.as_ref()).await?;
+        }
+        Ok(())
+    }
+
+    /// Imports the layouts that had to wait for the rules: in a cluster with local storage, a node learns
+    /// those of projects only after it has joined.
+    async fn import_postponed(&self) {
+        while !self.unimported.lock().is_empty() {
+            if let Err(error) = self.import_changed().await {
+                tracing::warn!(error = %chain(&error), "could not record the import of image layouts: retention may remove images that look unused");
+            }
+            tokio::time::sleep(CHECK_RULES_EVERY).await;
+        }
+    }
+
     /// Notifies the projector of new marks.
     pub(crate) fn wake(&self) {
         self.changed.notify_one();
@@ -188,7 +228,7 @@ impl Projector {
     /// Projects, and compares the layouts with the rows when that is due, until the future is
     /// dropped.
     pub(crate) async fn run(&self) {
-        tokio::join!(self.keep_projecting(), self.keep_comparing());
+        tokio::join!(self.keep_projecting(), self.keep_comparing(), self.import_postponed());
     }
 
     async fn keep_projecting(&self) {

@@ -3,22 +3,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    future::ready,
     time::SystemTime,
 };
 
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use zot_contract::CallContext;
 use zot_oci::{Digest, Manifest, RepositoryName, Tag, media_types};
 use zot_ports::{
     blobs::BlobStore,
-    metadata::{ConflictRetries, RowChange},
+    metadata::{CommitOutcome, ConflictRetries, Transaction},
 };
 use zot_timing::unix_ms;
 
 use super::{
     LayoutImporter, RebuildResult, RebuildWriter,
     merge::{LayoutMergePlan, LayoutMergeResult, RecordedContent},
+    past_value::PastValue,
     repository::RepositoryRebuild,
 };
 use crate::{
@@ -30,6 +30,31 @@ use crate::{
 /// Tags written at a time: concurrent commits share one sync to disk.
 const WRITES_AT_A_TIME: usize = 32;
 
+/// The outcome of a tag's change in a layout.
+enum TagImport {
+    Changed,
+    /// A client has changed the tag or its manifest meanwhile, or it is no deletion by a user.
+    Skipped,
+    /// The tag can only point to `kept`. The layout points it to `refused`, or lacks it.
+    Refused {
+        tag: Tag,
+        kept: Digest,
+        refused: Option<Digest>,
+    },
+}
+
+impl TagImport {
+    /// Returns the refusal in an error, and fails with any other error.
+    fn refusal(error: TagError, refused: Option<Digest>) -> Result<Self> {
+        match error {
+            TagError::Immutable { tag, digest, .. } => {
+                Ok(Self::Refused { tag, kept: digest, refused })
+            }
+            TagError::Store(error) => Err(error),
+        }
+    }
+}
+
 impl LayoutImporter {
     /// Applies a plan. `blobs` is the store with the bytes, if the rows are older than the layout.
     pub(super) async fn apply(
@@ -40,7 +65,11 @@ impl LayoutImporter {
         unusable: usize,
         blobs: Option<&dyn BlobStore>,
     ) -> Result<LayoutMergeResult> {
-        let LayoutMergePlan { manifests, tags, deleted, unshown, past } = plan;
+        let LayoutMergePlan { manifests, tags, deleted, mut unshown, mut past } = plan;
+        if !tags.is_empty() || !deleted.is_empty() {
+            // Fails before the first write: a later merge would not move tags to manifests that the rows have.
+            self.immutable_tags.refresh_tag_rules(false).await?;
+        }
         let mut rows = RebuildWriter::new(self.content.metadata.as_ref(), None);
         let repository = RepositoryRebuild::new(
             self.layouts.as_ref(),
@@ -54,11 +83,30 @@ impl LayoutImporter {
         tags.into_iter().for_each(|(tag, digest)| tags_of.entry(digest).or_default().push(tag));
         let set =
             stream::iter(tags_of).map(|(digest, tags)| self.set_tags(name, digest, tags, held));
-        let tags = sum(set.buffer_unordered(WRITES_AT_A_TIME)).await?;
+        let set: Vec<TagImport> = set.buffer_unordered(WRITES_AT_A_TIME).try_concat().await?;
         let gone: BTreeSet<Digest> = unshown.iter().copied().collect();
         let deleted = stream::iter(deleted).map(|tag| self.delete_tag(name, tag, held, &gone));
-        let deleted_tags = sum(deleted.buffer_unordered(WRITES_AT_A_TIME)).await?;
+        let deleted: Vec<TagImport> =
+            deleted.buffer_unordered(WRITES_AT_A_TIME).try_collect().await?;
+        let [tags, deleted_tags] = [&set, &deleted]
+            .map(|imports| imports.iter().filter(|it| matches!(it, TagImport::Changed)).count());
         let now = unix_ms(SystemTime::now());
+        for import in set.into_iter().chain(deleted) {
+            let TagImport::Refused { tag, kept, refused } = import else { continue };
+            tracing::warn!(
+                repository = %name, %tag, digest = %kept, refused = refused.map(tracing::field::display),
+                "ignored the change of an immutable tag in an image layout; the tag history has a refused image. Check what else writes to the storage"
+            );
+            // The marks have the projector correct the layout, and keep merges from trying again until then.
+            unshown.extend([kept].into_iter().chain(refused));
+            if let Some(digest) = refused {
+                // A client may have pushed it before the rule existed, if the rows are a backup.
+                past.retain(|value| value.tag != tag);
+                past.push(PastValue { tag, digest, pushed_unix_ms: now });
+            }
+        }
+        unshown.sort_unstable();
+        unshown.dedup();
         self.content
             .metadata
             .apply_each(past.iter().map(|value| value.remember(name, now)).collect())
@@ -75,17 +123,16 @@ impl LayoutImporter {
     }
 
     /// Points tags to a manifest, one after the other, because each changes the manifest's row.
-    /// Returns how many it changed.
     async fn set_tags(
         &self,
         name: &RepositoryName,
         digest: Digest,
         tags: Vec<Tag>,
         held: &RecordedContent,
-    ) -> Result<usize> {
-        let mut set = 0;
+    ) -> Result<Vec<TagImport>> {
+        let mut set = Vec::new();
         for tag in tags {
-            set += usize::from(self.set_tag(name, tag, digest, held).await?);
+            set.push(self.set_tag(name, tag, digest, held).await?);
         }
         Ok(set)
     }
@@ -98,7 +145,7 @@ impl LayoutImporter {
         tag: Tag,
         digest: Digest,
         held: &RecordedContent,
-    ) -> Result<bool> {
+    ) -> Result<TagImport> {
         let cx = CallContext::internal();
         let mut attempts = ConflictRetries::default();
         // Another change of the manifest, such as a further tag, is no reason to lose this one.
@@ -106,13 +153,13 @@ impl LayoutImporter {
             let Some(manifest) =
                 self.content.metadata.read(ManifestTable::key(name, &digest)).await?
             else {
-                return Ok(false);
+                return Ok(TagImport::Skipped);
             };
             let current = self.content.metadata.read(TagTable::key(name, &tag)).await?;
             if current.as_ref().map(|row| row.version)
                 != held.tags.get(&tag).map(|(_, version)| *version)
             {
-                return Ok(false);
+                return Ok(TagImport::Skipped);
             }
             let row = TagRow {
                 digest: (&digest).into(),
@@ -121,59 +168,54 @@ impl LayoutImporter {
             };
             let target =
                 TagTarget { digest, media_type: &manifest.media_type, manifest: None, row };
-            let planned = self.planner(&cx, name).set(&tag, current, &target).await;
-            let Some(mut changes) = self.unless_immutable(name, planned).await? else {
-                return Ok(false);
+            let mut planner = self.planner(&cx, name);
+            let mut changes = match planner.set(&tag, current, &target).await {
+                Ok(changes) => changes,
+                Err(error) => return TagImport::refusal(error, Some(digest)),
             };
             // As with a push, a new version of the manifest's row makes a concurrent deletion of
             // the manifest fail.
             changes.extend([manifest.replace(&manifest), projection_mark(name, &digest)]);
-            if self.content.metadata.apply(changes).await? {
-                return Ok(true);
+            if planner.commit(Transaction::of(changes)).await? == CommitOutcome::Committed {
+                return Ok(TagImport::Changed);
             }
             attempts.again().await?;
         }
     }
 
-    /// Deletes a tag, unless a client changed it meanwhile. Returns the number of deleted tags.
-    /// `gone` are the manifests that the index lacks.
+    /// Deletes a tag, unless a client changed it meanwhile. `gone` are the manifests that the index lacks.
     async fn delete_tag(
         &self,
         name: &RepositoryName,
         tag: Tag,
         held: &RecordedContent,
         gone: &BTreeSet<Digest>,
-    ) -> Result<usize> {
-        let Some((digest, version)) = held.tags.get(&tag) else { return Ok(0) };
+    ) -> Result<TagImport> {
+        let Some((digest, version)) = held.tags.get(&tag) else { return Ok(TagImport::Skipped) };
         if self.is_garbage_to_zot(name, digest, gone.contains(digest)).await? {
-            return Ok(0);
+            return Ok(TagImport::Skipped);
         }
-        let row = self.content.metadata.read(TagTable::key(name, &tag)).await?;
-        let Some(row) = row.filter(|row| row.version == *version) else { return Ok(0) };
         let cx = CallContext::internal();
-        let planned = self.planner(&cx, name).untag(&tag, row).await;
-        let Some(changes) = self.unless_immutable(name, planned).await? else { return Ok(0) };
-        Ok(usize::from(self.content.metadata.apply(changes).await?))
+        let mut attempts = ConflictRetries::default();
+        loop {
+            let row = self.content.metadata.read(TagTable::key(name, &tag)).await?;
+            let Some(row) = row.filter(|row| row.version == *version) else {
+                return Ok(TagImport::Skipped);
+            };
+            let mut planner = self.planner(&cx, name);
+            let changes = match planner.untag(&tag, row).await {
+                Ok(changes) => changes,
+                Err(error) => return TagImport::refusal(error, None),
+            };
+            if planner.commit(Transaction::of(changes)).await? == CommitOutcome::Committed {
+                return Ok(TagImport::Changed);
+            }
+            attempts.again().await?;
+        }
     }
 
     fn planner<'a>(&'a self, cx: &'a CallContext, name: &'a RepositoryName) -> TagPlanner<'a> {
         TagPlanner::new(&self.immutable_tags, None, cx, name, ChangeOrigin::Layout)
-    }
-
-    /// Returns the rows of a tag change. If the tag is immutable, has the projector correct the layout instead.
-    async fn unless_immutable(
-        &self,
-        name: &RepositoryName,
-        planned: std::result::Result<Vec<RowChange>, TagError>,
-    ) -> Result<Option<Vec<RowChange>>> {
-        match planned {
-            Ok(changes) => Ok(Some(changes)),
-            Err(TagError::Immutable { tag, digest, .. }) => {
-                tracing::warn!(repository = %name, %tag, %digest, "ignored the change of an immutable tag in an image layout. Check what else writes to the storage");
-                self.mark(name, &[digest]).await.map(|()| None)
-            }
-            Err(TagError::Store(error)) => Err(error),
-        }
     }
 
     /// Whether zot's garbage collection may have dropped the tag of a manifest by itself, which is
@@ -212,8 +254,4 @@ impl LayoutImporter {
             .apply_each(manifests.iter().map(|digest| projection_mark(name, digest)).collect())
             .await
     }
-}
-
-async fn sum(counts: impl Stream<Item = Result<usize>>) -> Result<usize> {
-    counts.try_fold(0, |sum, count| ready(Ok(sum + count))).await
 }

@@ -8,7 +8,7 @@ use crate::tables::{
     rows::{PastTagRow, TagRow},
 };
 
-/// A value that a tag would have now without a later push. Users can restore it.
+/// A value that a tag would have now without a later push or an immutable tag rule. Users can restore it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PastValue {
     pub(super) tag: Tag,

@@ -21,19 +21,15 @@ const ROWS_AT_A_TIME: usize = 1000;
 const LAYOUTS_AT_A_TIME: usize = 16;
 
 impl LayoutImporter {
-    /// Takes over the changes in all layouts whose index has a different stamp than the rows.
-    /// Returns whether there were any.
-    ///
-    /// A layout that cannot be read is left for later: its changes are taken over before its index
-    /// is next written.
-    pub(crate) async fn take_over_all(
+    /// Returns the layouts whose index has a different stamp than the rows.
+    pub(crate) async fn changed_layouts(
         &self,
         layouts: Vec<(RepositoryName, Option<IndexStamp>)>,
-    ) -> Result<bool> {
+    ) -> Result<Vec<RepositoryName>> {
         let agreed = self.stamps().await?;
         let changed =
             layouts.into_iter().filter(|(name, stamp)| agreed.get(name) != stamp.as_ref());
-        Ok(self.take_over_each(changed.map(|(name, _)| name)).await.0)
+        Ok(changed.map(|(name, _)| name).collect())
     }
 
     /// Takes over the changes in the layouts of these repositories, as far as they can be read.
@@ -52,6 +48,23 @@ impl LayoutImporter {
             Err(error) => ready((any, all.and(Err(error)))),
         };
         taking_over.buffer_unordered(LAYOUTS_AT_A_TIME).fold((false, Ok(())), sum).await
+    }
+
+    /// Takes over those layouts that change no tag, while the immutable tag rules are unknown. Returns
+    /// whether there were changes, and the other layouts.
+    pub(crate) async fn take_over_without_rules(
+        &self,
+        names: Vec<RepositoryName>,
+    ) -> (bool, Vec<RepositoryName>) {
+        let mut any = false;
+        let mut postponed = Vec::new();
+        for name in names {
+            match self.take_over(&name, IndexComparisonDepth::Quick).await {
+                Ok(taken) => any |= taken.any,
+                Err(_) => postponed.push(name),
+            }
+        }
+        (any, postponed)
     }
 
     /// The stamps in the rows.

@@ -7,7 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use futures::FutureExt;
@@ -18,7 +18,7 @@ use zot_contract::{
 use zot_local::DistributionDirectory;
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
-use zot_ports::distribution::REPOSITORIES;
+use zot_ports::{distribution::REPOSITORIES, layouts::MemoryLayouts, metadata::MemoryMetadata};
 use zot_storage::{
     ComparedTag, Engine, Error, ImmutableTagRules, LocalEngine, LocalOptions, Result,
     adoption::{AdoptionContext, DistributionAdoption},
@@ -27,6 +27,7 @@ use zot_storage::{
 use super::{
     Stores,
     faults::{Event, EventfulMetadata},
+    layouts::{open, shown},
     retention::{HOUR, RECENT, RetentionFixture, client},
 };
 
@@ -295,4 +296,79 @@ async fn adoption_neither_moves_nor_deletes_an_immutable_tag() {
     assert_eq!(client.tags().await, ["free", "undeletable", "unmovable"]);
     assert_eq!(client.resolve("free").await, Some(new));
     assert_eq!(client.resolve("unmovable").await, Some(old));
+}
+
+#[tokio::test]
+async fn a_newer_layout_moves_no_immutable_tag_and_its_image_stays_in_the_history() {
+    let rows = Arc::new(MemoryMetadata::limited(100));
+    let stores = Stores { metadata: rows.clone(), ..Stores::new() };
+    let layouts = Arc::<MemoryLayouts>::default();
+    let (engine, _) = open(&stores, layouts.clone()).await;
+    let old = client(&engine).push_image(1, &["both", "free"]).await.digest;
+    engine.layouts.project().await.unwrap();
+    let backup = rows.backup();
+    let new = client(&engine).push_image(2, &["both", "free"]).await.digest;
+    engine.layouts.project().await.unwrap();
+    rows.restore(&backup);
+
+    let engine = enforcing(open(&stores, layouts.clone()).await.0);
+    let client = client(&engine);
+    engine.layouts.compare_layouts().await.unwrap();
+    engine.layouts.project().await.unwrap();
+    assert_eq!(
+        [client.resolve("both").await, client.resolve("free").await],
+        [Some(old), Some(new)]
+    );
+    let history = engine.tag_history().past_tags(&client.repository, None).await.unwrap();
+    let refused = history.iter().filter(|past| past.tag.as_str() == "both");
+    assert_eq!(Vec::from_iter(refused.map(|past| past.digest)), [new]);
+    let index = shown(layouts.as_ref(), client.repository.as_str()).await;
+    assert_eq!([old, new].map(|digest| index.matches(&digest.to_string()).count()), [1, 1]);
+}
+
+/// Rules that a node cannot read before it has joined its cluster.
+#[derive(Debug, Default)]
+struct RemoteRules {
+    is_reachable: AtomicBool,
+}
+
+#[boxed]
+impl ImmutableTagRules for RemoteRules {
+    async fn refresh(&self, _: bool) -> Result<()> {
+        let is_reachable = self.is_reachable.load(Ordering::Relaxed);
+        is_reachable.then_some(()).ok_or_else(|| Error::remote("read the rules", "no route"))
+    }
+
+    fn protection(&self, repository: &RepositoryName, tag: &Tag) -> Result<TagProtection> {
+        ByPrefix.protection(repository, tag)
+    }
+}
+
+#[tokio::test]
+async fn a_changed_layout_waits_until_the_rules_are_known() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = LocalOptions { root: directory.path().to_owned(), durable: false, dedupe: true };
+    let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
+    let name = client(&local.engine).repository;
+    let old = client(&local.engine).push_image(1, &["both", "free"]).await.digest;
+    let new = client(&local.engine).push_image(2, &["other"]).await.digest;
+    local.engine.close(Duration::MAX).await.unwrap();
+    drop(local);
+    let path = directory.path().join(name.as_str()).join("index.json");
+    let index = fs::read_to_string(&path).unwrap().replace(&old.to_string(), &new.to_string());
+    fs::write(&path, index + "\n").unwrap();
+
+    let local = LocalEngine::open_without_import(&options, &|_, _| ()).await.unwrap();
+    let rules = Arc::<RemoteRules>::default();
+    local.engine.immutable_tags.enforce_immutable_tags(rules.clone());
+    let client = client(&local.engine);
+    for (is_reachable, free) in [(false, old), (true, new)] {
+        rules.is_reachable.store(is_reachable, Ordering::Relaxed);
+        local.engine.layouts.import_changed().await.unwrap();
+        assert_eq!(local.engine.layouts.has_all_rows(), is_reachable);
+        assert_eq!(
+            [client.resolve("both").await, client.resolve("free").await],
+            [Some(old), Some(free)]
+        );
+    }
 }
