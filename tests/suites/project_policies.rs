@@ -100,7 +100,9 @@ in_both_shapes!(
         let blobs: std::collections::BTreeSet<&[u8]> =
             images.iter().flat_map(Image::blobs).collect();
         let used: usize = blobs.iter().map(|blob| blob.len()).sum();
-        let expected = json!({"kind": "project", "name": "team", "usedBytes": used, "limitBytes": 1_000_000_000});
+        let manifests: usize = images.iter().map(|image| image.manifest.bytes.len()).sum();
+        let expected = json!({"kind": "project", "name": "team", "usedBytes": used, "limitBytes": 1_000_000_000,
+            "manifestBytes": manifests, "manifestLimitBytes": 1_000_000_000});
         wait::until("the usage is counted", async || {
             let usage = client.get(&format!("{PROJECT}/usage")).basic("alice", "secret").await;
             usage.expect(200).json()["quotas"] == json!([expected])

@@ -1,7 +1,7 @@
 //! Limits on what clients may store.
 
 use serde_json::json;
-use zot_tests::{Client, Image, Reply, content, digest_of, in_both_shapes, wait};
+use zot_tests::{Client, Image, Manifest, Reply, content, digest_of, in_both_shapes, wait};
 
 use crate::wire::{Wire, status};
 
@@ -158,5 +158,37 @@ in_both_shapes!(
             })
             .await;
         }
+    }
+);
+
+/// An index of about 4 kB.
+fn padded_index(seed: u64) -> Manifest {
+    let annotations = json!({"padding": format!("{seed:04000}")});
+    let media_type = "application/vnd.oci.image.index.v1+json";
+    Manifest::new(
+        &json!({"schemaVersion": 2, "mediaType": media_type, "manifests": [], "annotations": annotations}),
+    )
+}
+
+in_both_shapes!(
+    shared: manifests_have_an_allowance_beside_the_quota,
+    |settings| settings
+        .set("/storage/quotas", json!([{"repositories": ["team/**"], "size": "1kB"}]))
+        .set("/storage/manifestAllowance", "10kB")
+        .shared(),
+    |registry| async move {
+        let (client, first) = (registry.client(), padded_index(0));
+        client.put_manifest("team/app", "v0", &first).await.expect(201);
+        let mut seed = 0;
+        wait::until("the allowance is used up", async || {
+            seed += 1;
+            let pushed = client.put_manifest("team/app", "v1", &padded_index(seed)).await;
+            pushed.text().contains("no room in the manifest allowance of team/**")
+        })
+        .await;
+        assert!(seed > 1, "two manifests fit");
+        client.put_manifest("team/app", "stable", &first).await.expect(201);
+        client.delete("/v2/team/app/manifests/v0").await.expect(202);
+        client.put_manifest("other", "v1", &padded_index(seed)).await.expect(201);
     }
 );

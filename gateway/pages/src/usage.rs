@@ -35,6 +35,9 @@ pub(crate) fn usage(quota: &QuotaStatus) -> Markup {
                 p.error { "Full: delete images, or ask for a larger quota." }
             } @else if quota.used_bytes.is_none() { p.quiet { "The usage is not counted yet." } }
             @else { p.quiet { "Shared layers count once." } }
+            @if let Some((used, limit)) = quota.manifest_bytes.zip(quota.manifest_limit_bytes) {
+                p.quiet { "Manifests use " (format::size(used)) " of a separate " (format::size(limit)) "." }
+            }
         }
     }
 }

@@ -26,8 +26,10 @@ impl ClusterRegistry {
         for quota in self.call_all_owners(&placement, cx, &read).await?.into_iter().flatten() {
             match sums.iter_mut().find(|sum| sum.kind == quota.kind && sum.name == quota.name) {
                 Some(sum) => {
-                    let both = sum.used_bytes.zip(quota.used_bytes);
-                    sum.used_bytes = both.map(|(one, other)| one.saturating_add(other));
+                    let add =
+                        |one: Option<u64>, other: Option<u64>| Some(one?.saturating_add(other?));
+                    sum.used_bytes = add(sum.used_bytes, quota.used_bytes);
+                    sum.manifest_bytes = add(sum.manifest_bytes, quota.manifest_bytes);
                 }
                 None => sums.push(quota),
             }

@@ -149,7 +149,9 @@ impl ReloadedPart {
             Self::Quotas => {
                 cache_size(old) != cache_size(new)
                     || stores.any(|((_, old), (_, new))| {
-                        old.quotas != new.quotas || old.max_repo_bytes != new.max_repo_bytes
+                        old.quotas != new.quotas
+                            || old.max_repo_bytes != new.max_repo_bytes
+                            || old.manifest_allowance != new.manifest_allowance
                     })
             }
             Self::Webhooks => old.extensions.events != new.extensions.events,

@@ -50,8 +50,15 @@ pub(crate) fn quotas(
     let of = move |repository: &RepositoryName| {
         patterns.iter().position(|patterns| patterns.matches(repository.as_str()))
     };
-    let quotas = QuotaCounters::new(quotas.collect(), of);
+    let quotas = with_manifest_allowance(QuotaCounters::new(quotas.collect(), of), store);
     Ok(QuotaCounters::with_repository_bytes(quotas, store.max_repo_bytes.bytes()))
+}
+
+fn with_manifest_allowance(
+    quotas: Option<QuotaCounters>,
+    store: &StoreConfig,
+) -> Option<QuotaCounters> {
+    Some(quotas?.with_manifest_allowance(store.manifest_allowance.map(|size| size.bytes())))
 }
 
 /// The projects with their limits, the oldest first: a new one changes no other's place.
@@ -90,7 +97,11 @@ pub(crate) async fn apply(
             places.get(projects.project_of(name.as_str())?.0.name()).copied()
         };
         let quotas = QuotaCounters::with_projects(quotas(section)?, counted, of);
-        limits.push((store, quotas, size_of_copies(config, section)?));
+        limits.push((
+            store,
+            with_manifest_allowance(quotas, section),
+            size_of_copies(config, section)?,
+        ));
     }
     for (store, quotas, size) in limits {
         store.engine.quotas.replace(quotas).await;

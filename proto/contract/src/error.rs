@@ -311,6 +311,9 @@ impl From<UntrustedTokenService> for RegistryError {
 }
 
 impl RegistryError {
+    /// Begins the name in [`Self::QuotaExceeded`] if the manifest allowance of that quota is used up.
+    pub const MANIFESTS_OF: &str = "manifests of ";
+
     /// Returns whether a node could not reach the metadata database.
     pub fn is_database_outage(&self) -> bool {
         matches!(self, Self::Unavailable { what: "metadata", .. }) && OutOfReach::caused(self)

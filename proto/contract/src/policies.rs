@@ -119,4 +119,8 @@ pub struct QuotaStatus {
     pub limit_bytes: Option<u64>,
     /// The bytes of layers and configs; nothing until they have been counted.
     pub used_bytes: Option<u64>,
+    /// The allowance for manifests, if it has one.
+    pub manifest_limit_bytes: Option<u64>,
+    /// The used part of that allowance; nothing until it has been counted.
+    pub manifest_bytes: Option<u64>,
 }

@@ -99,13 +99,27 @@ impl TryFrom<v1::RetentionPreview> for RetentionPreview {
 impl From<Vec<QuotaStatus>> for v1::QuotaStatuses {
     fn from(statuses: Vec<QuotaStatus>) -> Self {
         let quotas = statuses.into_iter().map(|status| {
-            let QuotaStatus { kind, name, limit_bytes, used_bytes } = status;
+            let QuotaStatus {
+                kind,
+                name,
+                limit_bytes,
+                used_bytes,
+                manifest_limit_bytes,
+                manifest_bytes,
+            } = status;
             let kind = match kind {
                 QuotaKind::Project => v1::QuotaKind::Project,
                 QuotaKind::Group => v1::QuotaKind::Group,
                 QuotaKind::Repository => v1::QuotaKind::Repository,
             };
-            v1::QuotaStatus { kind: kind.into(), name, limit_bytes, used_bytes }
+            v1::QuotaStatus {
+                kind: kind.into(),
+                name,
+                limit_bytes,
+                used_bytes,
+                manifest_limit_bytes,
+                manifest_bytes,
+            }
         });
         Self { quotas: quotas.collect() }
     }
@@ -124,8 +138,22 @@ impl TryFrom<v1::QuotaStatuses> for Vec<QuotaStatus> {
                     return Err(MalformedMessage::Missing { field: "kind of quota" });
                 }
             };
-            let v1::QuotaStatus { name, limit_bytes, used_bytes, .. } = status;
-            Ok(QuotaStatus { kind, name, limit_bytes, used_bytes })
+            let v1::QuotaStatus {
+                name,
+                limit_bytes,
+                used_bytes,
+                manifest_limit_bytes,
+                manifest_bytes,
+                ..
+            } = status;
+            Ok(QuotaStatus {
+                kind,
+                name,
+                limit_bytes,
+                used_bytes,
+                manifest_limit_bytes,
+                manifest_bytes,
+            })
         });
         statuses.collect()
     }

@@ -198,6 +198,7 @@ fn storage_taken_up(old: &StorageConfig, new: &StorageConfig) -> StorageConfig {
                 store.retention = new.retention.clone();
             }
             (store.quotas, store.max_repo_bytes) = (new.quotas.clone(), new.max_repo_bytes);
+            store.manifest_allowance = new.manifest_allowance;
         }
     };
     let mut storage = old.clone();

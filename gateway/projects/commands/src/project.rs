@@ -146,15 +146,21 @@ impl ApiCommand for ProjectCommand {
             }
             Self::Usage { project } => {
                 let quotas = client.get(&["projects", project, "usage"])?["quotas"].take();
-                CommandReport::table(quotas, ["KIND", "NAME", "USED", "QUOTA"], |quota| {
-                    let used = size(&quota["usedBytes"], "not counted yet");
-                    [
-                        cell(&quota["kind"]),
-                        cell(&quota["name"]),
-                        used,
-                        size(&quota["limitBytes"], "none"),
-                    ]
-                })
+                CommandReport::table(
+                    quotas,
+                    ["KIND", "NAME", "USED", "QUOTA", "MANIFESTS", "ALLOWANCE"],
+                    |quota| {
+                        let used = size(&quota["usedBytes"], "not counted yet");
+                        [
+                            cell(&quota["kind"]),
+                            cell(&quota["name"]),
+                            used,
+                            size(&quota["limitBytes"], "none"),
+                            size(&quota["manifestBytes"], "-"),
+                            size(&quota["manifestLimitBytes"], "none"),
+                        ]
+                    },
+                )
             }
             Self::PreviewRetention { project, from } => preview(client, project, from.as_deref())?,
             Self::Export { project } => {

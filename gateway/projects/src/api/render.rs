@@ -68,6 +68,8 @@ pub(super) fn usage(quotas: &[QuotaStatus]) -> Value {
             "name": quota.name,
             "usedBytes": quota.used_bytes,
             "limitBytes": quota.limit_bytes,
+            "manifestBytes": quota.manifest_bytes,
+            "manifestLimitBytes": quota.manifest_limit_bytes,
         })
     };
     json!({ "quotas": quotas.iter().map(quota).collect::<Value>() })

@@ -79,6 +79,8 @@ impl ProjectService {
                 name: project.to_owned(),
                 limit_bytes: entry.quota.map(|quota| quota.bytes()),
                 used_bytes: None,
+                manifest_limit_bytes: None,
+                manifest_bytes: None,
             });
         }
         Ok(quotas)

@@ -80,7 +80,14 @@ impl RegistryGate for CountingNode {
 
     async fn get_quotas(&self, _: &CallContext, _: &RepositoryName) -> Result<Vec<QuotaStatus>> {
         let (kind, name) = (QuotaKind::Project, "team".to_owned());
-        Ok(vec![QuotaStatus { kind, name, limit_bytes: Some(1000), used_bytes: self.0 }])
+        Ok(vec![QuotaStatus {
+            kind,
+            name,
+            limit_bytes: Some(1000),
+            used_bytes: self.0,
+            manifest_limit_bytes: None,
+            manifest_bytes: None,
+        }])
     }
 }
 

@@ -1,11 +1,19 @@
 //! The text for a user whose content does not fit into a quota.
 
+use zot_contract::RegistryError;
+
 /// The units of sizes, the largest first.
 const UNITS: [(&str, u64); 4] =
     [("TB", 1_000_000_000_000), ("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000)];
 
 /// Names the quota, its size, its use and the bytes that are `needed`, and says what helps.
 pub(super) fn reason(quota: &str, limit: u64, used: u64, needed: u64) -> String {
+    if let Some(quota) = quota.strip_prefix(RegistryError::MANIFESTS_OF) {
+        let (used, limit, needed) = (size(used), size(limit), size(needed));
+        return format!(
+            "no room in the manifest allowance of {quota}: {used} of {limit} are used, and this manifest needs {needed}; delete images and wait for garbage collection, or ask for a larger `storage.manifestAllowance`"
+        );
+    }
     let advice = if needed > limit { "" } else { "delete images, or " };
     let needed = match needed {
         0 => String::new(),

@@ -14,6 +14,7 @@ impl Engine {
     pub fn manifest_writer(&self) -> ManifestWriter {
         ManifestWriter {
             content: self.content.clone(),
+            quotas: self.quotas.clone(),
             layouts: self.layouts.clone(),
             cache_size: self.cache_size.clone(),
             events: self.events.clone(),

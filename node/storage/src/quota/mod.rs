@@ -9,6 +9,7 @@
 //! | `open_uploads.rs` | knows how much space open uploads hold |
 //! | `admission.rs` | decides whether a blob or an upload fits |
 //! | `links.rs` | counts each link that is added or removed |
+//! | `manifests.rs` | limits and counts manifests (`storage.manifestAllowance`) |
 //! | `cache_size.rs` | counts what the pull-through cache copies (`extensions.sync.cacheSize`) |
 //! | `recount.rs` | recounts everything periodically |
 //!
@@ -26,6 +27,7 @@
 mod admission;
 mod cache_size;
 mod links;
+mod manifests;
 mod open_uploads;
 mod projects;
 mod recount;

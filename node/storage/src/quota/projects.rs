@@ -8,7 +8,11 @@ use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_ports::metadata::Stored;
 
-use super::{Quotas, space_change::GATHERED_FOR, usage::QuotaCounters};
+use super::{
+    Quotas,
+    space_change::GATHERED_FOR,
+    usage::{MANIFESTS_KEY_PREFIX, QuotaCounters},
+};
 use crate::{
     Result,
     tables::{LinkTable, RepositoryTable, UsageTable, rows::BytesLocation},
@@ -27,11 +31,18 @@ impl Quotas {
         let Some(quotas) = self.counters.load_full() else { return Ok(Vec::new()) };
         let mut statuses = Vec::new();
         for (_, counter) in quotas.counters_of(repository) {
+            let manifests = counter.manifests.as_deref();
+            let manifest_bytes = match manifests {
+                Some(manifests) => quotas.used(manifests, self.content.metadata.as_ref()).await,
+                None => None,
+            };
             statuses.push(QuotaStatus {
                 kind: if counter.project.is_some() { QuotaKind::Project } else { QuotaKind::Group },
                 name: counter.project.as_ref().unwrap_or(&counter.quota.name).clone(),
                 limit_bytes: counter.is_limited().then_some(counter.quota.limit),
                 used_bytes: quotas.used(counter, self.content.metadata.as_ref()).await,
+                manifest_limit_bytes: manifests.map(|it| it.quota.limit),
+                manifest_bytes,
             });
         }
         if let Some(sizes) = &quotas.repository_sizes {
@@ -40,6 +51,8 @@ impl Quotas {
                 name: repository.to_string(),
                 limit_bytes: Some(sizes.limit),
                 used_bytes: Some(sizes.used(self.content.metadata.as_ref(), repository, 0).await?),
+                manifest_limit_bytes: None,
+                manifest_bytes: None,
             });
         }
         Ok(statuses)
@@ -50,7 +63,8 @@ impl Quotas {
     #[boxed]
     pub async fn count_new_projects(&self) -> Result<()> {
         let Some(quotas) = self.counters.load_full() else { return Ok(()) };
-        let projects: Vec<_> = quotas.counters.iter().filter(|it| it.project.is_some()).collect();
+        let projects: Vec<_> =
+            quotas.all_counters().into_iter().filter(|it| it.project.is_some()).collect();
         let rows = self
             .content
             .metadata
@@ -87,7 +101,7 @@ impl Quotas {
         Ok(())
     }
 
-    /// Sums the blobs of the project `name`, whose counter has this key.
+    /// Sums the blobs or the manifests of the project `name`, depending on the key of the counter.
     async fn count_project(
         &self,
         quotas: &QuotaCounters,
@@ -96,9 +110,15 @@ impl Quotas {
     ) -> Result<u64> {
         let mut repositories = self.repositories_below(name).await?;
         repositories.extend(name.parse::<RepositoryName>().ok());
-        repositories.retain(|repository| quotas.counts(counter, repository));
+        let manifests_of = counter.strip_prefix(MANIFESTS_KEY_PREFIX);
+        repositories
+            .retain(|repository| quotas.counts(manifests_of.unwrap_or(counter), repository));
         let (mut shared, mut bytes) = (HashSet::new(), 0_u64);
         for repository in repositories {
+            if manifests_of.is_some() {
+                bytes = bytes.saturating_add(self.manifest_bytes(&repository).await?);
+                continue;
+            }
             let mut links = self.content.metadata.rows(LinkTable::in_repository(&repository), PAGE);
             while let Some(((_, digest), link)) = links.next().await? {
                 if link.location() == BytesLocation::Own || shared.insert(digest) {

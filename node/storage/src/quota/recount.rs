@@ -74,8 +74,9 @@ impl Quotas {
     pub async fn recount_quotas(&self, every: Duration) -> Result<bool> {
         let Some(quotas) = self.counters.load_full() else { return Ok(false) };
         self.save_usage().await?;
-        let mut before = Vec::with_capacity(quotas.counters.len());
-        for counter in &quotas.counters {
+        let counters = quotas.all_counters();
+        let mut before = Vec::with_capacity(counters.len());
+        for counter in &counters {
             before.push(counter.stored(self.content.metadata.as_ref()).await?.0);
         }
         let now = self.content.wall.unix_ms();
@@ -85,11 +86,12 @@ impl Quotas {
         if before.iter().all(is_recent) {
             return Ok(false);
         }
-        let counted = self.counted(&quotas).await?;
+        let mut counted = self.counted(&quotas).await?;
+        counted.extend(self.counted_manifests(&quotas).await?);
         // By then, all processes have stored what they gathered during the count.
         sleep(2 * GATHERED_FOR).await;
         self.save_usage().await?;
-        for ((counter, before), counted) in quotas.counters.iter().zip(before).zip(counted) {
+        for ((counter, before), counted) in counters.into_iter().zip(before).zip(counted) {
             self.correct(counter, before, counted).await?;
         }
         Ok(true)

@@ -7,6 +7,7 @@ use tokio::{
     sync::{Mutex as AsyncMutex, Notify},
     time::Instant,
 };
+use zot_contract::RegistryError;
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::metadata::{Key, MetadataStore, RowCondition};
 use zot_runtime::telemetry::chain;
@@ -19,6 +20,12 @@ use crate::{
     Result,
     tables::{UsageTable, rows::UsageRow},
 };
+
+/// Precedes a quota's key in that of its manifest allowance.
+pub(super) const MANIFESTS_KEY_PREFIX: &str = "manifests/";
+
+/// The smallest default allowance for manifests: four of the largest size.
+const MANIFEST_ALLOWANCE_MIN: u64 = 16 << 20;
 
 /// A limit on the space that a group of repositories uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,6 +71,8 @@ pub struct QuotaCounter {
     pub(super) key: String,
     /// The name of the project, if it counts one.
     pub(super) project: Option<String>,
+    /// The usage of its manifest allowance, if it has one.
+    pub(super) manifests: Option<Box<Self>>,
     known: Mutex<KnownUsage>,
 }
 
@@ -87,12 +96,7 @@ impl QuotaCounters {
             // The quotas before this one decide too which repositories belong to it. If any of
             // these patterns changes, everything is counted anew.
             names = format!("{names}{}\n", quota.name);
-            QuotaCounter {
-                key: Digest::sha256(names.as_bytes()).to_string(),
-                quota,
-                project: None,
-                known: Mutex::default(),
-            }
+            QuotaCounter::new(Digest::sha256(names.as_bytes()).to_string(), quota, None)
         };
         let counters: Vec<QuotaCounter> = quotas.into_iter().map(counter).collect();
         (!counters.is_empty()).then(|| Self::of_counters(counters, Box::new(of)))
@@ -123,14 +127,24 @@ impl QuotaCounters {
         quotas.project_of = Box::new(move |name| Some(first + of(name)?));
         quotas.counters.extend(projects.into_iter().map(|ProjectQuota { name, id, limit }| {
             let limit = limit.unwrap_or(u64::MAX);
-            QuotaCounter {
-                key: format!("project/{id}/{name}"),
-                quota: SpaceQuota { name: format!("project {name}"), limit },
-                project: Some(name),
-                known: Mutex::default(),
-            }
+            let quota = SpaceQuota { name: format!("project {name}"), limit };
+            QuotaCounter::new(format!("project/{id}/{name}"), quota, Some(name))
         }));
         Some(quotas)
+    }
+
+    /// Gives each quota with a limit an allowance for manifests: `bytes`, or else its own size.
+    #[must_use]
+    pub fn with_manifest_allowance(mut self, bytes: Option<u64>) -> Self {
+        for counter in self.counters.iter_mut().filter(|counter| counter.is_limited()) {
+            let name = format!("{}{}", RegistryError::MANIFESTS_OF, counter.quota.name);
+            let limit = bytes.unwrap_or(counter.quota.limit.max(MANIFEST_ALLOWANCE_MIN));
+            let (key, project) =
+                (format!("{MANIFESTS_KEY_PREFIX}{}", counter.key), counter.project.clone());
+            counter.manifests =
+                Some(Box::new(QuotaCounter::new(key, SpaceQuota { name, limit }, project)));
+        }
+        self
     }
 
     fn of_counters(counters: Vec<QuotaCounter>, group_of: QuotaOf) -> Self {
@@ -148,12 +162,7 @@ impl QuotaCounters {
     pub(crate) fn of_copies(limit: u64) -> Self {
         let quota = SpaceQuota { name: "pull-through cache".to_owned(), limit };
         // The name of a quota is a digest, so there is none like this.
-        let counter = QuotaCounter {
-            key: "copies".to_owned(),
-            quota,
-            project: None,
-            known: Mutex::default(),
-        };
+        let counter = QuotaCounter::new("copies".to_owned(), quota, None);
         Self::of_counters(vec![counter], Box::new(|_| None))
     }
 
@@ -172,6 +181,20 @@ impl QuotaCounters {
     pub(super) fn counters_of(&self, repository: &RepositoryName) -> Vec<(usize, &QuotaCounter)> {
         let numbers = (self.project_of)(repository).into_iter().chain((self.group_of)(repository));
         numbers.filter_map(|number| Some((number, self.counters.get(number)?))).collect()
+    }
+
+    /// The counters of the manifest allowances that apply to a repository.
+    pub(super) fn manifest_counters_of(&self, repository: &RepositoryName) -> Vec<&QuotaCounter> {
+        self.counters_of(repository)
+            .into_iter()
+            .filter_map(|(_, it)| it.manifests.as_deref())
+            .collect()
+    }
+
+    /// The counters of all quotas, and then those of their manifest allowances.
+    pub(super) fn all_counters(&self) -> Vec<&QuotaCounter> {
+        let manifests = self.counters.iter().filter_map(|it| it.manifests.as_deref());
+        self.counters.iter().chain(manifests).collect()
     }
 
     /// Whether the counter with this key counts a repository.
@@ -218,7 +241,7 @@ impl QuotaCounters {
     pub(super) async fn save(&self, metadata: &dyn MetadataStore) -> Result<bool> {
         let _saving = self.saving.lock().await;
         let mut is_all = true;
-        for counter in &self.counters {
+        for counter in self.all_counters() {
             is_all &= counter.save(metadata).await?;
         }
         Ok(is_all)
@@ -226,6 +249,21 @@ impl QuotaCounters {
 }
 
 impl QuotaCounter {
+    fn new(key: String, quota: SpaceQuota, project: Option<String>) -> Self {
+        Self { quota, key, project, manifests: None, known: Mutex::default() }
+    }
+
+    /// Whether this process has read the stored usage.
+    pub(super) fn was_read(&self) -> bool {
+        self.known.lock().read_at.is_some()
+    }
+
+    /// The used bytes, which before the first count are only those added since the counter exists.
+    pub(super) fn used_at_least(&self) -> u64 {
+        let known = self.known.lock();
+        known.stored.plus(known.gathered).used()
+    }
+
     /// Whether it limits the space, instead of only counting it.
     pub(super) fn is_limited(&self) -> bool {
         self.project.is_none() || self.quota.limit < u64::MAX
@@ -234,8 +272,7 @@ impl QuotaCounter {
     /// The bytes that a project has got since it was created. It has at least these before its
     /// first count.
     pub(super) fn used_by_new_project(&self) -> Option<u64> {
-        let known = self.known.lock();
-        self.project.as_ref().map(|_| known.stored.plus(known.gathered).used())
+        self.project.as_ref().map(|_| self.used_at_least())
     }
 
     /// Reads the stored usage. If that fails, the known one stays.

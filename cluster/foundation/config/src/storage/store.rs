@@ -55,6 +55,8 @@ section! {
         /// Storage quotas for groups of repositories; the first one that matches a repository
         /// applies.
         "quotas" => quotas: Vec<QuotaConfig> = Vec::new();
+        /// The space for the manifests of each quota; the size of the quota if absent.
+        "manifestAllowance" => manifest_allowance: Option<ByteSize> = None;
         /// The space that each repository may use; 0 for no limit. `subPaths` do not inherit it.
         "maxRepoBytes" => max_repo_bytes: ByteSize = ByteSize::of_bytes(0);
         /// Whether reading a blob mounts it from another repository. It has no effect: clients

@@ -86,6 +86,7 @@ impl GarbageCollector {
             (settled.later, settled.deletion) = (Some(self.content.wall.unix_ms()), None);
             return Ok(());
         }
+        self.quotas.count_removed_manifest(name, row.size);
         self.content.drop_references(name, &digest, rest).await?;
         settled.forgotten = Some(digest);
         settled.collected.manifests += 1;

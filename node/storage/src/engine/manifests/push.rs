@@ -142,6 +142,9 @@ impl ManifestWriter {
             transaction.push(mark);
             planner.commit(transaction).await?
         };
+        if is_new && outcome == CommitOutcome::Committed {
+            self.quotas.count_added_manifest(repository, row.size);
+        }
         if let Some(pending) = pending.filter(|_| outcome == CommitOutcome::Committed) {
             pending.acknowledge();
         }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use zot_contract::{
-    CallContext, ManifestCollisionPolicy, ManifestPush, PushedManifest, RegistryError, Result,
+    CallContext, ManifestCollisionPolicy, ManifestOrigin, ManifestPush, PushedManifest,
+    RegistryError, Result,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName};
@@ -21,7 +22,7 @@ use crate::{
     image_layouts::ImageLayouts,
     immutable_tags::ImmutableTags,
     operations::Operations,
-    quota::{CacheSize, RepositoryLimit},
+    quota::{CacheSize, Quotas, RepositoryLimit},
     replication::ReplicationLog,
     tables::rows::{BytesLocation, ImageOrigin, ManifestRow},
 };
@@ -36,6 +37,7 @@ const INDEXED_LATER_MS: u64 = 24 * 60 * 60 * 1000;
 pub struct ManifestWriter {
     pub(crate) content: ContentStore,
     pub(crate) layouts: Arc<ImageLayouts>,
+    pub(crate) quotas: Arc<Quotas>,
     pub(crate) cache_size: Arc<CacheSize>,
     pub(crate) events: Arc<EventOutbox>,
     pub(crate) replication: Arc<ReplicationLog>,
@@ -133,6 +135,10 @@ impl ManifestWriter {
         self.layouts.find_layout(repository).await?;
         self.layouts.compare_layout(repository).await;
         self.check_annotations(cx, repository, &manifest, &push).await?;
+        // Before its bytes are stored. Copies and restores only count.
+        if push.origin == ManifestOrigin::Client && push.original.is_none() && !cx.is_internal {
+            self.quotas.admit_manifest(repository, &push.digest, push.bytes.len() as u64).await?;
+        }
         let _name = self.content.storing(&push.digest).await;
         let row = self.store_manifest(cx, repository, &manifest, &push).await?;
         let row = ManifestRow { pushed_by, ..row };

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use zot_contract::{
-    QuotaKind, RegistryError, UploadChunk,
-    suite::{SuiteClient, content::blob_of},
+    ManifestOrigin, ManifestPush, QuotaKind, RegistryError, UploadChunk,
+    suite::{
+        SuiteClient,
+        content::{ManifestBuilder, blob_of},
+    },
 };
 use zot_oci::{Digest, RepositoryName};
 use zot_storage::{ProjectQuota, QuotaCounters, SpaceQuota};
@@ -108,4 +111,24 @@ async fn the_report_has_the_fullest_projects_that_have_a_limit() {
     let first: Vec<_> = report.iter().take(3).map(|it| (it.quota.as_str(), it.used)).collect();
     let expected = [("project 29", Some(1100)), ("project 7", Some(1100)), ("project 1", Some(0))];
     assert_eq!((first.as_slice(), report.len()), (expected.as_slice(), 20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recount_finds_the_manifests_of_an_earlier_release() {
+    let stores = counted(true).await;
+    let index = || ManifestBuilder::index(&[]).push(&["v1"]);
+    let size = index().bytes.len() as u64;
+    stores.client("a/old").put(index()).await.unwrap();
+    let quotas = quotas().map(|it| it.with_manifest_allowance(Some(size)));
+    let engine = stores.engine().with_quotas(quotas);
+    assert!(engine.quotas.recount_quotas(Duration::ZERO).await.unwrap());
+
+    let refused = client(&engine, "a/new").put(index()).await;
+    let Err(RegistryError::QuotaExceeded { quota, used, .. }) = refused else {
+        panic!("{refused:?}")
+    };
+    assert_eq!((quota.as_str(), used), ("manifests of project a", size));
+    client(&engine, "a/old").put(index()).await.unwrap();
+    let copy = ManifestPush { origin: ManifestOrigin::Registry, ..index() };
+    client(&engine, "a/new").put(copy).await.unwrap();
 }
