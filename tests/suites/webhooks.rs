@@ -259,3 +259,31 @@ in_each_shape!(each_webhook_gets_its_own_events, with_local_storage);
 async fn with_shared_storage() {
     story(Shape::Cluster, Settings::default().shared()).await;
 }
+
+async fn a_quota_fills_up(shape: Shape) {
+    let hook = Webhook::start(port::free());
+    let url = |path: &str| format!("http://127.0.0.1:{}/{path}", hook.port());
+    let sink = json!({"type": "http", "address": url("sink"), "types": ["quota.nearly_full"]});
+    let webhook = json!({"name": "full", "url": url("full"), "types": ["quota.full"], "repositories": ["web"]});
+    let project = json!({"name": "team", "quota": 1000, "webhooks": [webhook]});
+    let admins = json!({"users": ["root"], "actions": ["read", "create", "update", "delete"]});
+    let settings = Settings::default()
+        .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}}))
+        .set("/http/accessControl", json!({"adminPolicy": admins}))
+        .set("/projects", json!({"enable": true, "static": [project]}))
+        .set(HOSTS, json!([format!("127.0.0.1:{}", hook.port())]))
+        .set("/extensions/events", json!({"enable": true, "sinks": [sink]}));
+    let registry = shape.start(settings).await;
+    let (client, blob) = (registry.client(), vec![7; 1000]);
+    let path = format!("/v2/team/app/blobs/uploads/?digest={}", digest_of(&blob));
+    client.post(&path).basic("root", "secret").body(blob).await.expect(201);
+    for (path, kind) in [("/sink", "quota.nearly_full"), ("/full", "quota.full")] {
+        let event = until_received(&hook, path, "/quota", "project team").await;
+        assert_eq!(event.headers["ce-type"], format!("zotregistry.{kind}"));
+        let data =
+            json!({"name": "team", "quota": "project team", "usedBytes": 1000, "limitBytes": 1000});
+        assert_eq!(event.body, data);
+    }
+}
+
+in_each_shape!(a_full_quota_is_announced, a_quota_fills_up);

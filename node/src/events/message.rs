@@ -125,6 +125,8 @@ pub(super) fn filtered_type(event: &Event) -> Option<SinkEventType> {
         EventKind::ImageWaits(..) => SinkEventType::ImageWaiting,
         EventKind::ImageRefused(..) => SinkEventType::ImageLintFailed,
         EventKind::RobotExpiring(..) => SinkEventType::RobotExpiring,
+        EventKind::Quota { is_full: false, .. } => SinkEventType::QuotaNearlyFull,
+        EventKind::Quota { is_full: true, .. } => SinkEventType::QuotaFull,
         EventKind::Test => return None,
     })
 }
@@ -137,7 +139,10 @@ pub(super) fn image(event: &Event) -> Option<&EventImage> {
         | EventKind::ImageScanned(image, _)
         | EventKind::ImageWaits(image, _)
         | EventKind::ImageRefused(image, _) => Some(image),
-        EventKind::RepositoryCreated | EventKind::RobotExpiring(..) | EventKind::Test => None,
+        EventKind::RepositoryCreated
+        | EventKind::RobotExpiring(..)
+        | EventKind::Quota { .. }
+        | EventKind::Test => None,
     }
 }
 
@@ -172,7 +177,7 @@ pub(super) fn message(
         media_type: (!matches!(event.kind, EventKind::ImageWaits(..)))
             .then_some(media_type.as_str()),
     });
-    let data = serde_json::to_value(EventPayload {
+    let mut data = serde_json::to_value(EventPayload {
         name: event.repository.as_str(),
         image,
         summary,
@@ -185,6 +190,11 @@ pub(super) fn message(
             .map(|name| EventActor { name }),
         request: event.client.as_ref().map(EventRequest::from),
     })?;
+    if let EventKind::Quota { name, used_bytes, limit_bytes, .. } = &event.kind {
+        data["quota"] = name.as_str().into();
+        data["usedBytes"] = (*used_bytes).into();
+        data["limitBytes"] = (*limit_bytes).into();
+    }
     let kind = format!("{}.{kind}", naming.type_prefix.as_deref().unwrap_or(TYPE_PREFIX));
     Ok(CloudEvent {
         id: event.id.clone(),

@@ -99,6 +99,10 @@ impl EventRouter for FilteringRouter {
 
 /// Whether a webhook gets the events of a type in a repository, which is named without the project.
 fn webhook_wants(entry: WebhookEntry<'_>, kind: SinkEventType, relative: &str) -> bool {
+    // Other names than the project's belong to quotas of the file, whose events only sinks get.
+    if matches!(kind, SinkEventType::QuotaNearlyFull | SinkEventType::QuotaFull) {
+        return entry.webhook.wants(kind) && relative.is_empty();
+    }
     // The events of robots have the project's name, and concern no repository.
     let is_about_robot = kind == SinkEventType::RobotExpiring && relative.is_empty();
     entry.webhook.wants(kind) && (is_about_robot || entry.repositories.matches(relative))
@@ -122,6 +126,8 @@ fn stored_types(wants: impl Fn(SinkEventType) -> bool) -> Vec<EventType> {
         SinkEventType::ImageWaiting => EventType::ImageWaits,
         SinkEventType::ImageLintFailed => EventType::ImageRefused,
         SinkEventType::RobotExpiring => EventType::RobotExpiring,
+        SinkEventType::QuotaNearlyFull => EventType::QuotaNearlyFull,
+        SinkEventType::QuotaFull => EventType::QuotaFull,
     };
     SinkEventType::ALL.into_iter().filter(|kind| wants(*kind)).map(stored).collect()
 }

@@ -139,8 +139,9 @@ pub(crate) fn start(
     {
         let (engine, stop) = (engine.clone(), tasks.stop());
         tasks.spawn("save-quota-usage", async move {
-            let saving = futures::future::join(
+            let saving = futures::future::join3(
                 engine.quotas.keep_saving_usage(),
+                engine.quotas.keep_announcing(&engine.events),
                 engine.cache_size.keep_saving_usage(),
             );
             stop.run_until_cancelled(saving).await;

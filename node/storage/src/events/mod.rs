@@ -83,6 +83,18 @@ pub enum EventKind {
     /// The robot account with this login name expires soon, at a time in milliseconds since the Unix
     /// epoch. The event's repository is the name of its project.
     RobotExpiring(String, u64),
+    /// A quota is nearly full or full. The event's repository is the name of its project, or else the
+    /// one that changed last.
+    Quota {
+        /// The name of the quota.
+        name: String,
+        /// Whether it is full, instead of nearly full.
+        is_full: bool,
+        /// Its usage.
+        used_bytes: u64,
+        /// Its size.
+        limit_bytes: u64,
+    },
     /// A user tests the sink. No store has such an event.
     Test,
 }

@@ -105,6 +105,8 @@ fn read(
         manifest,
         scan,
         until_unix_ms,
+        used_bytes,
+        limit_bytes,
         ..
     } = row;
     let image = || {
@@ -128,6 +130,10 @@ fn read(
         }
         EventType::ImageWaits => EventKind::ImageWaits(image()?, until_unix_ms),
         EventType::ImageRefused => EventKind::ImageRefused(image()?, manifest),
+        EventType::QuotaNearlyFull | EventType::QuotaFull => {
+            let is_full = kind == EventType::QuotaFull;
+            EventKind::Quota { name: reference.clone(), is_full, used_bytes, limit_bytes }
+        }
         EventType::RobotExpiring => {
             EventKind::RobotExpiring(reference.clone(), until_unix_ms.unwrap_or_default())
         }

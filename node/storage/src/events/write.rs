@@ -130,6 +130,23 @@ impl NewEvents<'_> {
         })
     }
 
+    /// Returns the rows that report that a quota is nearly full or full.
+    pub(crate) fn quota(
+        &self,
+        kind: EventType,
+        name: &str,
+        used_bytes: u64,
+        limit_bytes: u64,
+    ) -> Vec<RowChange> {
+        self.note(|common| EventRow {
+            kind: kind.into(),
+            reference: name.to_owned(),
+            used_bytes,
+            limit_bytes,
+            ..common
+        })
+    }
+
     /// Returns the rows that report the repository's creation.
     pub(crate) fn repository_created(&self) -> Vec<RowChange> {
         self.note(|common| EventRow { kind: EventType::RepositoryCreated.into(), ..common })

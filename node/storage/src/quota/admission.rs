@@ -83,6 +83,7 @@ impl Quotas {
                 && !budget.fits(bytes)
                 && self.stored_size(repository, &budget.scope, digest).await?.is_none()
             {
+                self.note_refusal(repository, &budget.name);
                 return Err(budget.shortage(0, Vec::new()).refuse(repository, bytes));
             }
         }
@@ -138,6 +139,10 @@ impl Quotas {
             };
             duplicate = self.stored_size(repository, &short.scope, digest).await?;
             if duplicate.is_none_or(|size| size < bytes) {
+                // The room that open uploads hold may become free.
+                if !short.fits(bytes) {
+                    self.note_refusal(repository, &short.name);
+                }
                 return Ok(refusal);
             }
         }

@@ -85,7 +85,10 @@ impl Quotas {
                 Ok(false)
             } {
                 Ok(true) => {}
-                Ok(false) => quotas.gather(counter, change),
+                Ok(false) => {
+                    counter.note_repository(repository);
+                    quotas.gather(counter, change);
+                }
                 Err(error) => {
                     tracing::debug!(%repository, %digest, error = %chain(&error), "could not count a blob; the next recount of quotas will");
                 }

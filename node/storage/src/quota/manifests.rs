@@ -34,6 +34,7 @@ impl Quotas {
             let used = counter.used_at_least();
             if !fits(used) && !metadata.exists(ManifestTable::key(repository, digest)).await? {
                 let quota = counter.quota.name.clone();
+                self.note_refusal(repository, &quota);
                 tracing::info!(%repository, quota, limit, used, needed, "manifest exceeds the allowance of its quota, rejecting it");
                 return Err(RegistryError::QuotaExceeded { quota, limit, used, needed });
             }
@@ -54,6 +55,7 @@ impl Quotas {
     fn count_manifest(&self, repository: &RepositoryName, change: SpaceChange) {
         let Some(quotas) = self.counters.load_full() else { return };
         for counter in quotas.manifest_counters_of(repository) {
+            counter.note_repository(repository);
             quotas.gather(counter, change);
         }
     }

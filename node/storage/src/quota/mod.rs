@@ -10,6 +10,7 @@
 //! | `admission.rs` | decides whether a blob or an upload fits |
 //! | `links.rs` | counts each link that is added or removed |
 //! | `manifests.rs` | limits and counts manifests (`storage.manifestAllowance`) |
+//! | `levels.rs` | writes the events that a quota is nearly full or full |
 //! | `cache_size.rs` | counts what the pull-through cache copies (`extensions.sync.cacheSize`) |
 //! | `recount.rs` | recounts everything periodically |
 //!
@@ -26,6 +27,7 @@
 
 mod admission;
 mod cache_size;
+mod levels;
 mod links;
 mod manifests;
 mod open_uploads;

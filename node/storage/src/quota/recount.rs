@@ -160,6 +160,7 @@ impl Quotas {
                 ..stored.plus(correction(before, stored, counted))
             };
             if self.content.metadata.apply([counter.row_key().put_if(expect, &usage)]).await? {
+                self.counters.load().iter().for_each(|quotas| quotas.check_level(counter));
                 let (quota, limit, used) = (&counter.quota.name, counter.quota.limit, usage.used());
                 tracing::info!(
                     quota,

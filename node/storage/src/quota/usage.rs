@@ -60,6 +60,8 @@ pub struct QuotaCounters {
     pub(super) repository_sizes: Option<RepositorySizes>,
     /// Whether there is something to store.
     pub(super) changed: Notify,
+    /// Whether the level of a counter has to be checked.
+    pub(super) unchecked: Notify,
     /// Held while changes are stored, so that none is stored twice.
     saving: AsyncMutex<()>,
 }
@@ -74,6 +76,16 @@ pub struct QuotaCounter {
     /// The usage of its manifest allowance, if it has one.
     pub(super) manifests: Option<Box<Self>>,
     known: Mutex<KnownUsage>,
+    pub(super) level: Mutex<LevelCheck>,
+}
+
+/// The input of the next check whether a quota is nearly full or full.
+#[derive(Debug, Default)]
+pub(super) struct LevelCheck {
+    pub(super) is_checked: bool,
+    pub(super) has_refused: bool,
+    /// The repository of the last change, which the events of `storage.quotas` name.
+    pub(super) repository: Option<RepositoryName>,
 }
 
 #[derive(Debug, Default)]
@@ -154,6 +166,7 @@ impl QuotaCounters {
             project_of: Box::new(|_| None),
             repository_sizes: None,
             changed: Notify::new(),
+            unchecked: Notify::new(),
             saving: AsyncMutex::default(),
         }
     }
@@ -236,13 +249,22 @@ impl QuotaCounters {
         self.changed.notify_one();
     }
 
+    /// Requests a check whether a quota is nearly full or full.
+    pub(super) fn check_level(&self, counter: &QuotaCounter) {
+        counter.level.lock().is_checked = false;
+        self.unchecked.notify_one();
+    }
+
     /// Adds what this process gathered to the stored usage. Returns whether nothing is left:
     /// another process may have stored something at the same time.
     pub(super) async fn save(&self, metadata: &dyn MetadataStore) -> Result<bool> {
         let _saving = self.saving.lock().await;
         let mut is_all = true;
         for counter in self.all_counters() {
-            is_all &= counter.save(metadata).await?;
+            if counter.has_unsaved_changes() {
+                is_all &= counter.save(metadata).await?;
+                self.check_level(counter);
+            }
         }
         Ok(is_all)
     }
@@ -250,7 +272,22 @@ impl QuotaCounters {
 
 impl QuotaCounter {
     fn new(key: String, quota: SpaceQuota, project: Option<String>) -> Self {
-        Self { quota, key, project, manifests: None, known: Mutex::default() }
+        Self {
+            quota,
+            key,
+            project,
+            manifests: None,
+            known: Mutex::default(),
+            level: Mutex::default(),
+        }
+    }
+
+    pub(super) fn note_repository(&self, repository: &RepositoryName) {
+        self.level.lock().repository = Some(repository.clone());
+    }
+
+    pub(super) fn has_unsaved_changes(&self) -> bool {
+        self.known.lock().gathered != SpaceChange::default()
     }
 
     /// Whether this process has read the stored usage.
@@ -299,9 +336,7 @@ impl QuotaCounter {
 
     async fn save(&self, metadata: &dyn MetadataStore) -> Result<bool> {
         let gathered = self.known.lock().gathered;
-        if gathered == SpaceChange::default() {
-            return Ok(true);
-        }
+
         let (stored, expect) = self.stored(metadata).await?;
         let usage = stored.plus(gathered);
         // If the store applies this and does not respond, the changes are stored twice. The next

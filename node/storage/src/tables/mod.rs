@@ -238,6 +238,11 @@ table! {
 }
 
 table! {
+    /// The last event of each quota that is nearly full (1) or full (2).
+    QuotaLevelTable: Writable<u32> = "quota-levels/" + (quota: str);
+}
+
+table! {
     /// The queues of sinks, sites and replication targets. A range goes on into the next queue.
     EventTable: Writable<EventRow> = Event(queue: u64, repository: RepositoryName, number: u64);
     after(queue: u64, event: Option<(RepositoryName, u64)>) = RowRange::Events(queue, event);

@@ -83,6 +83,7 @@ fn samples() -> Vec<Sample> {
         sample(ScrubTable::key()),
         sample(DamagedBlobTable::key(digest)),
         sample(UsageTable::key("copies")),
+        sample(QuotaLevelTable::key("project/1/a")),
         sample(EventTable::key(&7, name, &7)),
         sample(EventRecordTable::key("deliveries/7")),
         sample(FindingsTable::key(digest)),

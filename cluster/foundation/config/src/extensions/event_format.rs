@@ -39,6 +39,10 @@ words! {
         "image.lint_failed" => ImageLintFailed,
         /// A robot account expires soon.
         "robot.expiring" => RobotExpiring,
+        /// A quota is nearly full.
+        "quota.nearly_full" => QuotaNearlyFull,
+        /// A quota is full.
+        "quota.full" => QuotaFull,
     }
 }
 
@@ -73,7 +77,7 @@ impl SinkFormat {
 
 impl SinkEventType {
     /// All types.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::RepositoryCreated,
         Self::ImageUpdated,
         Self::ImageDeleted,
@@ -81,6 +85,8 @@ impl SinkEventType {
         Self::ImageWaiting,
         Self::ImageLintFailed,
         Self::RobotExpiring,
+        Self::QuotaNearlyFull,
+        Self::QuotaFull,
     ];
 }
 

@@ -14,7 +14,7 @@ pub struct EventRow {
     pub unix_ms: u64,
     #[prost(enumeration = "EventType", tag = "3")]
     pub kind: i32,
-    /// The tag or digest by which the change named the image, or the name of a robot account.
+    /// The tag or digest by which the change named the image, or the name of a robot account or a quota.
     #[prost(string, tag = "4")]
     pub reference: String,
     #[prost(message, optional, tag = "5")]
@@ -35,6 +35,11 @@ pub struct EventRow {
     /// The end of the wait, if the image waits and time alone ends that; or a robot's expiry.
     #[prost(uint64, optional, tag = "11")]
     pub until_unix_ms: Option<u64>,
+    /// The usage and the size of a quota.
+    #[prost(uint64, tag = "12")]
+    pub used_bytes: u64,
+    #[prost(uint64, tag = "13")]
+    pub limit_bytes: u64,
 }
 
 /// The kind of an event.
@@ -56,6 +61,10 @@ pub enum EventType {
     ImageWaits = 6,
     /// A robot account expires soon.
     RobotExpiring = 7,
+    /// A quota is nearly full.
+    QuotaNearlyFull = 8,
+    /// A quota is full.
+    QuotaFull = 9,
 }
 
 /// The numbers of vulnerabilities within a row.

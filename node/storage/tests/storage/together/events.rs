@@ -55,6 +55,7 @@ fn describe(event: &Event) -> String {
         EventKind::ImageScanned(image, _) => format!("{} scanned", image.reference),
         EventKind::ImageWaits(image, _) => format!("{} waits", image.reference),
         EventKind::RobotExpiring(robot, _) => format!("{robot} expires"),
+        EventKind::Quota { name, is_full, .. } => format!("{name} is full: {is_full}"),
         EventKind::Test => "test".to_owned(),
     }
 }
@@ -223,6 +224,7 @@ async fn compare(engine: &Engine) {
             | EventKind::ImageScanned(..)
             | EventKind::ImageWaits(..)
             | EventKind::RobotExpiring(..)
+            | EventKind::Quota { .. }
             | EventKind::Test => {}
         }
     }

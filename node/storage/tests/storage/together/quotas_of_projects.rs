@@ -10,7 +10,7 @@ use zot_contract::{
     },
 };
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{ProjectQuota, QuotaCounters, SpaceQuota};
+use zot_storage::{EventKind, ProjectQuota, QuotaCounters, SpaceQuota};
 
 use super::quotas::{client, counted};
 
@@ -131,4 +131,40 @@ async fn a_recount_finds_the_manifests_of_an_earlier_release() {
     client(&engine, "a/old").put(index()).await.unwrap();
     let copy = ManifestPush { origin: ManifestOrigin::Registry, ..index() };
     client(&engine, "a/new").put(copy).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_processes_announce_each_crossing_once() {
+    let stores = counted(true).await;
+    let engines = [(); 2].map(|()| stores.engine().with_quotas(quotas()).with_events(vec![1]));
+    for engine in engines.clone() {
+        tokio::spawn(async move {
+            let quotas = &engine.quotas;
+            tokio::join!(quotas.keep_saving_usage(), quotas.keep_announcing(&engine.events))
+        });
+    }
+    let clients = engines.each_ref().map(|engine| client(engine, "a/x"));
+    let announced = async || {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let (events, _) = engines[0].events.waiting_events(1, None).await.unwrap();
+        let is_full = |kind| match kind {
+            EventKind::Quota { is_full, .. } => Some(is_full),
+            _ => None,
+        };
+        events.into_iter().filter_map(|event| is_full(event.kind)).collect::<Vec<_>>()
+    };
+    clients[0].push_blob(blob_of(1, 9000)).await;
+    assert_eq!(announced().await, [false]);
+    clients[1].push_blob(blob_of(2, 100)).await;
+    assert_eq!(announced().await, [false]);
+    for client in &clients {
+        assert_eq!(refusing(client, 2000).await, "project a");
+        assert_eq!(announced().await, [false, true]);
+    }
+
+    let SuiteClient { registry, cx, repository, .. } = &clients[1];
+    registry.delete_blob(cx, repository, &Digest::sha256(&blob_of(1, 9000))).await.unwrap();
+    assert_eq!(announced().await, [false, true]);
+    clients[1].push_blob(blob_of(3, 9900)).await;
+    assert_eq!(announced().await, [false, true, false, true]);
 }
