@@ -1,8 +1,9 @@
-//! The immutable tags, retention policies and quotas of projects, as nodes apply them.
+//! The immutable tags, retention policies, quotas and image audit log of projects, as nodes apply them.
 
 use serde_json::{Value, json};
 use zot_tests::{
-    Client, Image, PASSWORDS, content, digest_of, in_both_shapes, shapes::Settings, wait,
+    Client, Image, PASSWORDS, content, digest_of, in_both_shapes, in_each_shape, shapes::Settings,
+    shapes::Shape, wait,
 };
 
 const PROJECT: &str = "/zot/api/v1/projects/team";
@@ -120,3 +121,56 @@ in_both_shapes!(
         .await;
     }
 );
+
+/// Reads the audit log of the project as a user, two entries at a time.
+async fn audit_log(client: &Client, user: &str, filter: &str) -> Vec<String> {
+    let (mut lines, mut cursor) = (Vec::new(), String::new());
+    loop {
+        let request = client.get(&format!("{PROJECT}/audit?limit=2{filter}{cursor}"));
+        let page = request.basic(user, "secret").await.expect(200).json();
+        for entry in page["entries"].as_array().unwrap() {
+            let fields = ["actor", "action", "target", "detail"];
+            lines.push(fields.map(|key| entry[key].as_str().unwrap()).join(" "));
+        }
+        let Some(next) = page["next"].as_str() else { return lines };
+        cursor = format!("&cursor={next}");
+    }
+}
+
+async fn pushes_and_deletions(shape: Shape) {
+    let admins = json!({"users": ["root"], "actions": ["read", "create", "update", "delete"]});
+    let roles = json!([{"name": "log-reader", "actions": ["viewAuditLog"]}]);
+    let settings = Settings::default()
+        .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}}))
+        .set("/http/accessControl", json!({"adminPolicy": admins}))
+        .set("/projects", json!({"enable": true, "roles": roles}));
+    let registry = shape.start(settings).await;
+    let client = registry.client();
+    let members =
+        json!([{"user": "alice", "role": "owner"}, {"user": "bob", "role": "log-reader"}]);
+    let create = client.post("/zot/api/v1/projects").basic("root", "secret");
+    let project = json!({"name": "team", "members": members}).to_string();
+    create.header("content-type", "application/json").body(project).await.expect(201);
+    let settings_before = audit_log(&client, "alice", "").await;
+
+    let index = zot_tests::Manifest::index(&[]);
+    let (digest, mut expected) = (index.digest(), Vec::new());
+    // In a cluster, these are on different nodes.
+    for name in ["team/a", "team/b", "team/c", "team/d", "other"] {
+        client.put_manifest(name, "v1", &index).basic("root", "secret").await.expect(201);
+        expected.push(format!("root image.push {name}:v1 {digest}"));
+    }
+    expected.pop();
+    for (name, separator, reference) in [("team/a", ':', "v1"), ("team/b", '@', digest.as_str())] {
+        let path = format!("/v2/{name}/manifests/{reference}");
+        client.delete(&path).basic("alice", "secret").await.expect(202);
+        expected.push(format!("alice image.delete {name}{separator}{reference} {digest}"));
+    }
+    expected.reverse();
+    assert_eq!(audit_log(&client, "alice", "&action=image").await, expected);
+    assert_eq!(audit_log(&client, "alice", "&action=image.delete").await, expected[..2]);
+    assert_eq!(audit_log(&client, "bob", "&action=image").await, [""; 0], "he cannot pull");
+    assert_eq!(audit_log(&client, "bob", "").await, settings_before);
+}
+
+in_each_shape!(the_audit_log_has_pushes_and_deletions, pushes_and_deletions);

@@ -1,7 +1,7 @@
 //! Drops the oldest events if too many wait, or if they wait for too long.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -121,9 +121,16 @@ impl Job for LimitEvents {
                 }
                 dropped += limited.dropped;
             }
+            engine.events.trim_audit_logs().await?;
             if prunes {
                 *self.pruned.lock() = Instant::now();
                 engine.events.prune_event_records().await?;
+                if hub.projects.is_enabled() {
+                    let snapshot = hub.projects.fresh().await?;
+                    let logs: HashSet<_> =
+                        snapshot.projects().map(|it| it.image_audit_log()).collect();
+                    engine.events.prune_audit_logs(&|log| logs.contains(log)).await?;
+                }
             }
         }
         waiting.iter().for_each(|(kind, count)| set_waiting_events(kind, *count));

@@ -95,6 +95,10 @@ impl EventRouter for FilteringRouter {
         }
         Ok(queues)
     }
+
+    fn audit_log(&self, repository: &RepositoryName) -> Option<String> {
+        Some(self.projects.as_ref()?.current().project_of(repository.as_str())?.0.image_audit_log())
+    }
 }
 
 /// Whether a webhook gets the events of a type in a repository, which is named without the project.

@@ -95,8 +95,9 @@ pub use policies::{
     TagProtection, TagStatus,
 };
 pub use projects::{
-    PROJECT_READS_MAX, PROJECT_RESPONSE_BYTES, PROJECT_ROW_BYTES_MAX, PROJECT_WRITES_MAX,
-    ProjectRow, ProjectRowCondition, ProjectRowRange, ProjectRowWrite, project_rows_that_fit,
+    ImageAuditEntry, PROJECT_READS_MAX, PROJECT_RESPONSE_BYTES, PROJECT_ROW_BYTES_MAX,
+    PROJECT_WRITES_MAX, ProjectRow, ProjectRowCondition, ProjectRowRange, ProjectRowWrite,
+    project_rows_that_fit,
 };
 pub use segments::{
     DigestCheck, DigestCheckError, OpenedSegment, PieceStream, SEGMENT_BYTES, first_segment_of,

@@ -116,3 +116,24 @@ impl std::fmt::Debug for ProjectRow {
         f.debug_struct("ProjectRow").field("key", &self.key).finish_non_exhaustive()
     }
 }
+
+/// A push or a deletion in the audit log of a project. Newer entries sort first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ImageAuditEntry {
+    /// Its place in the log. Newer entries have smaller positions.
+    pub position: u64,
+    /// The time of the change, in milliseconds since the Unix epoch.
+    pub unix_ms: u64,
+    /// The user; empty for the registry itself and for anonymous clients.
+    pub actor: String,
+    /// The ID of the request.
+    pub request: String,
+    /// Whether it is a deletion, instead of a push.
+    pub is_deletion: bool,
+    /// The repository.
+    pub repository: String,
+    /// The tag, or else the digest.
+    pub reference: String,
+    /// The digest of the manifest.
+    pub digest: String,
+}

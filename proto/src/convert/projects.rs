@@ -1,7 +1,7 @@
 //! The rows of projects.
 
 use prost::bytes::Bytes;
-use zot_contract::{ProjectRow, ProjectRowCondition, ProjectRowWrite};
+use zot_contract::{ImageAuditEntry, ProjectRow, ProjectRowCondition, ProjectRowWrite};
 
 use crate::v1;
 
@@ -36,5 +36,35 @@ impl From<v1::ProjectRowWrite> for ProjectRowWrite {
             Some(value) => ProjectRowCondition::Value(value),
         };
         Self { key, expect, value }
+    }
+}
+
+impl From<ImageAuditEntry> for v1::ImageAuditEntry {
+    fn from(entry: ImageAuditEntry) -> Self {
+        Self {
+            position: entry.position,
+            unix_ms: entry.unix_ms,
+            actor: entry.actor,
+            request: entry.request,
+            is_deletion: entry.is_deletion,
+            repository: entry.repository,
+            reference: entry.reference,
+            digest: entry.digest,
+        }
+    }
+}
+
+impl From<v1::ImageAuditEntry> for ImageAuditEntry {
+    fn from(entry: v1::ImageAuditEntry) -> Self {
+        Self {
+            position: entry.position,
+            unix_ms: entry.unix_ms,
+            actor: entry.actor,
+            request: entry.request,
+            is_deletion: entry.is_deletion,
+            repository: entry.repository,
+            reference: entry.reference,
+            digest: entry.digest,
+        }
     }
 }

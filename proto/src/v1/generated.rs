@@ -286,6 +286,43 @@ pub struct WebhookDelivery {
     pub response: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListImageAuditEntriesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(string, tag = "2")]
+    pub log: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub after: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "4")]
+    pub entries_max: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListImageAuditEntriesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<ImageAuditEntry>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageAuditEntry {
+    #[prost(fixed64, tag = "1")]
+    pub position: u64,
+    #[prost(uint64, tag = "2")]
+    pub unix_ms: u64,
+    #[prost(string, tag = "3")]
+    pub actor: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub request: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub is_deletion: bool,
+    #[prost(string, tag = "6")]
+    pub repository: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub reference: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub digest: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcceptImageRequest {
     #[prost(message, optional, tag = "1")]
     pub context: ::core::option::Option<Context>,
@@ -678,6 +715,30 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("zot.v1.AdminService", "ListWebhookDeliveries"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn list_image_audit_entries(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListImageAuditEntriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListImageAuditEntriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.AdminService/ListImageAuditEntries",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.AdminService", "ListImageAuditEntries"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn accept_image(
             &mut self,
             request: impl tonic::IntoRequest<super::AcceptImageRequest>,
@@ -803,6 +864,13 @@ pub mod admin_service_server {
             request: tonic::Request<super::ListWebhookDeliveriesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListWebhookDeliveriesResponse>,
+            tonic::Status,
+        >;
+        async fn list_image_audit_entries(
+            &self,
+            request: tonic::Request<super::ListImageAuditEntriesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListImageAuditEntriesResponse>,
             tonic::Status,
         >;
         async fn accept_image(
@@ -1208,6 +1276,55 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListWebhookDeliveriesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.AdminService/ListImageAuditEntries" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListImageAuditEntriesSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListImageAuditEntriesRequest>
+                    for ListImageAuditEntriesSvc<T> {
+                        type Response = super::ListImageAuditEntriesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListImageAuditEntriesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_image_audit_entries(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListImageAuditEntriesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zot_config::projects::is_project_name;
-use zot_contract::{PROJECT_READS_MAX, ProjectRowRange, ProjectRowWrite, Result};
+use zot_contract::{ImageAuditEntry, PROJECT_READS_MAX, ProjectRowRange, ProjectRowWrite, Result};
 use zot_macros::boxed;
 
 use crate::{
     change::{AuditEntry, AuditPage, AuditQuery, ChangeAuthor},
     directory::ProjectDirectory,
+    entry::ProjectEntry,
     layout::{AUDIT, audit_prefix, audit_suffix, decode, encode},
     rows::{StoredRows, range_of},
     snapshot::ProjectSnapshot,
@@ -133,8 +134,41 @@ async fn expired_copies(
     }
 }
 
+impl ProjectEntry {
+    /// The name under which stores keep its pushes and deletions. An earlier project of its name has another.
+    pub fn image_audit_log(&self) -> String {
+        format!("{}+{}", self.name(), self.info.created_revision)
+    }
+}
+
+impl AuditEntry {
+    /// Describes a push or a deletion. It has no revision.
+    pub fn of_image(project: &str, entry: ImageAuditEntry) -> Self {
+        let action = if entry.is_deletion { "image.delete" } else { "image.push" };
+        let separator = if entry.reference == entry.digest { '@' } else { ':' };
+        let target = format!("{}{separator}{}", entry.repository, entry.reference);
+        Self {
+            time: UtcTime::of_unix_seconds(entry.unix_ms / 1000),
+            actor: entry.actor,
+            request: entry.request,
+            ..Self::new(project, action, &target, entry.digest)
+        }
+    }
+}
+
 impl AuditQuery {
-    fn matches(&self, entry: &AuditEntry) -> bool {
+    /// Whether it asks for pushes and deletions, which no other query returns.
+    pub fn is_for_images(&self) -> bool {
+        self.action.as_deref().and_then(|action| action.split('.').next()) == Some("image")
+    }
+
+    /// The most entries of a result page.
+    pub fn page_entries(&self) -> usize {
+        if self.limit == 0 { PAGE_ENTRIES } else { self.limit.min(PAGE_ENTRIES_MAX) }
+    }
+
+    /// Whether an entry passes the filters.
+    pub fn matches(&self, entry: &AuditEntry) -> bool {
         let is_action = |action: &String| {
             let rest = entry.action.strip_prefix(action.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
@@ -159,7 +193,7 @@ impl ProjectDirectory {
         if !self.follows() || project.is_some_and(|project| !is_project_name(project)) {
             return Ok(AuditPage::default());
         }
-        let limit = if query.limit == 0 { PAGE_ENTRIES } else { query.limit.min(PAGE_ENTRIES_MAX) };
+        let limit = query.page_entries();
         // Entries have the position `revision * STEP + index`, and a cursor excludes its own.
         let mut before = query.cursor.unwrap_or(u64::MAX);
         let after = audit_suffix(before / STEP + 1);

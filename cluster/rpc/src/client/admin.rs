@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest, QuotaStatus,
-    RegistryAdministration, Result, RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe,
-    WebhookDelivery,
+    CallContext, ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
+    QuotaStatus, RegistryAdministration, Result, RetentionPreview, TagStatus, UpstreamAccess,
+    UpstreamProbe, WebhookDelivery,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -80,6 +80,27 @@ impl RegistryAdministration for RemoteRegistry {
             self.await_response(client.list_webhook_deliveries(self.request(message))).await?;
         let entries = response.deliveries.into_iter().map(WebhookDelivery::try_from);
         Ok(ListPage { entries: entries.collect::<std::result::Result<_, _>>()?, more: false })
+    }
+
+    async fn list_image_audit_entries(
+        &self,
+        cx: &CallContext,
+        log: &str,
+        page: &PageRequest,
+    ) -> Result<ListPage<ImageAuditEntry>> {
+        let message = v1::ListImageAuditEntriesRequest {
+            context: Some(cx.into()),
+            log: log.to_owned(),
+            after: page.after.as_deref().map(str::to_owned),
+            entries_max: u32::try_from(page.entries_max).unwrap_or(u32::MAX),
+        };
+        let mut client = AdminServiceClient::new(self.calls.clone());
+        let response =
+            self.await_response(client.list_image_audit_entries(self.request(message))).await?;
+        Ok(ListPage {
+            entries: response.entries.into_iter().map(Into::into).collect(),
+            more: response.more,
+        })
     }
 
     async fn accept_image(

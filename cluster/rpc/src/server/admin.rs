@@ -65,6 +65,20 @@ impl AdminService for GrpcRegistry {
         Ok(Response::new(v1::ListWebhookDeliveriesResponse { deliveries }))
     }
 
+    async fn list_image_audit_entries(
+        &self,
+        request: Request<v1::ListImageAuditEntriesRequest>,
+    ) -> RpcResult<v1::ListImageAuditEntriesResponse> {
+        let asked = request.into_inner();
+        let cx = required("context", asked.context)?;
+        let mut page = zot_contract::PageRequest::first(asked.entries_max as usize);
+        page.after = asked.after.map(Into::into);
+        let listed = self.registry.list_image_audit_entries(&cx, &asked.log, &page).await;
+        let listed = listed.map_err(|error| refusal(&error))?;
+        let entries = listed.entries.into_iter().map(Into::into).collect();
+        Ok(Response::new(v1::ListImageAuditEntriesResponse { entries, more: listed.more }))
+    }
+
     async fn accept_image(
         &self,
         request: Request<v1::AcceptImageRequest>,

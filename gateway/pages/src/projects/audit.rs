@@ -69,7 +69,8 @@ pub(super) fn entries(frame: &PageFrame, project: Option<&str>, view: &AuditView
     let first = format!("{path}?{}", query.join("&"));
     let kinds = html! {
         select name="action" {
-            option value="" { "any" }
+            option value="" { "any setting" }
+            @if project.is_some() { option value="image" selected[action == "image"] { "Images (pushes and deletions)" } }
             @for (kind, text) in KINDS {
                 @if project.is_none() || kind != "role" { option value=(kind) selected[kind == action] { (text) } }
             }

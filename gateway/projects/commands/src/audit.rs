@@ -22,7 +22,8 @@ pub struct AuditArguments {
     /// Only the changes of this user or robot.
     #[arg(long, value_name = "NAME")]
     actor: Option<String>,
-    /// Only this action, such as `member.add`, or these, such as `member`.
+    /// Only this action, such as `member.add`, or these, such as `member`. `image` lists a
+    /// project's pushes and deletions.
     #[arg(long)]
     action: Option<String>,
     /// Only the changes to the member, robot, webhook or role of this name.

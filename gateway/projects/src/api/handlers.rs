@@ -20,7 +20,7 @@ const PAGE_ENTRIES: usize = 100;
 const PAGE_ENTRIES_MAX: usize = 1000;
 
 /// The actions of the audit log: each kind with its verbs.
-const AUDITED_ACTIONS: [(&str, &str); 8] = [
+const AUDITED_ACTIONS: [(&str, &str); 9] = [
     ("project", "create, update, delete, restore, close"),
     ("member", "add, update, remove"),
     ("robot", "create, update, disable, enable, rotate, retire, delete, restore"),
@@ -29,6 +29,7 @@ const AUDITED_ACTIONS: [(&str, &str); 8] = [
     ("immutableTags", "add, remove, reorder"),
     ("pullPolicies", "add, remove, reorder"),
     ("role", "create, update, delete, restore"),
+    ("image", "push, delete"),
 ];
 
 /// The body of a response; null if there is none.

@@ -71,7 +71,7 @@ operations! {
     PreviewRetention: "POST" "/projects/{project}/retention/preview" &["cursor"], "RetentionProposal?" => 200 "RetentionPreview",
         "Lists what retention would remove. Needs `read` and `viewSettings`, and with proposed policies `manageRetention`.";
     ListProjectAudit: "GET" "/projects/{project}/audit" AUDIT_FILTERS, "" => 200 "AuditPage",
-        "Lists the changes to a project, the newest first. Needs `viewAuditLog`.";
+        "Lists the changes to a project, the newest first; with `action=image`, its pushes and deletions instead. Needs `viewAuditLog`.";
 
     SetMember: "POST" "/projects/{project}/members" &[], "Member" => 200 "ProjectView",
         "Adds a member, or changes the role of the entry with the same name and patterns. Needs `manageMembers`.";

@@ -45,7 +45,7 @@ pub enum NodeAccess<'a> {
     Catalog,
     /// Reading a repository.
     Repository(&'a RepositoryName),
-    /// Testing webhooks, and listing their deliveries.
+    /// Testing webhooks, and listing their deliveries or the audit entries of images.
     Webhooks,
 }
 

@@ -12,7 +12,7 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_projects::{AuditPage, AuditQuery, Project, ProjectAction, ProjectEntry};
+use zot_projects::{AuditEntry, AuditPage, AuditQuery, Project, ProjectAction, ProjectEntry};
 
 use super::{NodeAccess, ProjectService};
 use crate::{
@@ -22,6 +22,10 @@ use crate::{
 
 /// The most repositories on a result page of a retention preview.
 const PREVIEWED_REPOSITORIES_MAX: usize = 100;
+
+/// The pushes and deletions that are read at a time, and how often for one result page.
+const IMAGE_ENTRIES_AT_A_TIME: usize = 500;
+const IMAGE_READS_MAX: usize = 10;
 
 /// The repository in the test event of a sink.
 const TEST_REPOSITORY: &str = "test";
@@ -159,6 +163,9 @@ impl ProjectService {
     /// reused name shows nothing of the project before. Without a project, it is the whole log.
     #[boxed]
     pub async fn audit_log(&self, mut query: AuditQuery) -> Result<AuditPage, ProjectError> {
+        if query.is_for_images() {
+            return self.image_audit_log(&query).await;
+        }
         let snapshot = self.snapshot().await?;
         let Some(project) = &query.project else { return self.registry_audit_log(query).await };
         let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
@@ -173,12 +180,54 @@ impl ProjectService {
         &self,
         query: AuditQuery,
     ) -> Result<AuditPage, ProjectError> {
+        if query.is_for_images() {
+            return self.image_audit_log(&query).await;
+        }
         let snapshot = self.snapshot().await?;
         if !self.caller.reads_audit_log(&snapshot) {
             let reason = "only administrators and `projects.auditors` read the whole audit log: ask for that of a project";
             return Err(ProjectError::Denied(reason.to_owned()));
         }
         Ok(self.directory.audit_log(&query).await?)
+    }
+
+    /// A result page of the pushes and deletions in those repositories of a project that the caller can pull from.
+    #[boxed]
+    async fn image_audit_log(&self, query: &AuditQuery) -> Result<AuditPage, ProjectError> {
+        let snapshot = self.snapshot().await?;
+        let Some(project) = query.project.as_deref() else {
+            let reason =
+                "pushes and deletions are listed for one project at a time: name the project";
+            return Err(ProjectError::Invalid(reason.to_owned()));
+        };
+        let (entry, rights) = self.caller.find(&snapshot, project, &self.file)?;
+        rights.require(ProjectAction::ViewAuditLog)?;
+        let (cx, log) = ((self.contexts)(NodeAccess::Webhooks), entry.image_audit_log());
+        let (mut entries, mut next) = (Vec::new(), query.cursor);
+        for _ in 0..IMAGE_READS_MAX {
+            let mut page = PageRequest::first(IMAGE_ENTRIES_AT_A_TIME);
+            page.after = next.map(|position| position.to_string().into());
+            let page = self.registry.list_image_audit_entries(&cx, &log, &page).await?;
+            for found in page.entries {
+                // The file may have added a project inside this one.
+                let is_visible =
+                    snapshot.project_of(&found.repository).is_some_and(|(it, relative)| {
+                        it.name() == project && rights.may_pull(relative)
+                    });
+                let (position, found) = (found.position, AuditEntry::of_image(project, found));
+                if is_visible && query.matches(&found) {
+                    if entries.len() == query.page_entries() {
+                        return Ok(AuditPage { entries, next });
+                    }
+                    entries.push(found);
+                }
+                next = Some(position);
+            }
+            if !page.more {
+                return Ok(AuditPage { entries, next: None });
+            }
+        }
+        Ok(AuditPage { entries, next })
     }
 
     fn file_sinks(&self, is_allowed: bool) -> Result<&[EventSink], ProjectError> {

@@ -218,7 +218,9 @@ impl BrowserRequest<'_> {
                     ..AuditQuery::default()
                 };
                 match self.call.projects().audit_log(query).await {
-                    Err(ProjectError::NotFound(reason)) => Err(reason),
+                    Err(ProjectError::NotFound(reason) | ProjectError::Invalid(reason)) => {
+                        Err(reason)
+                    }
                     found => Ok(found?),
                 }
             }

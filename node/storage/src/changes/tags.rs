@@ -272,6 +272,7 @@ impl<'a> TagPlanner<'a> {
             let mut rows =
                 vec![writable_key(self.repository, &push.tag).put_if(expect, &target.row)];
             rows.extend(tombstone);
+            rows.extend(events.audited_push(push.tag.as_str(), &target.digest));
             let before = current.as_ref().map(|row| row.target()).transpose()?;
             if before != Some(target.digest) {
                 rows.extend(current.map(|row| self.history(&push.tag, row.value, false)));

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use zot_contract::{
-    CallContext, DESCRIBED_TAGS_MAX, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage,
-    PageRequest, QuotaStatus, RegistryAdministration, RegistryError, Result, RetentionPreview,
-    TagStatus, UpstreamAccess, UpstreamProbe, WebhookDelivery,
+    CallContext, DESCRIBED_TAGS_MAX, ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation,
+    ListPage, PageRequest, QuotaStatus, RegistryAdministration, RegistryError, Result,
+    RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe, WebhookDelivery,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -49,6 +49,15 @@ impl RegistryAdministration for Engine {
         let mut entries = self.events.recent_deliveries(webhook).await?;
         entries.truncate(page.entries_max);
         Ok(ListPage { entries, more: false })
+    }
+
+    async fn list_image_audit_entries(
+        &self,
+        _: &CallContext,
+        log: &str,
+        page: &PageRequest,
+    ) -> Result<ListPage<ImageAuditEntry>> {
+        Ok(self.events.audit_entries(log, page).await?)
     }
 
     async fn accept_image(

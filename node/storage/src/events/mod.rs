@@ -13,12 +13,14 @@
 //! one was acknowledged has the greater number, even if the clocks of two processes differ. Events
 //! that no longer wait do not matter.
 
+mod audit;
 mod deliveries;
 mod limits;
 mod waiting;
 mod write;
 
 use std::{
+    collections::HashMap,
     fmt::Debug,
     sync::{
         Arc,
@@ -28,6 +30,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 use zot_contract::{BoxError, ClientRequest};
@@ -104,6 +107,12 @@ pub enum EventKind {
 pub trait EventRouter: Debug + Send + Sync {
     /// Returns the queues for a change that is about to be made. An error stops the change.
     async fn queues(&self, repository: &RepositoryName) -> Result<Vec<EventQueue>, BoxError>;
+
+    /// Returns the audit log that gets the repository's pushes and deletions, as of the last call of
+    /// [`Self::queues`].
+    fn audit_log(&self, _: &RepositoryName) -> Option<String> {
+        None
+    }
 }
 
 /// The queue of a sink.
@@ -149,11 +158,13 @@ pub struct EventOutbox {
     pub(crate) content: ContentStore,
     /// Changes write no events without them.
     sinks: Arc<ArcSwapOption<EventSinks>>,
+    /// The entries that this process has added to each audit log since it last trimmed it.
+    untrimmed: Arc<Mutex<HashMap<String, u64>>>,
 }
 
 impl EventOutbox {
     pub(crate) fn new(content: ContentStore) -> Self {
-        Self { content, sinks: Arc::default() }
+        Self { content, sinks: Arc::default(), untrimmed: Arc::default() }
     }
 
     /// Signals that there may be new events.

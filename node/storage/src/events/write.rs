@@ -9,12 +9,14 @@ use zot_contract::{CallContext, ClientRequest, ManifestPush};
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::metadata::{INLINE_BYTES_MAX, RowChange};
 
-use super::{EventOutbox, EventQueue, EventRouter, EventSinks, EventType, ScanSummary};
+use super::{
+    EventOutbox, EventQueue, EventRouter, EventSinks, EventType, ScanSummary, audit::position_text,
+};
 use crate::{
     Error, Result,
     tables::{
-        EventTable,
-        rows::{ClientField, EventRow, ScanField},
+        EventTable, ImageAuditTable,
+        rows::{ClientField, EventRow, ImageAuditRow, ScanField},
     },
 };
 
@@ -25,7 +27,7 @@ const NEWER_AT_A_TIME: usize = 10;
 /// When a client may try again if the sinks of its repository are unknown.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The events of one change. Without sinks there are none.
+/// The events and the audit entries of one change.
 #[derive(Debug, Default)]
 pub(crate) struct NewEvents<'a>(Option<EventWriter<'a>>);
 
@@ -36,6 +38,16 @@ struct EventWriter<'a> {
     repository: &'a RepositoryName,
     /// The part of the row that all events of the change have in common.
     common: EventRow,
+    audit: Option<AuditTarget<'a>>,
+}
+
+/// The audit log that a change is written to.
+#[derive(Debug)]
+struct AuditTarget<'a> {
+    outbox: &'a EventOutbox,
+    log: String,
+    request: String,
+    is_internal: bool,
 }
 
 impl EventOutbox {
@@ -55,7 +67,13 @@ impl EventOutbox {
         let queues = sinks.router.queues(repository).await;
         let queues =
             queues.map_err(|error| Error::unavailable("list of webhooks", RETRY_AFTER, error))?;
-        if queues.is_empty() {
+        let audit = sinks.router.audit_log(repository).map(|log| AuditTarget {
+            outbox: self,
+            log,
+            request: cx.request.to_string(),
+            is_internal: cx.is_internal,
+        });
+        if queues.is_empty() && audit.is_none() {
             return Ok(NewEvents(None));
         }
         let unix_ms = self.content.wall.unix_ms();
@@ -71,7 +89,7 @@ impl EventOutbox {
         } else {
             EventRow { actor: cx.subject.name().to_owned(), client: client(cx), ..common }
         };
-        Ok(NewEvents(Some(EventWriter { sinks, queues, repository, common })))
+        Ok(NewEvents(Some(EventWriter { sinks, queues, repository, common, audit })))
     }
 
     /// Makes later numbers greater than those of the repository's events that wait for a sink.
@@ -101,8 +119,9 @@ impl EventOutbox {
         digest: &Digest,
     ) -> Result<Vec<RowChange>> {
         let events = self.new_events(cx, repository).await?;
+        let mut rows = Vec::from_iter(events.audit_entry(reference, digest, true));
         if events.is_empty() {
-            return Ok(Vec::new());
+            return Ok(rows);
         }
         let media_type = self
             .content
@@ -110,14 +129,43 @@ impl EventOutbox {
             .await?
             .map(|row| row.media_type)
             .unwrap_or_default();
-        Ok(events.image(EventType::ImageDeleted, reference, digest, &media_type))
+        rows.extend(events.image(EventType::ImageDeleted, reference, digest, &media_type));
+        Ok(rows)
     }
 }
 
 impl NewEvents<'_> {
     /// Whether no sink gets events of the repository.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_none()
+        self.0.as_ref().is_none_or(|writer| writer.queues.is_empty())
+    }
+
+    /// Returns the audit entry for a push, if the repository has an audit log.
+    pub(crate) fn audited_push(&self, reference: &str, digest: &Digest) -> Option<RowChange> {
+        self.audit_entry(reference, digest, false)
+    }
+
+    fn audit_entry(
+        &self,
+        reference: &str,
+        digest: &Digest,
+        is_deletion: bool,
+    ) -> Option<RowChange> {
+        let EventWriter { sinks, repository, common, audit, .. } = self.0.as_ref()?;
+        // Nobody pushed a copy of an upstream image.
+        let audit = audit.as_ref().filter(|audit| is_deletion || !audit.is_internal)?;
+        audit.outbox.note_audit_entry(&audit.log);
+        let row = ImageAuditRow {
+            unix_ms: common.unix_ms,
+            actor: common.actor.clone(),
+            request: audit.request.clone(),
+            is_deletion,
+            repository: repository.to_string(),
+            reference: reference.to_owned(),
+            digest: digest.into(),
+        };
+        let position = position_text(u64::MAX - sinks.number(common.unix_ms, Uuid::new_v4()));
+        Some(ImageAuditTable::key(&audit.log, &position).create(&row))
     }
 
     /// Returns the rows that report that a robot account expires soon.
@@ -232,7 +280,7 @@ impl NewEvents<'_> {
     }
 
     fn note_as(&self, id: Uuid, row: impl FnOnce(EventRow) -> EventRow) -> Vec<RowChange> {
-        let Some(EventWriter { sinks, queues, repository, common }) = &self.0 else {
+        let Some(EventWriter { sinks, queues, repository, common, .. }) = &self.0 else {
             return Vec::new();
         };
         let number = sinks.number(common.unix_ms, id);

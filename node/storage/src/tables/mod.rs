@@ -254,6 +254,11 @@ table! {
 }
 
 table! {
+    /// The pushes and deletions of each project. Positions count down, so the newest come first.
+    ImageAuditTable: Writable<ImageAuditRow> = "image-audit/" + (log: str, position: str);
+}
+
+table! {
     /// The known vulnerabilities of a manifest, whichever repositories have it.
     FindingsTable: Writable<FindingsRow> = Findings(digest: Digest);
 }

@@ -86,6 +86,7 @@ fn samples() -> Vec<Sample> {
         sample(QuotaLevelTable::key("project/1/a")),
         sample(EventTable::key(&7, name, &7)),
         sample(EventRecordTable::key("deliveries/7")),
+        sample(ImageAuditTable::key("a+1", "00000000000000000007")),
         sample(FindingsTable::key(digest)),
         sample(ScanTable::key(digest)),
         sample(StampTable::key(name, ":v1")),

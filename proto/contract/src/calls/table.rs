@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     BlobBody, BlobInfo, BlobRequest, CallContext, DescribedImage, FetchedBlob, FoundUser,
-    LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy, ManifestInfo,
-    ManifestPush, PageRequest, PastTag, ProjectRow, ProjectRowRange, ProjectRowWrite,
+    ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy,
+    ManifestInfo, ManifestPush, PageRequest, PastTag, ProjectRow, ProjectRowRange, ProjectRowWrite,
     PushedManifest, QuotaStatus, Result, RetentionPreview, StoredManifest, TagPush, TagStatus,
     TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName,
     UserRecord, UserRevision, WebhookDelivery,
@@ -465,6 +465,13 @@ declare_calls! {
         async fn list_webhook_deliveries(
             &self, cx: &CallContext, webhook: u64, page: &PageRequest,
         ) -> Result<ListPage<WebhookDelivery>>;
+
+        /// Lists the pushes and deletions in the audit log of a project, newest first. A result page
+        /// starts after an [`ImageAuditEntry::position`], in decimal.
+        #[call(ListImageAuditEntries, scope = Registry, effect = Read, needs = Users)]
+        async fn list_image_audit_entries(
+            &self, cx: &CallContext, log: &str, page: &PageRequest,
+        ) -> Result<ListPage<ImageAuditEntry>>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
         /// the repository.

@@ -6,9 +6,9 @@ use zot_oci::{Digest, RepositoryName, Tag};
 
 use super::MemoryRegistry;
 use crate::{
-    CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest, QuotaStatus,
-    RegistryAdministration, RegistryError, Result, RetentionPreview, TagStatus, UpstreamAccess,
-    UpstreamProbe, WebhookDelivery,
+    CallContext, ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
+    QuotaStatus, RegistryAdministration, RegistryError, Result, RetentionPreview, TagStatus,
+    UpstreamAccess, UpstreamProbe, WebhookDelivery,
 };
 
 #[boxed]
@@ -46,6 +46,15 @@ impl RegistryAdministration for MemoryRegistry {
         _: u64,
         _: &PageRequest,
     ) -> Result<ListPage<WebhookDelivery>> {
+        Ok(ListPage { entries: Vec::new(), more: false })
+    }
+
+    async fn list_image_audit_entries(
+        &self,
+        _: &CallContext,
+        _: &str,
+        _: &PageRequest,
+    ) -> Result<ListPage<ImageAuditEntry>> {
         Ok(ListPage { entries: Vec::new(), more: false })
     }
 

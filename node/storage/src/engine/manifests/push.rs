@@ -114,6 +114,7 @@ impl ManifestWriter {
         if tags.is_empty() {
             rows.own.extend(self.content.candidate(repository, &push.digest));
             if is_new {
+                rows.own.extend(events.audited_push(&push.digest.to_string(), &push.digest));
                 rows.own.extend(events.image_updated(
                     &push.digest.to_string(),
                     &push.digest,

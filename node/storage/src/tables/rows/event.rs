@@ -123,3 +123,22 @@ pub struct DeliveryField {
     #[prost(string, tag = "9")]
     pub response: String,
 }
+
+/// Row of [`ImageAuditTable`](crate::tables::ImageAuditTable).
+#[derive(Clone, PartialEq, Message)]
+pub struct ImageAuditRow {
+    #[prost(uint64, tag = "1")]
+    pub unix_ms: u64,
+    #[prost(string, tag = "2")]
+    pub actor: String,
+    #[prost(string, tag = "3")]
+    pub request: String,
+    #[prost(bool, tag = "4")]
+    pub is_deletion: bool,
+    #[prost(string, tag = "5")]
+    pub repository: String,
+    #[prost(string, tag = "6")]
+    pub reference: String,
+    #[prost(message, required, tag = "7")]
+    pub digest: DigestField,
+}
