@@ -13,6 +13,7 @@ use futures::{
     stream::{self, BoxStream, FuturesUnordered},
 };
 use tokio::sync::watch;
+use zot_blob_cache::BlobCache;
 use zot_cluster::UsedStores;
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::{BoxError, Registry, RegistryChanges};
@@ -25,10 +26,9 @@ use zot_runtime::{
     schedule::{JobJournal, ProcessRoles},
     tasks::BackgroundTasks,
 };
-use zot_storage::{ChangeWatchers, Engine, RepositoryLimit, blob_cache::BlobCache};
+use zot_storage::{ChangeWatchers, Engine, RepositoryLimit};
 use zot_sync::PullThrough;
 
-use crate::repositories::all_repositories;
 use crate::{
     OpenStoreError, RepositoryOwnership,
     admin::{self, ControlExecutor},
@@ -38,6 +38,7 @@ use crate::{
     },
     jobs,
     project_markers::{MarkedRegistry, ProjectMarkers},
+    repositories::all_repositories,
     retention::{ForecastCache, RetentionPreviews},
     scans::ImageScanner,
     stores::{

@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use zot_cluster::{NodeId, RepositoryPlacement};
 use zot_consensus::{ClusterParticipation, Consensus};
+use zot_maintenance::GarbageCollectionResult;
 use zot_metrics::{AVERAGE, Counters, Gauges, Histograms};
 use zot_oci::RepositoryName;
-use zot_storage::GarbageCollectionResult;
 
 static RUNS: Counters<1> = Counters::new(
     "zot_gc_runs_total",

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use zot_oci::RepositoryName;
-use zot_storage::{
-    GarbageCollectionPlan, GarbageCollectionResult, PlannedRemoval, RemovalReason, RetentionResult,
-    RetentionRules,
+use zot_maintenance::{
+    CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, PlannedRemoval, RemovalReason,
+    RetentionResult, RetentionRules, Sweeper,
 };
+use zot_oci::RepositoryName;
 
 use super::{
     ControlProgress,
@@ -65,7 +65,7 @@ impl ControlExecutor {
             self.remark_on_dry_run(store, settings, responses).await?;
             let rules = settings.rules(self.node.projects()).await?;
             let Some(GarbageCollectionPlan { removals, has_more }) =
-                store.collector.plan_collection(&rules, &|_| true).await?
+                store.retention.collector.plan_collection(&rules, &|_| true).await?
             else {
                 let place = store.place();
                 responses
@@ -115,7 +115,7 @@ impl ControlExecutor {
     ) -> Result<(), BoxError> {
         responses.progress(progress("looking for garbage".to_owned()));
         if !self.remark_on_dry_run(store, settings, responses).await? {
-            store.collector.sweep(SWEEP_EVERY, (self.format)()).await?;
+            Sweeper::new(&store.engine).sweep(SWEEP_EVERY, (self.format)()).await?;
         }
         let collected = Mutex::new(BTreeMap::<RepositoryName, GarbageCollectionResult>::new());
         let on_progress = |name: &RepositoryName, some: GarbageCollectionResult| {
@@ -125,7 +125,7 @@ impl ControlExecutor {
             responses.progress(progress(format!("collecting garbage, repositories done: {count}")));
         };
         let outcome =
-            settings.collect(&store.collector, self.node.projects(), &|_| true, &on_progress).await;
+            settings.collect(&store.retention, self.node.projects(), &|_| true, &on_progress).await;
         for (repository, result) in collected.into_inner() {
             let GarbageCollectionResult { manifests, blobs, bytes } = result;
             if manifests + blobs > 0 || bytes > 0 {
@@ -213,7 +213,7 @@ async fn reason_to_keep(store: &OpenedStore) -> Result<Option<String>, BoxError>
         )));
     }
     store.engine.content.expect_sole_writer().await?;
-    let is_held = store.engine.content.is_collection_held().await?;
+    let is_held = CollectionHold::exists(&store.engine.content).await?;
     Ok(is_held.then(|| {
         format!("a backup is copying {place}: nothing is removed from there until it has ended, or two minutes after it was killed")
     }))

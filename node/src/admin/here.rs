@@ -91,7 +91,7 @@ pub(super) async fn execute_during<T>(
         } else if tree.has_adopted().await.is_ok_and(|has_adopted| !has_adopted) {
             take(ControlResponse::Remark(format!(
                 "the images in `{}` are left out: `zot migrate` or a start adopts them",
-                tree.place()
+                tree.location()
             )));
         }
     }

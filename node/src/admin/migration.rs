@@ -2,11 +2,11 @@
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zot_adoption::{AdoptionContext, ReleaseOptions, survey_tree};
 use zot_config::Config;
 use zot_graph::MigrationReport;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_storage::adoption::{AdoptionContext, ReleaseOptions, survey_tree};
 
 use super::{
     ControlError, ControlProgress, ControlResponse,

@@ -35,9 +35,9 @@ mod wire;
 use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
+pub use zot_adoption::ReleasedContent;
 pub use zot_oci::TextValue;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
-pub use zot_storage::adoption::ReleasedContent;
 
 pub use backup::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RegistryOrigin, RestoreRequest,
@@ -133,7 +133,7 @@ pub enum ControlRequest {
         images: Vec<AcceptedName>,
     },
     /// Lists everything that a backup copies, and then keeps garbage collection back until the
-    /// caller is gone. Responds with [`ContentPart`](zot_storage::backup::ContentPart)s.
+    /// caller is gone. Responds with [`ContentPart`](zot_backup::ContentPart)s.
     ListContent,
     /// Restores content from a backup. Responds with [`RestoredRepository`]s.
     Restore(RestoreRequest),

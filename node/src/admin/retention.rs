@@ -2,17 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
+use zot_maintenance::{RetentionHold, TagDecision};
 use zot_oci::RepositoryName;
 use zot_runtime::telemetry::AUDITED;
-use zot_storage::{RetentionHold, TagDecision};
 
 use super::{
     ControlProgress,
     execute::{BoxError, ControlExecutor},
     response::ControlResponseSender,
 };
-use crate::repositories::all_repositories;
-use crate::stores::OpenedStore;
+use crate::{repositories::all_repositories, stores::OpenedStore};
 
 /// The decision about a tag, or about a manifest without tags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,9 +72,9 @@ impl ControlExecutor {
                     done: done as u64,
                     all: names.len() as u64,
                 });
-                let decisions = store.collector.plan_retention(&rules, name).await?;
-                let freed = store.collector.freed_by(&rules, name, &decisions).await?;
-                let hold = store.collector.retention_hold(&rules, name, &decisions).await?;
+                let decisions = store.retention.plan_retention(&rules, name).await?;
+                let freed = store.retention.collector.freed_by(&rules, name, &decisions).await?;
+                let hold = store.retention.retention_hold(&rules, name, &decisions).await?;
                 let held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
                 for (decision, bytes) in decisions.into_iter().zip(freed) {
                     responses.item(&decided(decision, bytes, held_until_unix_ms)).await?;
@@ -100,7 +99,7 @@ impl ControlExecutor {
                     done: done as u64,
                     all: names.len() as u64,
                 });
-                let Some(hold) = store.collector.confirm_retention(&rules, name).await? else {
+                let Some(hold) = store.retention.confirm_retention(&rules, name).await? else {
                     continue;
                 };
                 let RetentionHold {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
-use zot_storage::{ImageHealth, ScrubbedImage};
+use zot_maintenance::{ImageHealth, ScrubbedImage, Scrubber};
 
 use super::{
     ControlProgress,
@@ -58,7 +58,7 @@ impl ControlExecutor {
                     });
                 }
             };
-            let (_, images) = store.engine.scrubber().scrub_now(&on_progress).await?;
+            let (_, images) = Scrubber::new(&store.engine).scrub_now(&on_progress).await?;
             for image in images {
                 responses.item(&CheckedImage::from(image)).await?;
             }

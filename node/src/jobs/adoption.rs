@@ -3,13 +3,13 @@
 use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
+use zot_adoption::{AdoptionContext, DistributionAdoption};
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_graph::{FindingKind, MigrationReport};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_runtime::schedule::{Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
-use zot_storage::adoption::{AdoptionContext, DistributionAdoption};
 
 use crate::{OpenStoreError, StorageNode, stores::OpenedStore};
 
@@ -70,13 +70,13 @@ impl StorageNode {
             let awaits_upgrade = adoption.awaits_upgrade().await;
             if awaits_upgrade.map_err(|error| OpenStoreError::new(store.place(), error))? {
                 tracing::warn!(
-                    place = adoption.place(),
+                    place = adoption.location(),
                     "found Distribution's storage; its images are adopted once all nodes of the cluster run this release"
                 );
                 continue;
             }
             tracing::info!(
-                place = adoption.place(),
+                place = adoption.location(),
                 "found Distribution's storage, checking it for images to adopt"
             );
             let serves = |name: &RepositoryName| self.routes_to(store, name);

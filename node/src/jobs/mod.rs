@@ -11,6 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
+use zot_maintenance::Sweeper;
 use zot_runtime::{
     schedule::{
         BoxError, Job, JobContext, JobReport, JobScope, JobTiming, ProcessRoles, Scheduler,
@@ -131,7 +132,7 @@ impl ReapUploads {
     /// Ends abandoned uploads, and removes bytes that no upload and no row refers to.
     async fn reap(&self, store: &OpenedStore) -> zot_storage::Result<usize> {
         // First, so that operations do not pile up if a later step fails.
-        store.collector.forget_operations().await?;
+        Sweeper::new(&store.engine).forget_operations().await?;
         let given_up = store.engine.upload_manager().reap_saved_uploads(self.expiry).await?;
         let orphaned = match &store.orphans {
             Some(orphans) if !store.is_replaced() => {
@@ -139,7 +140,7 @@ impl ReapUploads {
                 if orphans.are_due(self.expiry) {
                     store.engine.layouts.take_over_layouts().await?;
                 }
-                orphans.remove(&store.engine, &store.collector, self.expiry).await?
+                orphans.remove(&store.engine, self.expiry).await?
             }
             _ => 0,
         };

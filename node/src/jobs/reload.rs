@@ -172,7 +172,9 @@ impl ReloadedPart {
                 node.private_copies().configure(config)?;
                 upstreams::configure(node.pull_through(), config, tasks)?;
                 let is_on = config.extensions.sync.as_ref().is_some_and(|sync| sync.enable);
-                node.stores().iter().for_each(|store| store.collector.remember_deletions(is_on));
+                node.stores()
+                    .iter()
+                    .for_each(|store| store.retention.collector.remember_deletions(is_on));
             }
             Self::Quotas => quotas::apply(node, config, projects).await?,
             Self::ImmutableTags => node.tag_rules().configure(config)?,

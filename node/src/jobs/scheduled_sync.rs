@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use zot_contract::RegistryError;
 use zot_macros::boxed;
+use zot_maintenance::{CacheEviction, TrimmedCopies};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
-use zot_storage::TrimmedCopies;
 use zot_sync::{CopyCounts, DeletedImages, RegistryCopier};
 
 use crate::{StorageNode, gates::RoutedRegistry};
@@ -115,7 +115,8 @@ impl Job for TrimCopies {
             if store.garbage.is_some() && !store.removes_garbage() {
                 continue;
             }
-            let TrimmedCopies { tags, bytes } = store.collector.trim_copies().await?;
+            let TrimmedCopies { tags, bytes } =
+                CacheEviction::new(&store.engine).trim_copies().await?;
             trimmed = TrimmedCopies { tags: trimmed.tags + tags, bytes: trimmed.bytes + bytes };
         }
         let TrimmedCopies { tags, bytes } = trimmed;

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use zot_config::Config;
+use zot_maintenance::{ScrubResult, Scrubber};
 use zot_runtime::schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler};
-use zot_storage::ScrubResult;
 
 use crate::StorageNode;
 
@@ -55,10 +55,9 @@ impl<const SHARED: bool> Job for ScrubStores<SHARED> {
 
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         // One slow store must not delay the others.
-        let scrubbing =
-            join_all(self.node.stores().iter().map(|store| async {
-                store.engine.scrubber().scrub(self.interval, RUN_FOR).await
-            }));
+        let scrubbing = join_all(self.node.stores().iter().map(|store| async {
+            Scrubber::new(&store.engine).scrub(self.interval, RUN_FOR).await
+        }));
         let mut all = ScrubResult::default();
         for scrubbed in scrubbing.await {
             all += scrubbed?;
@@ -85,7 +84,7 @@ impl Job for SettleDamaged {
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let mut settled = 0;
         for store in self.node.stores() {
-            settled += store.engine.scrubber().settle_damaged().await?;
+            settled += Scrubber::new(&store.engine).settle_damaged().await?;
         }
         if settled == 0 {
             Ok(JobReport::nothing())

@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use zot_blob_cache::SegmentPeers;
 use zot_cluster::{
     ClaimKeys, ClaimSealer, GrantedActions, GrantedRights, NodeId, RepositoryPlacement,
 };
@@ -16,7 +17,6 @@ use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_ports::blobs::SegmentSource;
 use zot_rpc::{NodeDialer, RemoteRegistry, UnreachablePeer};
 use zot_runtime::telemetry::chain;
-use zot_storage::blob_cache::SegmentPeers;
 use zot_timing::ExpiringCache;
 
 use super::ownership::RepositoryOwnership;

@@ -3,10 +3,10 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
+use zot_blob_cache::BlobCache;
 use zot_consensus::BeforeWrites;
 use zot_metrics::DiskSpace;
 use zot_runtime::tasks::spawn_blocking;
-use zot_storage::blob_cache::BlobCache;
 
 /// The free space that a node needs. It is more than the state takes up.
 const FREE_BYTES_MIN: u64 = 4 << 20;

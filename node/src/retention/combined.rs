@@ -22,12 +22,12 @@ use zot_config::{
     rule_sentences::retention_clauses,
     storage::{RetentionPolicyConfig, RuleOrigin},
 };
+use zot_maintenance::{
+    KnownTimes, RetentionDecision, RetentionRules, RulesInForce, UntaggedRules, rules_id,
+};
 use zot_oci::RepositoryName;
 use zot_projects::{ProjectSnapshot, RelativePatterns};
-use zot_storage::{
-    ImageTimes, KnownTimes, RetentionDecision, RetentionRules, RulesInForce, UntaggedRules,
-    rules_id,
-};
+use zot_storage::ImageTimes;
 use zot_timing::unix_ms;
 
 use super::{MissedPolicies, PolicyFaults, RetentionPolicies, RetentionPolicyRules};
@@ -160,7 +160,7 @@ impl CombinedRetention {
     ) -> Vec<RetentionDecision> {
         let age_min = self.projects.config().limits.min_retention;
         for (image, verdict) in images.iter().zip(&mut verdicts).filter(|(_, it)| !it.keeps) {
-            let pushed = image.pushed_unix_ms.max(known.of(image).tags_since_unix_ms);
+            let pushed = image.pushed_unix_ms.max(known.for_image(image).tags_since_unix_ms);
             if Duration::from_millis(known.now_unix_ms.saturating_sub(pushed)) < age_min {
                 *verdict = RetentionDecision::kept("younger than `minRetention`");
             }
@@ -192,7 +192,7 @@ impl RetentionRules for CombinedRetention {
             id: rules_id(&format!("{} {}", file.id, policy.rules.id)),
             since_unix_ms: self.since_unix_ms,
             held_for: self.file.held_for,
-            place: policy.rules.place.clone(),
+            config_path: policy.rules.place.clone(),
         })
     }
 

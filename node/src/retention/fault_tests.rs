@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use zot_config::{Config, JsonForm as _, projects::ProjectsConfig};
+use zot_maintenance::{KnownTimes, RetentionDecision, RetentionRules as _};
 use zot_oci::{Digest, RepositoryName};
 use zot_projects::{Project, ProjectAction, ProjectChange, ProjectSnapshot};
-use zot_storage::{ImageTimes, KnownTimes, RetentionDecision, RetentionRules as _};
+use zot_storage::ImageTimes;
 
 use super::{CombinedRetention, RetentionPolicies};
 

@@ -8,7 +8,7 @@ use zot_config::{
     rule_analysis::{RetentionRisk, RuleFault},
     storage::RetentionPolicyConfig,
 };
-use zot_storage::RetentionDecision;
+use zot_maintenance::RetentionDecision;
 
 /// The faults of one policy.
 #[derive(Debug, Default)]

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use zot_cluster::{AppliedPolicy, RemovalForecast, RepositoryRemovals};
 use zot_contract::BoxError;
+use zot_maintenance::{GarbageCollectionPlan, RetentionRules};
 use zot_oci::RepositoryName;
 use zot_runtime::{
     tasks::{BackgroundTasks, DeduplicatedTasks},
     telemetry::chain,
 };
-use zot_storage::{GarbageCollectionPlan, RetentionRules};
 use zot_timing::unix_ms;
 
 use super::{held_until, next_run};
@@ -126,7 +126,8 @@ impl ForecastInProgress<'_> {
             let Some(settings) = &store.garbage else { continue };
             self.forecast.is_dry_run &= settings.policies().is_dry_run();
             let rules = settings.rules(node.projects()).await?;
-            let plan = store.collector.plan_collection(&rules, &|name| node.owns(name)).await?;
+            let plan =
+                store.retention.collector.plan_collection(&rules, &|name| node.owns(name)).await?;
             let Some(GarbageCollectionPlan { removals, has_more }) = plan else {
                 self.forecast.is_whole = false;
                 continue;
@@ -172,7 +173,7 @@ impl ForecastInProgress<'_> {
                 self.forecast.is_whole = false;
                 return Ok(());
             }
-            let decisions = store.collector.plan_retention(rules, &name).await?;
+            let decisions = store.retention.plan_retention(rules, &name).await?;
             let going = || decisions.iter().filter(|decision| !decision.keeps);
             let gone_tags = || going().filter_map(|decision| decision.tag.as_ref());
             let tags = gone_tags().count() as u64;
@@ -183,8 +184,8 @@ impl ForecastInProgress<'_> {
             if going().next().is_none() {
                 continue;
             }
-            let freed = store.collector.freed_by(rules, &name, &decisions).await?;
-            let hold = store.collector.retention_hold(rules, &name, &decisions).await?;
+            let freed = store.retention.collector.freed_by(rules, &name, &decisions).await?;
+            let hold = store.retention.retention_hold(rules, &name, &decisions).await?;
             let removals = self.removals.entry(name).or_default();
             removals.named = gone_tags().take(NAMED_TAGS).map(ToString::to_string).collect();
             removals.held_until_unix_ms = held_until(hold, &decisions).unwrap_or_default();

@@ -7,12 +7,14 @@ use std::{
 
 use parking_lot::Mutex;
 use zot_config::storage::{RetentionConfig, StoreConfig, TimeWindow};
+use zot_maintenance::{
+    GarbageCollectionResult, Retention, RetentionResult, RetentionRules, Sweeper,
+};
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
 use zot_runtime::schedule::{
     BoxError, Job, JobContext, JobJournal, JobReport, JobScope, JobTiming, Scheduler,
 };
-use zot_storage::{GarbageCollectionResult, GarbageCollector, RetentionResult, RetentionRules};
 use zot_timing::{now_since_epoch, unix_ms};
 
 use super::{ClockWatch, CombinedRetention, RetentionPolicies};
@@ -124,18 +126,18 @@ impl GarbageSettings {
     /// dry run, only logs what the policies do not keep.
     pub(crate) async fn collect(
         &self,
-        collector: &GarbageCollector,
+        retention: &Retention,
         projects: &ProjectDirectory,
         owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
         on_progress: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
     ) -> Result<RetentionResult, BoxError> {
         let policies = self.rules(projects).await?;
-        let retained = collector.retain(&policies, owns).await;
+        let retained = retention.retain(&policies, owns).await;
         if policies.is_dry_run() {
             return Ok(retained?);
         }
         // If a policy cannot be applied, what clients deleted still goes.
-        let collected = collector.collect(&policies, owns, on_progress).await?;
+        let collected = retention.collector.collect(&policies, owns, on_progress).await?;
         let mut retained = retained?;
         retained.collected += collected;
         Ok(retained)
@@ -217,7 +219,7 @@ impl Job for CollectGarbage {
         }
         let owns = |name: &RepositoryName| cx.owns(name.as_str());
         let retained =
-            settings.collect(&store.collector, self.node.projects(), &owns, &|_, _| {}).await;
+            settings.collect(&store.retention, self.node.projects(), &owns, &|_, _| {}).await;
         metrics::collected(
             begun.elapsed(),
             retained.as_ref().ok().map(|retained| (retained.tags, retained.collected)),
@@ -255,7 +257,7 @@ impl Job for SweepStores {
             } else {
                 continue;
             };
-            match store.collector.sweep(every, cx.format()).await {
+            match Sweeper::new(&store.engine).sweep(every, cx.format()).await {
                 Ok(swept) => seen += swept.seen,
                 Err(error) => failed = Some(error),
             }
@@ -302,7 +304,7 @@ mod tests {
         let clock = Arc::clone(&now);
         let engine = local.engine.clone().with_wall_clock(WallClock::new(move || *clock.lock()));
         let engine = engine.with_collection(SWEEP_EVERY);
-        let collector = engine.collector();
+        let retention = Retention::new(&engine);
         let registry: Arc<dyn Registry> = Arc::new(engine.clone());
         let client = SuiteClient::new(&registry, "team/app");
         client.push_image(1, &["kept", "old"]).await;
@@ -316,7 +318,7 @@ mod tests {
             // The first run may only announce what the second removes.
             for _ in 0..2 {
                 *now.lock() += 30 * SWEEP_EVERY;
-                let run = settings.collect(&collector, &projects, &|_| true, &|_, _| {}).await;
+                let run = settings.collect(&retention, &projects, &|_| true, &|_, _| {}).await;
                 assert_eq!(run.is_err(), projects.is_enabled(), "{run:?}");
             }
             assert_eq!(client.tags().await, tags);

@@ -33,21 +33,23 @@ use zot_config::{
     storage::{KeepTags, RetentionPolicyConfig, RuleOrigin, StoreConfig},
 };
 use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
-use zot_oci::RepositoryName;
-use zot_storage::{
-    ImageTimes, KnownTimes, RetentionDecision, RetentionHold, RetentionRules, RulesInForce,
-    TagDecision, UntaggedRules, rules_id,
+use zot_maintenance::{
+    KnownTimes, RetentionDecision, RetentionHold, RetentionRules, RulesInForce, TagDecision,
+    UntaggedRules, rules_id,
 };
+use zot_oci::RepositoryName;
+use zot_storage::ImageTimes;
 use zot_timing::unix_ms;
 
 use clock::ClockWatch;
+use faults::{PolicyFaults, doubt, doubt_unless_agreed};
+use rules::KeepRules;
+
 pub(crate) use combined::CombinedRetention;
 pub(crate) use fault_log::log_faults;
-use faults::{PolicyFaults, doubt, doubt_unless_agreed};
 pub(crate) use forecast::ForecastCache;
 pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start, start_upgrading};
 pub(crate) use preview::{CollectingStore, RetentionPreviews};
-use rules::KeepRules;
 
 /// The policies of a store. The first one that matches a repository decides.
 #[derive(Debug)]
@@ -281,7 +283,7 @@ impl RetentionRules for RetentionPolicies {
             id: *id,
             since_unix_ms: self.since_unix_ms,
             held_for: held_for.unwrap_or(self.held_for),
-            place: place.clone(),
+            config_path: place.clone(),
         })
     }
 

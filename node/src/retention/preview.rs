@@ -9,10 +9,10 @@ use zot_contract::{
     Result, RetentionPreview, RetentionRemoval,
 };
 use zot_macros::boxed;
+use zot_maintenance::{Retention, RetentionRules as _};
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
 use zot_runtime::schedule::JobJournal;
-use zot_storage::{GarbageCollector, RetentionRules as _};
 
 use super::{GarbageSettings, held_until};
 use crate::gates::route_of;
@@ -23,8 +23,8 @@ const PREVIEWS_AT_A_TIME: usize = 4;
 /// Follows the reason of a removal that waits for a confirmation.
 const HELD_NOTE: &str = " (held until confirmed, because a rule is faulty)";
 
-/// The collector and the settings of a store; nothing if it collects no garbage.
-pub(crate) type CollectingStore = Option<(GarbageCollector, Arc<GarbageSettings>)>;
+/// The retention and the settings of a store; nothing if it collects no garbage.
+pub(crate) type CollectingStore = Option<(Retention, Arc<GarbageSettings>)>;
 
 /// A registry that serves previews of retention.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl RetentionPreviews {
         proposed: Option<Vec<RetentionPolicyConfig>>,
     ) -> Result<RetentionPreview> {
         let store = self.stores.get(&route_of(name)).or_else(|| self.stores.get(&None));
-        let Some(Some((collector, settings))) = store else {
+        let Some(Some((retention, settings))) = store else {
             return Ok(RetentionPreview::default());
         };
         let rules = settings.rules(&self.projects).await?;
@@ -82,9 +82,9 @@ impl RetentionPreviews {
             return Ok(preview);
         }
         let _turn = self.turns.acquire().await.map_err(RegistryError::internal)?;
-        let decisions = collector.plan_retention(&rules, name).await?;
-        let freed = collector.freed_by(&rules, name, &decisions).await?;
-        let hold = collector.retention_hold(&rules, name, &decisions).await?;
+        let decisions = retention.plan_retention(&rules, name).await?;
+        let freed = retention.collector.freed_by(&rules, name, &decisions).await?;
+        let hold = retention.retention_hold(&rules, name, &decisions).await?;
         preview.held_until_unix_ms = held_until(hold, &decisions);
         for (decision, bytes) in decisions.into_iter().zip(freed) {
             let is_tag = decision.tag.is_some();

@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use zot_config::storage::{KeepPeriod, KeepTags, KeepUntagged};
-use zot_storage::{ImageTimes, KnownTimes, RetentionDecision};
+use zot_maintenance::{KnownTimes, RetentionDecision};
+use zot_storage::ImageTimes;
 
 /// Rules for images. One is enough to keep an image.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -72,19 +73,20 @@ impl KeepRules {
             images
                 .iter()
                 .enumerate()
-                .map(|(place, image)| last_pull(place, image, &known.of(image)))
+                .map(|(place, image)| last_pull(place, image, &known.for_image(image)))
                 .collect(),
         );
         let pushed = later(
             images
                 .iter()
                 .enumerate()
-                .map(|(place, image)| last_push(place, image, &known.of(image)))
+                .map(|(place, image)| last_push(place, image, &known.for_image(image)))
                 .collect(),
         );
         let judged = images.iter().zip(pulled.into_iter().zip(pushed));
-        let rules = judged
-            .map(|(image, (pulled, pushed))| self.keeping(image, &known.of(image), pulled, pushed));
+        let rules = judged.map(|(image, (pulled, pushed))| {
+            self.keeping(image, &known.for_image(image), pulled, pushed)
+        });
         rules
             .map(|rule| {
                 rule.map_or_else(

@@ -4,10 +4,9 @@ use std::{path::Path, time::Duration};
 
 use proptest::prelude::*;
 use zot_config::Config;
+use zot_maintenance::{KnownTimes, RetentionDecision, RetentionRules as _};
 use zot_oci::{Digest, RepositoryName};
-use zot_storage::{
-    ImageTimes, KnownTimes, RetentionDecision, RetentionRules as _, tables::rows::ImageArrival,
-};
+use zot_storage::{ImageTimes, tables::rows::ImageArrival};
 
 use super::{RetentionPolicies, rules::KeepRules};
 

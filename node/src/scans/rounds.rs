@@ -285,7 +285,7 @@ async fn find_unscanned(
     known: &mut HashSet<PushedImage>,
 ) -> Result<Vec<WaitingImage>, BoxError> {
     // Without pull statistics, which cost more to read than the tags.
-    let mut images = engine.content.tag_times(name, &HashMap::new()).await?;
+    let mut images = engine.content.tag_times(name).await?;
     // Signatures and other attachments are no images.
     engine.content.take_attached(name, &mut images).await?;
     let tagged: HashSet<Digest> = images.iter().map(|image| image.digest).collect();

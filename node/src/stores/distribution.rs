@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use zot_adoption::DistributionAdoption;
 use zot_config::{
     ConfigWarning, KeyPath,
     storage::{StorageDriver, StoreConfig},
@@ -13,7 +14,7 @@ use zot_ports::{
     drivers::ImageBucket,
 };
 use zot_runtime::telemetry::chain;
-use zot_storage::{Engine, StoreIdentity, adoption::DistributionAdoption, format::FormatCheck};
+use zot_storage::{Engine, StoreIdentity, format::FormatCheck};
 
 use super::drivers::open_bucket;
 

@@ -2,6 +2,7 @@
 
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
+use zot_maintenance::Scrubber;
 use zot_ports::drivers::Progress;
 use zot_storage::{LocalEngine, LocalOptions, RebuildResult};
 
@@ -19,14 +20,15 @@ pub(super) async fn open(
     progress: Progress<'_>,
 ) -> Result<OpenedStore, BoxError> {
     let local = LocalEngine::open_without_import(&options(store), progress).await?;
+    Scrubber::check_after_crash(&local).await?;
     let place = store.place();
     adopted(&place, local.adopted);
-    let (engine, collector) = configured(local.engine.clone(), config, store)?;
+    let (engine, retention) = configured(local.engine.clone(), config, store)?;
     Ok(OpenedStore {
         adoption: open_adoption(store, None, &engine, None).await?,
         adopts: store.adopt_distribution,
         engine,
-        collector,
+        retention,
         place,
         identity: None,
         identity_object: None,

@@ -34,9 +34,10 @@ use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
+use zot_maintenance::Retention;
 use zot_ports::drivers::{OpenBucketError, Progress};
 use zot_runtime::telemetry::chain;
-use zot_storage::{Engine, GarbageCollector, RebuildResult};
+use zot_storage::{Engine, RebuildResult};
 
 use self::quotas::{quotas, size_of_copies};
 use crate::{OpenStoreError, RepositoryOwnership};
@@ -129,7 +130,7 @@ fn configured(
     engine: Engine,
     config: &Config,
     store: &StoreConfig,
-) -> Result<(Engine, GarbageCollector), BoxError> {
+) -> Result<(Engine, Retention), BoxError> {
     let extensions = &config.extensions;
     let lint = extensions.lint.as_ref().filter(|lint| lint.enable);
     let site = extensions
@@ -146,11 +147,12 @@ fn configured(
     let engine = if store.gc { engine.with_collection(store.gc_delay) } else { engine };
     let are_scanned =
         extensions.search.as_ref().is_some_and(|search| search.enable && search.cve.is_some());
-    let collector = engine
-        .collector()
+    let mut retention = Retention::new(&engine);
+    retention.collector = retention
+        .collector
         .with_deletions(extensions.sync.as_ref().is_some_and(|sync| sync.enable))
         .with_scans(are_scanned);
-    Ok((engine, collector))
+    Ok((engine, retention))
 }
 
 /// Deletes the metadata of a store and rebuilds it from the image layouts.

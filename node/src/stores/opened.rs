@@ -2,11 +2,10 @@
 
 use std::{any::Any, sync::Arc};
 
+use zot_adoption::DistributionAdoption;
 use zot_config::storage::StoreConfig;
-use zot_storage::{
-    Engine, GarbageCollector, RebuildResult, RetentionRules as _, StoreIdentity,
-    adoption::DistributionAdoption, writers::WriterGuard,
-};
+use zot_maintenance::{Retention, RetentionRules as _};
+use zot_storage::{Engine, RebuildResult, StoreIdentity, writers::WriterGuard};
 
 use super::{
     bucket_lease::BucketLease, identity_object::IdentityObject, marker_store::MarkerStore,
@@ -19,7 +18,7 @@ use crate::retention::{CollectingStore, GarbageSettings};
 pub(crate) struct OpenedStore {
     pub(crate) engine: Engine,
     /// Removes what the store no longer needs.
-    pub(crate) collector: GarbageCollector,
+    pub(crate) retention: Retention,
     pub(super) place: String,
     /// The record that its bucket and its metadata have; `None` for a store on the local disk.
     pub(super) identity: Option<StoreIdentity>,
@@ -63,7 +62,7 @@ impl OpenedStore {
 
     /// Returns handles for previews of retention.
     pub(crate) fn collecting(&self) -> CollectingStore {
-        Some((self.collector.clone(), self.garbage.clone()?))
+        Some((self.retention.clone(), self.garbage.clone()?))
     }
 
     /// The place of the store, for people.

@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use zot_maintenance::UnreferencedBytes;
 use zot_ports::{drivers::ImageBucket, sessions::UploadSessionStore};
-use zot_storage::{Engine, GarbageCollector, UnreferencedBytes};
+use zot_storage::Engine;
 
 /// Bytes in a bucket that no upload in progress and no row refers to.
 #[derive(Debug)]
@@ -24,7 +25,7 @@ impl OrphanedBytes {
     pub(crate) async fn remove(
         &self,
         engine: &Engine,
-        collector: &GarbageCollector,
+
         age: Duration,
     ) -> zot_storage::Result<usize> {
         engine.content.expect_sole_writer().await?;
@@ -37,6 +38,6 @@ impl OrphanedBytes {
         let list = |after: Option<String>, limit| async move {
             self.bucket.list_bytes(age, after.as_deref(), limit).await
         };
-        Ok(uploads + self.unreferenced.remove(engine, collector, age, list).await?)
+        Ok(uploads + self.unreferenced.remove(engine, age, list).await?)
     }
 }

@@ -5,8 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
+use zot_blob_cache::CachedBlobs;
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
+use zot_maintenance::UnreferencedBytes;
 use zot_ports::{
     blobs::BlobStore,
     drivers::{ImageBucket, Progress},
@@ -15,8 +17,7 @@ use zot_ports::{
 };
 use zot_redis_stores::RedisSessions;
 use zot_storage::{
-    RebuildResult, RepositoryOwner, SharedStores, UnreferencedBytes,
-    blob_cache::CachedBlobs,
+    RebuildResult, RepositoryOwner, SharedStores,
     format::{FormatCheck, lower_format},
     has_rows, project_offline,
 };
@@ -99,14 +100,14 @@ pub(super) async fn open(
         sessions,
         unreferenced: UnreferencedBytes::default(),
     });
-    let (engine, collector) = configured(engine, config, store)?;
+    let (engine, retention) = configured(engine, config, store)?;
     let (identity, garbage) = (Some(identity), GarbageSettings::of(store)?);
     let adoption = open_adoption(store, Some(&*bucket), &engine, format_check).boxed().await;
     Ok(OpenedStore {
         adoption: writers::leave_on_error(writer_guard.as_deref(), adoption).await?,
         adopts: store.adopt_distribution,
         engine,
-        collector,
+        retention,
         place,
         identity,
         identity_object: Some(identity_object),

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use zot_blob_cache::BlobCache;
 use zot_config::{Config, storage::BlobCacheConfig};
 use zot_metrics::DiskSpace;
 use zot_redis::RedisConnection;
 use zot_runtime::telemetry::chain;
-use zot_storage::blob_cache::BlobCache;
 
 use crate::OpenStoreError;
 

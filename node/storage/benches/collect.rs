@@ -20,8 +20,9 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of, describe},
     },
 };
+use zot_maintenance::{GarbageCollector, RetentionRules, UntaggedRules};
 use zot_oci::RepositoryName;
-use zot_storage::{LocalEngine, LocalOptions, RetentionRules, UntaggedRules};
+use zot_storage::{LocalEngine, LocalOptions};
 
 /// Images in each repository.
 const TAGS: u64 = 100;
@@ -76,7 +77,7 @@ async fn main() {
     pushing.await;
     println!("pushed {images} images in {:.1} s", begun.elapsed().as_secs_f64());
     let begun = Instant::now();
-    engine.collector().collect(&NoPolicies, &|_| true, &|_, _| {}).await.unwrap();
+    GarbageCollector::new(&engine).collect(&NoPolicies, &|_| true, &|_, _| {}).await.unwrap();
     println!("looked at all new content in {:.1} s", begun.elapsed().as_secs_f64());
     for number in (0..images).step_by(images.div_ceil(DELETED) as usize) {
         let client = SuiteClient::new(&registry, &format!("r{}", number / TAGS));
@@ -84,7 +85,8 @@ async fn main() {
     }
     tokio::time::sleep(KEPT_FOR * 2).await;
     let (begun, before) = (Instant::now(), resident_kib());
-    let collected = engine.collector().collect(&NoPolicies, &|_| true, &|_, _| {}).await.unwrap();
+    let collected =
+        GarbageCollector::new(&engine).collect(&NoPolicies, &|_| true, &|_, _| {}).await.unwrap();
     let (seconds, grown) = (begun.elapsed().as_secs_f64(), resident_kib().saturating_sub(before));
     println!(
         "collected {} images, {} blobs and {} bytes in {seconds:.2} s, with {grown} KiB more memory",

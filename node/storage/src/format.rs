@@ -25,13 +25,13 @@ use crate::{
 
 /// The version of the rows' schema that this release writes into a new store. It added
 /// [`RowKey::Holder`].
-pub(crate) const SCHEMA_VERSION: u32 = 2;
+pub const SCHEMA_VERSION: u32 = 2;
 
 /// The version of a store with BLAKE3 digests.
 pub(crate) const SCHEMA_WITH_BLAKE3: u32 = 3;
 
 /// The version of a store whose writers must revoke read leases, the newest that this release reads.
-pub(crate) const SCHEMA_WITH_LEASES: u32 = 4;
+pub const SCHEMA_WITH_LEASES: u32 = 4;
 
 /// The newest format of the metadata that this release reads and writes.
 pub const FORMAT: u32 = SCHEMA_WITH_LEASES;
@@ -98,7 +98,7 @@ pub fn upgrade(
 
 /// The reason for raising the format of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FormatNeed {
+pub enum FormatNeed {
     /// Rows or bytes need this format from now on. The text names them for the log.
     Content(u32, &'static str),
     /// Processes hold read leases. [`lower_format`] undoes this.
@@ -109,7 +109,7 @@ pub(crate) enum FormatNeed {
 
 /// Raises the format of a store if `check` allows that, unless it was done before. Returns `false`
 /// for a store that is not complete: the process that fills it sets the format.
-pub(crate) async fn raise_format(
+pub async fn raise_format(
     metadata: &dyn MetadataStore,
     check: Option<&FormatCheck>,
     need: FormatNeed,
@@ -147,10 +147,7 @@ pub(crate) async fn raise_format(
 
 /// Whether processes that cannot read `format` may be using a store: they can open it, and no later
 /// release has created it.
-pub(crate) async fn may_have_older_users(
-    metadata: &dyn MetadataStore,
-    format: u32,
-) -> Result<bool> {
+pub async fn may_have_older_users(metadata: &dyn MetadataStore, format: u32) -> Result<bool> {
     let Some(row) = metadata.read(SchemaTable::key()).await? else { return Ok(false) };
     Ok(row.value.version.max(row.creator_format) < format)
 }
@@ -233,7 +230,7 @@ pub async fn complete_version(metadata: &dyn MetadataStore) -> Result<Option<u64
 /// Notes that earlier pulls do not show when an image was last used, because another tool served
 /// the directory meanwhile, or none did. Otherwise, retention would remove images that clients pull
 /// every day.
-pub(crate) async fn forget_pulls(metadata: &dyn MetadataStore) -> Result<()> {
+pub async fn forget_pulls(metadata: &dyn MetadataStore) -> Result<()> {
     let Some(row) = metadata.read(SchemaTable::key()).await? else { return Ok(()) };
     let schema = SchemaRow { pulls_since_unix_ms: unix_ms(SystemTime::now()), ..row.value.clone() };
     metadata.apply([row.replace(&schema)]).await.map(drop)

@@ -10,12 +10,7 @@
 //! row that they rewrite. They leave the row and the object alone, so that processes of both
 //! releases can use a store.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    io::{self, Write as _},
-    path::Path,
-};
+use std::{collections::BTreeMap, fs, io, path::Path};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -24,12 +19,12 @@ use zot_oci::RepositoryName;
 use zot_ports::{
     drivers::{BucketNote, ImageBucket},
     layouts::LayoutStore,
-    metadata::{MetadataStore, RowCondition, RowKey},
+    metadata::{MetadataStore, RowCondition},
 };
 
 use crate::{
     Error, Result,
-    tables::{IdentityTable, RepositoryTable, rows::IdentityRow},
+    tables::{IdentityTable, RepositoryTable, SchemaTable, rows::IdentityRow},
 };
 
 /// The newest form of records that this release reads.
@@ -193,10 +188,7 @@ impl StoreIdentity {
 
     /// Replaces the record in a file. The directory must exist.
     pub fn save(&self, path: &Path) -> Result<()> {
-        let new = path.with_extension("new");
-        let written = fs::File::create(&new)
-            .and_then(|mut file| file.write_all(&self.write()).and_then(|()| file.sync_all()));
-        written.and_then(|()| fs::rename(&new, path)).map_err(Error::file("write", path))
+        zot_os::replace_file(path, &self.write()).map_err(Error::file("write", path))
     }
 
     /// Reads the record in a database.
@@ -252,7 +244,7 @@ pub async fn missing_images(
 /// Returns whether a database has metadata, even if they are incomplete.
 #[boxed]
 pub async fn has_rows(metadata: &dyn MetadataStore) -> Result<bool> {
-    Ok(metadata.get(&RowKey::Schema).await?.is_some())
+    metadata.exists(SchemaTable::key()).await
 }
 
 fn refuse_other(

@@ -14,7 +14,6 @@ use zot_runtime::telemetry::chain;
 
 use crate::{
     ContentStore, Result,
-    scrub::Scrubber,
     tables::{InUseTable, SweepTable, rows::ProgressRow},
 };
 
@@ -29,37 +28,27 @@ fn unsynced_since(begun_unix_ms: u64) -> RowChange {
 #[derive(Debug, Clone)]
 pub struct InUseRecord {
     pub(crate) content: ContentStore,
-    pub(crate) scrubber: Scrubber,
 }
 
 impl InUseRecord {
-    /// Notes that this process uses the store. If the one before it died, checks the content that
-    /// may be damaged.
-    pub async fn begin_use(&self) -> Result<()> {
-        let mut changes = Vec::new();
-        if let Some(left) = self.content.metadata.value(InUseTable::key()).await? {
-            if left.begun_unix_ms > 0 {
-                tracing::info!(
-                    "the registry was not shut down cleanly: checking the content that was pushed last"
-                );
-                self.scrubber.check_stored_since(left.begun_unix_ms).await?;
-            }
-            changes.push(SweepTable::key().delete());
-        }
-        let since = if self.content.blobs.staging().durable_when_committed {
-            0
-        } else {
-            self.content.wall.unix_ms()
-        };
-        changes.push(unsynced_since(since));
+    /// Notes that this process uses the store. If the one before it died, returns since when content
+    /// may be damaged. That time stays in the record, because this process may die during its check.
+    pub async fn begin_use(&self) -> Result<Option<u64>> {
+        let left = self.content.metadata.value(InUseTable::key()).await?;
+        let unchecked_since =
+            left.as_ref().map(|left| left.begun_unix_ms).filter(|since| *since > 0);
+        let is_durable = self.content.blobs.staging().durable_when_committed;
+        let since =
+            unchecked_since.unwrap_or(if is_durable { 0 } else { self.content.wall.unix_ms() });
+        let mut changes = vec![unsynced_since(since)];
+        changes.extend(left.map(|_| SweepTable::key().delete()));
         // A full disk takes no changes, and clients can still pull from it.
         if let Err(error) = self.content.metadata.apply(changes).await {
             tracing::warn!(
                 error = %chain(&error),
-                "could not record that the registry has started: if it is killed, the files that it leaves are removed a day later"
-            );
+                "could not record that the registry has started: if it is killed, the files that it leaves are removed a day later");
         }
-        Ok(())
+        Ok(unchecked_since)
     }
 
     /// Notes that this process ends in order.
@@ -80,7 +69,8 @@ impl InUseRecord {
         }
     }
 
-    pub(crate) async fn sync_content(&self) -> Result<()> {
+    /// Syncs content once.
+    pub async fn sync_content(&self) -> Result<()> {
         let now = self.content.wall.unix_ms();
         if self.content.blobs.sync().await? {
             self.content.metadata.apply([unsynced_since(now)]).await?;

@@ -1,14 +1,9 @@
-//! The storage engine: a registry over four ports. [`blobs`] stores bytes, [`metadata`] stores
-//! rows, [`sessions`] stores the progress of uploads, and [`layouts`] shows the content to other
-//! tools and to a rebuild.
+//! The storage engine: a registry over the four ports of [`zot_ports`], which store bytes, rows, the
+//! progress of uploads, and image layouts.
 //!
-//! Ports only store; all rules are above them. A signature says what its code may touch:
-//!
-//! | type | for | has besides |
-//! |---|---|---|
-//! | [`ContentStore`] | jobs that read, check or repair content | |
-//! | [`Engine`] | clients: it is the registry | uploads, counts of pulls |
-//! | [`GarbageCollector`] | removing what nothing needs | counts of pulls |
+//! Ports only store; all rules are above them. [`ContentStore`] has the rows and bytes, each feature is a
+//! type of its own, and [`Engine`] assembles them and serves clients. Maintenance, backup and adoption
+//! are crates above this one.
 //!
 //! Rows are the source of truth, and every change to them is conditional, so several processes can
 //! write at the same time.
@@ -45,29 +40,18 @@
 //! # Files
 //! | file | has |
 //! |---|---|
-//! | `metadata/`, `blobs/`, `sessions/`, `layouts/` | a port, its in-memory store and its tests |
-//! | `metadata/cache/`, `blobs/cache/` | the nodes' metadata cache, and the blob cache |
-//! | `layout.rs` | all paths and keys |
-//! | `engine/` | serves clients |
-//! | `content/` | the operations on rows and bytes that the engine shares with jobs |
-//! | `cleanup/`, `scrub/` | garbage collection, and the search for corruption |
-//! | `backup/` | backup and restore |
-//! | `quota/`, `events/` | enforce quotas, and record events |
+//! | `tables/`, `format.rs` | the data model, and its versions |
+//! | `content/` | the operations on rows and bytes that all features share |
+//! | `quota/`, `events/`, `immutable_tags/`, `pulls.rs` | one feature each, with its rows |
 //! | `replication/` | stamps changes for other sites |
-//! | `adoption/` | adopts Distribution's storage |
-//! | `projection/`, `rebuild/` | write image layouts, and read them back |
+//! | `changes/` | plans the rows of manifests and tags |
+//! | `image_layouts/` | writes image layouts, and reads them back |
+//! | `metadata_cache/` | the nodes' metadata cache |
+//! | `engine/` | serves clients |
 //! | `local.rs`, `stores.rs` | assemble an engine for local and for shared storage |
-//! | `drivers.rs` | the traits of storage drivers |
 //! | `identity.rs`, `writers/` | pair a bucket with its metadata, and keep a second registry out |
-//!
-//! Backups are here and not in `node/transfer/`, because they read a snapshot of the rows and
-//! repair lost bytes, which the engine keeps private.
 
-pub mod adoption;
-pub mod backup;
-pub mod blob_cache;
 pub mod changes;
-mod cleanup;
 mod client_deletions;
 pub mod content;
 mod cooldowns;
@@ -86,7 +70,6 @@ mod private_marks;
 mod pulls;
 mod quota;
 mod replication;
-mod scrub;
 mod stores;
 pub mod tables;
 mod untagged_copies;
@@ -94,12 +77,6 @@ mod wall;
 mod watched;
 pub mod writers;
 
-pub use cleanup::{
-    CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, GarbageCollector, KnownTimes,
-    PlannedRemoval, RemovalReason, RetentionDecision, RetentionHold, RetentionResult,
-    RetentionRules, RulesInForce, SweepResult, TagDecision, TrimmedCopies, UnreferencedBytes,
-    UntaggedRules, rules_id,
-};
 pub use client_deletions::{ClientDeletions, DeletionId, RETENTION};
 pub use content::{ContentStore, ImageTimes, RepositoryOwner};
 pub use cooldowns::{CooldownRecord, Cooldowns, NewWait};
@@ -125,9 +102,6 @@ pub use quota::{
 pub use replication::{
     ChangeCursor, InvalidChangeCursor, KnownChange, OwnSite, ReplicationLog, ReplicationQueues,
     SiteClock, StampedChange, WaitingChanges,
-};
-pub use scrub::{
-    ContentDamage, ContentPresence, ImageHealth, ScrubResult, ScrubbedImage, Scrubber,
 };
 pub use stores::SharedStores;
 pub use untagged_copies::{CopyLifetime, UntaggedCopies};

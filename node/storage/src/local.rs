@@ -55,6 +55,9 @@ pub struct LocalEngine {
     pub root: PathBuf,
     /// Counts of what was read from image layouts, if the directory had no metadata.
     pub adopted: Option<RebuildResult>,
+    /// After a crash, since when content may be damaged, in milliseconds since the Unix epoch. Call
+    /// `Scrubber::check_after_crash` before the engine serves clients.
+    pub unchecked_since: Option<u64>,
     _lock: DirectoryLock,
 }
 
@@ -107,8 +110,8 @@ impl LocalEngine {
             tracing::warn!(error = %chain(&error), "could not record the registry's downtime: retention may remove images that look unused");
         }
         let engine = Engine::assemble(content, sessions, Some(projector), watchers);
-        engine.in_use_record().begin_use().await?;
-        Ok(Self { engine, root: options.root.clone(), adopted, _lock: lock })
+        let unchecked_since = engine.in_use_record().begin_use().await?;
+        Ok(Self { engine, root: options.root.clone(), adopted, unchecked_since, _lock: lock })
     }
 
     /// Deletes the metadata of a directory and rebuilds it from the image layouts. If the old

@@ -22,5 +22,5 @@ pub(crate) fn settings(input: &[u8]) {
 /// The files of a tree, and the notes of its adoption.
 pub(crate) fn tree(input: &[u8]) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().build() else { return };
-    runtime.block_on(zot_storage::adoption::fuzzing::survey_any(input));
+    runtime.block_on(zot_adoption::fuzzing::survey_any(input));
 }

@@ -17,6 +17,7 @@ use zot_contract::{
         content::{CONFIG, LAYER, ManifestBuilder, describe},
     },
 };
+use zot_maintenance::{GarbageCollector, RetentionRules, UntaggedRules};
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     BlobAddress, BlobKey,
@@ -25,9 +26,7 @@ use zot_ports::{
     metadata::{MemoryMetadata, MetadataStore as _, RowCondition, RowKey, Transaction},
     sessions::MemorySessions,
 };
-use zot_storage::{
-    Engine, RebuildResult, RepositoryOwner, RetentionRules, SharedStores, UntaggedRules,
-};
+use zot_storage::{Engine, RebuildResult, RepositoryOwner, SharedStores};
 
 /// Tests rebuilds, several of them at a time.
 pub async fn rebuild_suite(open: &impl AsyncFn(&str) -> BucketBlobs) {
@@ -264,7 +263,7 @@ async fn each_copy_of_a_layer_in_a_bucket_of_zot_goes_with_its_repository(
             let image = ManifestBuilder::image(&config, &[describe(LAYER, &blob)]).push(&["v1"]);
             client.put(image.clone()).await.unwrap();
             client.delete(image.digest).await.unwrap();
-            engine.collector().collect(&AtOnce, &|_| true, &|_, _| {}).await.unwrap();
+            GarbageCollector::new(&engine).collect(&AtOnce, &|_| true, &|_, _| {}).await.unwrap();
             engine.layouts.project().await.unwrap();
             let mut stored = Vec::new();
             for name in names {

@@ -13,10 +13,11 @@ use tokio_util::sync::CancellationToken;
 use zot_cluster::{ClaimKey, ClusterView, HashKey, MemberStorage, NodeId, RepositoryPlacement};
 use zot_consensus::{ClusterParticipation, Consensus, ConsensusOptions, JobLease};
 use zot_contract::BoxError;
+use zot_maintenance::{BytesReaper, GarbageCollector, RetentionRules, UntaggedRules};
 use zot_node::{AuthorizedRegistry, ConsensusPlane, OwnedRegistry};
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, PlaneServices, serve_connections, updates};
-use zot_storage::{GarbageCollector, RetentionRules, UntaggedRules, WallClock};
+use zot_storage::WallClock;
 
 use crate::{
     caches::{ForgetfulNode, Revoker},
@@ -110,8 +111,8 @@ pub(crate) async fn run(
     let owners = placement.subscribe();
     tokio::spawn(place(consensus.clone(), placement));
     tokio::spawn(keep_job(consensus.clone(), inside.clone()));
-    tokio::spawn(collect(engine.collector(), owners, consensus.id()));
-    tokio::spawn(sweep(engine.collector(), stores, inside));
+    tokio::spawn(collect(GarbageCollector::new(&engine), owners, consensus.id()));
+    tokio::spawn(sweep(BytesReaper::new(&engine), stores, inside));
     let (accept, mut accepted) = mpsc::unbounded_channel();
     end.attach(consensus.clone(), accept);
     let services = PlaneServices {
@@ -180,12 +181,12 @@ async fn collect(
 
 /// Runs the job, which removes bytes that no row refers to. Like every job, it checks its lease
 /// when it begins, and may be stopped at any point.
-async fn sweep(collector: GarbageCollector, stores: Stores, inside: Arc<Mutex<Inside>>) {
+async fn sweep(reaper: BytesReaper, stores: Stores, inside: Arc<Mutex<Inside>>) {
     loop {
         sleep(SWEEP_EVERY).await;
         if inside.lock().epoch().is_some() {
             // If this fails, the next run tries again.
-            collector.reap_places(stores.places()).await.ok();
+            reaper.reap(stores.places()).await.ok();
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
+use zot_maintenance::BytesReaper;
 use zot_services::SeededRandom;
 use zot_storage::WallClock;
 
@@ -25,10 +26,10 @@ pub(crate) async fn run(stores: Stores, random: SeededRandom, wall: WallClock, h
     loop {
         match copy.guarded(copy.engine(&way, wall.clone()), &way).await {
             Ok(engine) => {
-                let collector = engine.collector();
+                let reaper = BytesReaper::new(&engine);
                 loop {
                     sleep(PAUSE).await;
-                    let reaped = collector.reap_places(copy.places()).await;
+                    let reaped = reaper.reap(copy.places()).await;
                     if matches!(reaped, Err(zot_storage::Error::SecondWriter(_))) {
                         break;
                     }

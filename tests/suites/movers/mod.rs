@@ -45,9 +45,9 @@ movers! {
     export_and_import in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/archive/"];
     migration in [all_in_one: AllInOne, cluster: Cluster] is ["node/transfer/migration/"];
     // These work on one store, below everything in which the shapes differ.
-    backup_and_restore in [all_in_one: AllInOne] is ["node/storage/src/backup/"];
-    adoption in [all_in_one: AllInOne] is ["node/storage/src/adoption/"];
-    rebuild in [all_in_one: AllInOne] is ["node/storage/src/rebuild/"];
+    backup_and_restore in [all_in_one: AllInOne] is ["node/transfer/backup/"];
+    adoption in [all_in_one: AllInOne] is ["node/transfer/adoption/"];
+    rebuild in [all_in_one: AllInOne] is ["node/storage/src/image_layouts/rebuild/"];
 }
 
 async fn site(shape: Shape, images: Vec<OddRepository>) {

@@ -5,10 +5,24 @@ use super::{assert_nothing, is_product, sources};
 const BACKOFF: &[&str] = &["cluster/foundation/timing/src/backoff.rs"];
 const HTTP_CLIENT: &[&str] = &["cluster/foundation/http_client/src/lib.rs"];
 const UNIX_TIME: &str = "cluster/foundation/timing/src/unix_time.rs";
+const TABLES: &str = "node/storage/src/tables/";
+const PORTS: &str = "node/storage/ports/";
+const UNTYPED_ROWS: &[&str] = &[
+    TABLES,
+    PORTS,
+    "node/storage/dynamodb/",
+    "node/storage/local/",
+    "node/storage/postgresql/",
+    "node/storage/redis/",
+    // These decorators only match on keys.
+    "node/storage/src/format.rs",
+    "node/storage/src/metadata_cache/",
+    "node/storage/src/watched.rs",
+];
 
 /// Code that shows a building block of its own, the beginnings of the only paths that may have it,
 /// and what to use.
-const SIGNS: [(&str, &[&str], &str); 9] = [
+const SIGNS: [(&str, &[&str], &str); 13] = [
     ("reqwest::Client::builder", HTTP_CLIENT, "client_builder"),
     ("tls_backend_preconfigured", HTTP_CLIENT, "client_builder"),
     ("pause * 2", BACKOFF, "ExponentialBackoff"),
@@ -17,11 +31,11 @@ const SIGNS: [(&str, &[&str], &str); 9] = [
     (
         "duration_since(UNIX_EPOCH)",
         // `proto/` depends on nothing outside it, and `zot-cluster` does without Tokio.
-        &[UNIX_TIME, "proto/", "cluster/src/", "node/storage/"],
+        &[UNIX_TIME, "proto/", "cluster/src/"],
         "since_epoch",
     ),
-    ("_seconds(printable_time(", &[UNIX_TIME, "node/storage/"], "rfc3339"),
-    ("_millis(printable_time(", &[UNIX_TIME, "node/storage/"], "rfc3339_millis"),
+    ("_seconds(printable_time(", &[UNIX_TIME], "rfc3339"),
+    ("_millis(printable_time(", &[UNIX_TIME], "rfc3339_millis"),
     (
         "fs::rename(",
         &[
@@ -30,10 +44,16 @@ const SIGNS: [(&str, &[&str], &str); 9] = [
             "cluster/consensus/src/store/mod.rs",
             "node/transfer/archive/src/destination.rs",
             "gateway/auth/src/sessions/directory.rs",
-            "node/storage/",
+            // They move blobs and segments, or sync only if `storage.commit` is set.
+            "node/storage/blob_cache/src/directory.rs",
+            "node/storage/local/",
         ],
         "replace_file",
     ),
+    ("RowKey::Progress", UNTYPED_ROWS, "table!"),
+    ("RowRange::Progress", UNTYPED_ROWS, "table!"),
+    ("RowKey::Tag(", UNTYPED_ROWS, "TagTable"),
+    (" Key::new(", &[TABLES, PORTS, "node/storage/src/changes/tags.rs"], "table!"),
 ];
 
 #[test]

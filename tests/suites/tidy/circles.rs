@@ -6,11 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_nothing, is_product, sources};
 
 /// The folders whose modules are in layers.
-const LAYERED: [&str; 7] = [
+const LAYERED: [&str; 14] = [
     "cluster/foundation/config/src",
     "gateway/auth/src",
     "gateway/src/http",
     "node/src",
+    "node/storage/blob_cache/src",
+    "node/storage/local/src",
+    "node/storage/maintenance/src",
+    "node/storage/ports/src",
+    "node/storage/src",
+    "node/transfer/adoption/src",
+    "node/transfer/backup/src",
     "node/transfer/client/src",
     "node/transfer/replication/src",
     "node/transfer/sync/src",

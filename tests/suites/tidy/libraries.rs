@@ -38,7 +38,7 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("indicatif", &["zot", "zot-project-commands"]),
     ("opentelemetry", &["zot-process", "zot-traces"]),
     ("prometheus", &["zot-metrics"]),
-    ("redb", &["zot-consensus", "zot-storage"]),
+    ("redb", &["zot-consensus", "zot-local"]),
     ("serde-saphyr", &["zot-config"]),
     ("tonic", &["zot-proto", "zot-rpc"]),
     ("tracing-subscriber", &["zot-runtime"]),

@@ -12,11 +12,11 @@ const GRAPH_ENTRIES: [&str; 5] =
 /// The sources of nodes and commands that read the entries of an index without moving an image.
 const INDEX_READERS: [&str; 9] = [
     // They keep and follow the references within one store.
-    "node/storage/src/cleanup/",
+    "node/storage/maintenance/src/",
     "node/storage/src/content/references.rs",
     "node/storage/src/engine/manifests/",
-    "node/storage/src/projection/change.rs",
-    "node/storage/src/rebuild/merged_rows.rs",
+    "node/storage/src/image_layouts/projection/change.rs",
+    "node/storage/src/image_layouts/rebuild/merged_rows.rs",
     // They decide which images are scanned, or which a client may pull.
     "node/src/scans/",
     "node/transfer/sync/src/images/held_back/",

@@ -1,7 +1,7 @@
 //! Chooses the backup that `zot restore` uses, and tells the operator of the alternatives.
 
+use zot_backup::{BackupName, BackupRecord, FoundBackups};
 use zot_oci::RepositoryName;
-use zot_storage::backup::{BackupName, BackupRecord, FoundBackups};
 
 use super::{
     RestoreRequest,

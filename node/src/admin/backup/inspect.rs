@@ -1,10 +1,10 @@
 //! Lists and verifies backups. Needs no registry.
 
 use serde::{Deserialize, Serialize};
-use zot_macros::boxed;
-use zot_storage::backup::{
+use zot_backup::{
     BackupName, BackupRecord, CheckedBackups, DamagedCopy, FoundBackups, find_backups, read_backup,
 };
+use zot_macros::boxed;
 
 use super::BackupPlace;
 use crate::admin::{ControlProgress, ControlResponse, execute::BoxError};

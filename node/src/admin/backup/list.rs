@@ -2,8 +2,9 @@
 
 use futures::{FutureExt as _, future::try_join_all};
 use tokio::sync::mpsc;
+use zot_backup::ContentPart;
+use zot_maintenance::CollectionHold;
 use zot_oci::RepositoryName;
-use zot_storage::{CollectionHold, backup::ContentPart};
 
 use crate::admin::{
     execute::{BoxError, ControlExecutor},
@@ -32,10 +33,7 @@ impl ControlExecutor {
                 let is_here = |name: &RepositoryName| std::ptr::eq(self.node.store_of(name), store);
                 let listing = async {
                     let sender = sender;
-                    store
-                        .engine
-                        .content
-                        .list_content(&is_here, &sender)
+                    zot_backup::list_content(&store.engine.content, &is_here, &sender)
                         .await
                         .map_err(BoxError::from)
                 };

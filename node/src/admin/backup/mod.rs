@@ -24,10 +24,10 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zot_backup::{BackupWriter, ExpiredBackups, IncompleteImage};
 use zot_config::{Config, storage::StoreConfig};
 use zot_oci::RepositoryName;
 use zot_ports::{backups::BackupFiles, blobs::BlobStore};
-use zot_storage::backup::{BackupWriter, ExpiredBackups, IncompleteImage};
 
 use super::{
     ControlError, ControlProgress, ControlRequest, ControlResponse, client::send_request_during,

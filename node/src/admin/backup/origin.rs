@@ -7,12 +7,10 @@
 use std::{fs, io, os::unix::fs::MetadataExt as _};
 
 use serde::{Deserialize, Serialize};
+use zot_backup::{BackupName, BackupOwner, BackupRecord, group_by_owner};
 use zot_config::{Config, KeyPath, ServerProgram};
 use zot_oci::Digest;
-use zot_storage::{
-    StoreIdentity,
-    backup::{BackupName, BackupOwner, BackupRecord, group_by_owner},
-};
+use zot_storage::StoreIdentity;
 use zot_timing::since_epoch;
 
 use crate::{admin::execute::BoxError, stores::bucket_driver};

@@ -5,17 +5,15 @@ use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt, stream};
 use serde::{Deserialize, Serialize};
+use zot_backup::{
+    BackedUpRepository, BackupRecord, RestoreOptions, RestoredContent, find_backups, read_projects,
+    read_repository, restore_repository, restore_users,
+};
 use zot_ports::backups::BackupFiles;
 use zot_projects::{
     RestoredProjects, StoredProjects, restore_projects, robot_login, stored_projects,
 };
-use zot_storage::{
-    backup::{
-        BackedUpRepository, BackupRecord, RestoreOptions, RestoredContent, find_backups,
-        read_projects, read_repository,
-    },
-    format::FORMAT,
-};
+use zot_storage::format::FORMAT;
 
 use super::{
     BackupPlace,
@@ -114,7 +112,7 @@ impl ControlExecutor {
             self.node.stores().first().filter(|_| request.repositories.is_empty())
         {
             let users =
-                default.engine.restore_users(files.as_ref(), &backup, request.options()).await?;
+                restore_users(&default.engine, files.as_ref(), &backup, request.options()).await?;
             let noun = if users == 1 { "user" } else { "users" };
             answers.remark(format!("{changes} {users} {noun} of the backup {name}")).await?;
         }
@@ -215,7 +213,7 @@ impl ControlExecutor {
                              permission: add its `clientCredentials` entry to `extensions.sync` first"
                         ),
                     ),
-                    _ => engine.restore_repository(files.as_ref(), name, &record, options).await?,
+                    _ => restore_repository(engine, files.as_ref(), name, &record, options).await?,
                 },
                 Err(error) => failed(repository, &zot_runtime::telemetry::chain(&error)),
             }

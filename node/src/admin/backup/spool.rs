@@ -10,7 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::oneshot;
-use zot_storage::{Error, Result, backup::ContentPart};
+use zot_backup::ContentPart;
+use zot_storage::{Error, Result};
 
 use crate::admin::{ControlProgress, execute::BoxError};
 

@@ -7,7 +7,7 @@ use std::{
     env,
     path::PathBuf,
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
@@ -192,7 +192,7 @@ impl Drop for BucketBackups {
 }
 
 fn seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    zot_timing::since_epoch(time).as_secs()
 }
 
 /// Gathers at least so many bytes. Returns whether there may be more.

@@ -27,7 +27,7 @@ use zot_timing::unix_ms;
 use super::parallel::in_parts;
 use crate::{
     blobs::{FileDurability, create, remove, sync_file_system},
-    layouts::entries,
+    listing::entries,
 };
 
 /// The deepest directory that is listed. Distribution has none deeper than four levels.

@@ -4,6 +4,7 @@ mod backups;
 pub mod blobs;
 mod distribution;
 mod layouts;
+mod listing;
 mod lock;
 mod metadata;
 mod parallel;

@@ -132,7 +132,7 @@ impl ContentStore {
 
     /// Reconciles a link with the row of its shared blob, and returns it. The blob may have been
     /// found damaged, or stored again since.
-    pub(crate) async fn corrected_link(
+    pub async fn corrected_link(
         &self,
         repository: &RepositoryName,
         digest: &Digest,

@@ -8,6 +8,7 @@
 //! | `untagged.rs` | the manifests that no tag points to |
 //! | `condemned.rs`, `names.rs` | what keeps pushes and removals of the same bytes apart |
 
+mod attached;
 mod blobs;
 mod condemned;
 mod links;

@@ -8,11 +8,12 @@ use zot_oci::{Digest, Manifest, RepositoryName, Tag};
 use super::ContentStore;
 use crate::{
     Error, Result,
-    tables::{ManifestTable, rows::ImageArrival},
+    tables::{ManifestTable, TagTable, rows::ImageArrival},
 };
 
-/// Rows read at a time. Each may have 16 KiB.
+/// Rows read at a time. That of a manifest may have 16 KiB.
 const MANIFESTS_AT_A_TIME: usize = 500;
+const TAGS_AT_A_TIME: usize = 1000;
 
 /// When an image was pushed and pulled. Times are in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +30,30 @@ pub struct ImageTimes {
     pub arrival: Option<ImageArrival>,
 }
 
+impl ImageTimes {
+    /// Returns when this store got the image.
+    pub fn stored_unix_ms(&self) -> u64 {
+        self.arrival.map_or(self.pushed_unix_ms, |arrival| arrival.unix_ms)
+    }
+}
+
 impl ContentStore {
+    /// Returns the tags of a repository with the times of their pushes, and without those of pulls.
+    pub async fn tag_times(&self, name: &RepositoryName) -> Result<Vec<ImageTimes>> {
+        let mut tags = Vec::new();
+        let mut rows = self.metadata.rows(TagTable::in_repository(name), TAGS_AT_A_TIME);
+        while let Some(((_, tag), row)) = rows.next().await? {
+            tags.push(ImageTimes {
+                tag: Some(tag),
+                digest: row.target()?,
+                pushed_unix_ms: row.pushed_unix_ms,
+                pulled_unix_ms: None,
+                arrival: row.arrival,
+            });
+        }
+        Ok(tags)
+    }
+
     /// Returns the manifests of a repository that are not `tagged` and match a filter. Without
     /// `candidates`, this reads all manifests of the repository.
     #[boxed]

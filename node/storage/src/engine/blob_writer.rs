@@ -11,7 +11,7 @@ use zot_ports::{
     metadata::{CommitOutcome, ConflictRetries, RowChange, RowCondition, RowWrite, Transaction},
 };
 
-use super::{referenced::ReferenceCheck, uploads::UploadBytes};
+use super::{referenced::ReferenceCheck, upload_bytes::UploadBytes};
 use crate::{
     changes::ChangeOrigin,
     content::{ContentStore, unlink},

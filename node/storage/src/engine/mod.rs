@@ -1,6 +1,7 @@
 //! The engine: a [`zot_contract::Registry`] over the ports. It has every rule about images, once.
 
 mod admin;
+mod blob_publishing;
 mod blob_requests;
 mod blob_writer;
 mod blobs;
@@ -18,6 +19,7 @@ mod scans;
 mod services;
 #[cfg(test)]
 mod tests;
+mod upload_bytes;
 mod uploads;
 mod users;
 

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     client_deletions::ClientDeletions, cooldowns::Cooldowns, in_use::InUseRecord,
-    operations::Operations, scrub::Scrubber, untagged_copies::UntaggedCopies,
+    operations::Operations, untagged_copies::UntaggedCopies,
 };
 
 impl Engine {
@@ -64,11 +64,6 @@ impl Engine {
         }
     }
 
-    /// Finds and repairs damaged content.
-    pub fn scrubber(&self) -> Scrubber {
-        Scrubber { content: self.content.clone(), layouts: self.layouts.clone() }
-    }
-
     /// Stores how long new upstream images have waited.
     pub fn cooldowns(&self) -> Cooldowns {
         Cooldowns { content: self.content.clone(), events: self.events.clone() }
@@ -90,7 +85,7 @@ impl Engine {
 
     /// Lets the next start detect a crash.
     pub fn in_use_record(&self) -> InUseRecord {
-        InUseRecord { content: self.content.clone(), scrubber: self.scrubber() }
+        InUseRecord { content: self.content.clone() }
     }
 
     pub(super) fn blob_writer(&self) -> BlobWriter {

@@ -168,7 +168,7 @@ impl EventOutbox {
     }
 
     /// Signals that there may be new events.
-    pub(crate) fn wake(&self) {
+    pub fn wake(&self) {
         if let Some(sinks) = &*self.sinks.load() {
             sinks.wake();
         }

@@ -111,7 +111,7 @@ impl EventOutbox {
     }
 
     /// Returns the rows that report a removed tag or manifest.
-    pub(crate) async fn image_deleted(
+    pub async fn image_deleted(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,

@@ -89,7 +89,7 @@ impl ImageLayouts {
     }
 
     /// Does the same for all repositories.
-    pub(crate) async fn repair_all(&self) -> Result<()> {
+    pub async fn repair_all(&self) -> Result<()> {
         for name in self.content.repository_names().await? {
             self.repair(&name).await?;
         }

@@ -6,12 +6,12 @@ use std::{
 };
 
 use futures::future::join_all;
-use prost::Message as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use zot_contract::LeaseRevocation;
 use zot_oci::RepositoryName;
 use zot_ports::metadata::{
-    CommitOutcome, ConflictRetries, MetadataStore, Row, RowCondition, RowKey, Transaction,
+    CommitOutcome, ConflictRetries, MetadataStore, Row, RowCondition, RowKey, Stored, Transaction,
+    retry_conflicts,
 };
 use zot_runtime::{tasks::spawn, telemetry::chain};
 use zot_timing::LeaseStopwatch;
@@ -81,9 +81,10 @@ impl MetadataCache {
     /// Adds a token to the lease row. Returns the age of the lease, if there is one now.
     async fn list(&self, name: &RepositoryName, token: u64) -> Result<Option<LeaseStopwatch>> {
         self.check_members()?;
-        let (key, mut attempts) = (ReadLeaseTable::key(name).raw, ConflictRetries::default());
+        let mut attempts = ConflictRetries::default();
         loop {
-            let mut found = self.get_many(&[RowKey::Schema, key.clone()]).await?.into_iter();
+            let key = ReadLeaseTable::key(name);
+            let mut found = self.get_many(&[RowKey::Schema, key.raw.clone()]).await?.into_iter();
             let (schema, row) = (found.next().flatten(), found.next().flatten());
             if !is_fence(schema.as_ref()) {
                 let check = self.options.format_check.as_ref();
@@ -92,10 +93,10 @@ impl MetadataCache {
                 }
             }
             self.is_fenced.store(true, Ordering::Relaxed);
-            let Some(lease) = self.with_token(name, token, row.as_ref())? else { return Ok(None) };
-            let expect = row.map_or(RowCondition::Absent, |row| RowCondition::Version(row.version));
-            let mut listing = Transaction::new();
-            listing.put(key.clone(), expect, lease.encode_to_vec());
+            let row = row.map(|row| key.clone().decode(row)).transpose()?;
+            let expect = RowCondition::unchanged(row.as_ref().map(|row| row.version));
+            let Some(lease) = self.with_token(name, token, row.as_ref()) else { return Ok(None) };
+            let listing = Transaction::of(vec![key.put_if(expect, &lease)]);
             let begun = LeaseStopwatch::start();
             if self.commit(listing).await? == CommitOutcome::Committed {
                 return Ok(lease.renews(token).then_some(begun));
@@ -109,23 +110,20 @@ impl MetadataCache {
         &self,
         name: &RepositoryName,
         token: u64,
-        row: Option<&Row>,
-    ) -> Result<Option<LeaseRow>> {
-        let found =
-            row.map(|row| row.read::<LeaseRow>(&ReadLeaseTable::key(name).raw)).transpose()?;
-        let (mut lease, address) = (found.unwrap_or_default(), self.address.lock().clone());
+        row: Option<&Stored<ReadLeaseTable>>,
+    ) -> Option<LeaseRow> {
+        let mut lease = row.map(|row| row.value.clone()).unwrap_or_default();
+        let address = self.address.lock().clone();
         let mut state = self.state.lock();
-        let Some(repository) = state.repositories.get_mut(name) else { return Ok(None) };
-        if repository.lease_with(token).is_none() {
-            return Ok(None);
-        }
+        let repository = state.repositories.get_mut(name)?;
+        repository.lease_with(token)?;
         if let Some(row) = row.filter(|_| lease.is_closed) {
             let seen = repository.closed.filter(|(version, _)| *version == row.version);
             let (_, since) =
                 *repository.closed.insert(seen.unwrap_or((row.version, Instant::now())));
             // Twice the wait of its writer, which has died by then.
             if since.elapsed() < EXPIRED_AFTER * 2 {
-                return Ok(None);
+                return None;
             }
             lease = LeaseRow::default();
         }
@@ -135,7 +133,7 @@ impl MetadataCache {
         }
         lease.holders.push(LeaseHolder { process: self.process, token, address });
         repository.listed = Some(token);
-        Ok(Some(lease))
+        Some(lease)
     }
 
     fn check_members(&self) -> Result<()> {
@@ -218,25 +216,16 @@ impl MetadataCache {
 
     /// Removes a token that is no longer in use from the lease row.
     async fn unlist(&self, name: &RepositoryName, token: u64) -> Result<()> {
-        let (key, mut attempts) = (ReadLeaseTable::key(name).raw, ConflictRetries::default());
-        loop {
-            let Some(row) = self.get(&key).await? else { return Ok(()) };
-            let mut lease: LeaseRow = row.read(&key)?;
-            if !lease.renews(token) {
-                return Ok(());
-            }
-            lease.holders.retain(|holder| holder.token != token);
-            let (mut removal, expect) = (Transaction::new(), RowCondition::Version(row.version));
-            if lease.holders.is_empty() {
-                removal.delete(key.clone(), expect);
-            } else {
-                removal.put(key.clone(), expect, lease.encode_to_vec());
-            }
-            if self.commit(removal).await? == CommitOutcome::Committed {
-                return Ok(());
-            }
-            attempts.again().await?;
-        }
+        let metadata: &dyn MetadataStore = self;
+        retry_conflicts(|| async {
+            let row = metadata.read(ReadLeaseTable::key(name)).await?;
+            let Some(mut row) = row.filter(|row| row.renews(token)) else { return Ok(true) };
+            row.value.holders.retain(|holder| holder.token != token);
+            metadata
+                .apply([if row.holders.is_empty() { row.delete() } else { row.replace(&row) }])
+                .await
+        })
+        .await
     }
 
     /// Gives up all leases for good, as far as possible `within` a time, so that no writer has to wait

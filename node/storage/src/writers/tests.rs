@@ -7,7 +7,6 @@ use std::sync::{
 
 use bytes::Bytes;
 use tokio::time::sleep;
-use zot_local::DistributionDirectory;
 use zot_macros::boxed;
 use zot_ports::{
     metadata::{MemoryMetadata, MetadataStore as _, RowCondition, RowKey, Transaction},
@@ -16,10 +15,6 @@ use zot_ports::{
 use zot_runtime::telemetry::chain;
 
 use super::*;
-use crate::{
-    Engine,
-    adoption::{AdoptionContext, DistributionAdoption},
-};
 
 /// A bucket as one process reaches it.
 #[derive(Debug)]
@@ -385,25 +380,4 @@ async fn peers_resume_after_a_failover_that_keeps_losing_writes_for_a_while() {
     for guard in &guards {
         guard.expect_sole_writer().await.unwrap();
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_adoption_waits_while_there_is_a_second_writer() {
-    let site = TestSite::new();
-    let production = site.run().await;
-    site.link.set_down(true);
-    let staging = site.with_database_copy().run().await;
-    site.link.set_down(false);
-    sleep(PERIOD * 3).await;
-    let root = tempfile::tempdir().unwrap();
-    let tree = Arc::new(DistributionDirectory::new(root.path().into(), root.path().into()));
-    let engine = Engine::in_memory().with_writer_guard(Some(Arc::new(production)));
-    let adoption = DistributionAdoption::open(engine, tree, None).await.unwrap();
-    let cx = AdoptionContext { serves: &|_| true, progress: &|_, _, _| {} };
-    assert!(matches!(adoption.catch_up(cx).await, Err(Error::SecondWriter(_))));
-    assert!(matches!(adoption.migrate(cx).await, Err(Error::SecondWriter(_))));
-    assert!(matches!(adoption.release_untagged(cx, false).await, Err(Error::SecondWriter(_))));
-    drop(staging);
-    sleep(SILENCE + PERIOD * 2).await;
-    adoption.catch_up(cx).await.unwrap();
 }

@@ -11,14 +11,13 @@ use zot_contract::{
     Images as _,
     suite::content::{self, ManifestBuilder},
 };
+use zot_maintenance::{GarbageCollector, RetentionRules, Sweeper, UntaggedRules};
 use zot_oci::RepositoryName;
 use zot_ports::{
     blobs::MemoryBlobs, layouts::MemoryLayouts, metadata::MemoryMetadata, sessions::MemorySessions,
 };
 use zot_services::SeededRandom;
-use zot_storage::{
-    Engine, EventLimits, RetentionRules, SharedStores, UntaggedRules, format::FORMAT,
-};
+use zot_storage::{Engine, EventLimits, SharedStores, format::FORMAT};
 
 use crate::{
     storm::pull,
@@ -324,8 +323,8 @@ async fn an_image_that_comes_back_after_garbage_collection_has_its_signature() {
     client.push_image(3, &["build"]).await;
     // The comparisons in between bring nothing back.
     for _ in 0..4 {
-        b.engine.collector().sweep(MINUTE, FORMAT).await.unwrap();
-        b.engine.collector().collect(&OnlyTagged, &|_| true, &|_, _| {}).await.unwrap();
+        Sweeper::new(&b.engine).sweep(MINUTE, FORMAT).await.unwrap();
+        GarbageCollector::new(&b.engine).collect(&OnlyTagged, &|_| true, &|_, _| {}).await.unwrap();
         sleep(MINUTE * 61).await;
     }
     assert!(b.store("app").get(digest).await.is_err());

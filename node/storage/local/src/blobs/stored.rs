@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
 use zot_ports::{BlobKey, Error, Result, blobs::StoredFile};
 
-use crate::layouts::entries;
+use crate::listing::entries;
 
 /// The directories with files of blobs.
 const SHARED: &str = "_blobs";

@@ -5,7 +5,6 @@ use std::{
     fs::{self, File},
     io::{self, Read, Write},
     path::{Path, PathBuf},
-    time::UNIX_EPOCH,
 };
 
 use zot_oci::{Digest, DigestAlgorithm, DigestHasher};
@@ -38,7 +37,7 @@ pub(super) fn stamp(path: &Path) -> Result<Option<IndexStamp>> {
     let found = fs::metadata(path).and_then(|metadata| Ok((metadata.len(), metadata.modified()?)));
     match found {
         Ok((bytes, modified)) => {
-            let since = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+            let since = zot_timing::since_epoch(modified);
             Ok(Some(IndexStamp {
                 bytes,
                 modified_unix_ns: u64::try_from(since.as_nanos()).unwrap_or(u64::MAX),

@@ -27,8 +27,6 @@ use crate::{
 use files::{copy, digest_of, holds, link, replace, stamp, write};
 use walk::LayoutSearchScope;
 
-pub(crate) use walk::entries;
-
 /// The largest `index.json` that is read, in bytes. It has room for more than a million tags.
 const INDEX_BYTES_MAX: u64 = 1 << 30;
 
@@ -177,7 +175,7 @@ impl FilesystemLayouts {
         let mut contents = Vec::new();
         for algorithm in DigestAlgorithm::ALL {
             let path = self.layout.repository_blobs(name, algorithm);
-            for (entry, kind) in walk::entries(&path)? {
+            for (entry, kind) in crate::listing::entries(&path)? {
                 let digest = entry
                     .file_name()
                     .and_then(|hex| format!("{algorithm}:{}", hex.to_str()?).parse().ok());

@@ -1,9 +1,6 @@
 //! Finds image layouts below a root directory, which may contain other files.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{fs, io, path::Path};
 
 use zot_oci::RepositoryName;
 use zot_ports::{
@@ -11,6 +8,8 @@ use zot_ports::{
     layouts::{INDEX_FILE, OCI_LAYOUT_FILE},
 };
 use zot_runtime::telemetry::chain;
+
+use crate::listing::entries;
 
 /// The directories to search for repositories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,20 +73,6 @@ fn is_file(path: &Path) -> Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(Error::file("look for", path)(error)),
     }
-}
-
-/// The entries of a directory; none if it does not exist.
-pub(crate) fn entries(path: &Path) -> Result<Vec<(PathBuf, fs::FileType)>> {
-    let listed = match fs::read_dir(path) {
-        Ok(listed) => listed,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(Error::file("list", path)(error)),
-    };
-    let entry = |entry: io::Result<fs::DirEntry>| {
-        let entry = entry?;
-        Ok((entry.path(), entry.file_type()?))
-    };
-    listed.map(entry).collect::<io::Result<_>>().map_err(Error::file("list", path))
 }
 
 #[cfg(test)]

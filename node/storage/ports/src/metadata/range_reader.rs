@@ -124,6 +124,11 @@ fn after(range: &RowRange, last: &RowKey) -> Result<RowRange> {
         (_, RowKey::Holder(digest, name)) => RowRange::Holders(digest, Some(name)),
         (_, RowKey::PastTag(name, tag, until)) => RowRange::PastTags(name, Some((tag, until))),
         (_, RowKey::Pulls(name, pulled)) => RowRange::Pulls(name, Some(pulled.to_string())),
+        (_, RowKey::Candidate(since, name, digest)) => {
+            RowRange::Candidates(Some((since, name, digest)))
+        }
+        (_, RowKey::Operation(id)) => RowRange::Operations(Some(id)),
+        (_, RowKey::Unprojected(name, digest)) => RowRange::Unprojected(Some((name, digest))),
         (_, RowKey::Damaged(digest)) => RowRange::Damaged(Some(digest)),
         (_, RowKey::Event(sink, name, number)) => RowRange::Events(sink, Some((name, number))),
         (RowRange::Progress(prefix, _), RowKey::Progress(name)) => {

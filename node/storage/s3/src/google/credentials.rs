@@ -1,10 +1,7 @@
 //! Logs in to Google: with the key of a service account, as a user of `gcloud`, by another identity
 //! provider, or as the service account of this machine.
 
-use std::{
-    env,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{env, time::Duration};
 
 use aws_lc_rs::{
     rand::SystemRandom,
@@ -222,7 +219,7 @@ impl ServiceAccountKey {
             is_temporary: false,
             source,
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = zot_timing::now_since_epoch().as_secs();
         let header = json!({"alg": "RS256", "typ": "JWT", "kid": self.id});
         let claims = json!({
             "iss": self.email, "sub": self.email, "scope": SCOPE, "iat": now, "exp": now + SIGNED_FOR.as_secs(),
@@ -245,7 +242,7 @@ impl ServiceAccountKey {
 
 #[cfg(test)]
 mod tests {
-    use std::{process::Command, sync::Arc};
+    use std::{process::Command, sync::Arc, time::SystemTime};
 
     use zot_bucket::http::CertificateTrust;
     use zot_services::{GoogleStorage, needs};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zot_adoption::{AdoptionContext, DistributionAdoption};
 use zot_bucket::{BucketBlobs, RequestCounts};
 use zot_contract::suite::content::{CONFIG, LAYER, ManifestBuilder, describe};
 use zot_oci::Digest;
@@ -11,10 +12,7 @@ use zot_ports::{
     sessions::MemorySessions,
 };
 use zot_services::S3;
-use zot_storage::{
-    RepositoryOwner, SharedStores,
-    adoption::{AdoptionContext, DistributionAdoption},
-};
+use zot_storage::{RepositoryOwner, SharedStores};
 
 use crate::server::{BUCKET, client, config, content, open, shared};
 

@@ -11,6 +11,7 @@ use zot_contract::{
         content::{CONFIG, LAYER, ManifestBuilder, describe},
     },
 };
+use zot_maintenance::BytesReaper;
 use zot_oci::Digest;
 use zot_ports::{
     BlobAddress, blobs::BlobStore, metadata::MemoryMetadata, sessions::MemorySessions,
@@ -132,7 +133,7 @@ async fn an_image_of_ten_layers_takes_one_call_a_layer_and_one_to_pull() {
         let (engine, _) = stores.open(&|_, _| {}).await.unwrap();
         // After a start, the registry compares all image layouts with the metadata, at the latest
         // before it removes anything.
-        engine.collector().reap_places(Vec::new()).await.unwrap();
+        BytesReaper::new(&engine).reap(Vec::new()).await.unwrap();
         let registry: Arc<dyn Registry> = Arc::new(engine.clone());
         let client = SuiteClient::new(&registry, "app");
         let (config, layers): (Bytes, Vec<Bytes>) =

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{Registry, RegistryError, suite::SuiteClient};
+use zot_maintenance::{ScrubResult, Scrubber};
 use zot_ports::{
     metadata::{MemoryMetadata, MetadataStore, RowCondition, RowKey, Transaction},
     sessions::MemorySessions,
 };
-use zot_storage::{Engine, ScrubResult};
+use zot_storage::Engine;
 
 use crate::server::{self, BUCKET, config, content, open, shared};
 
@@ -35,7 +36,7 @@ async fn a_damaged_object_is_not_served_and_a_push_repairs_it_for_all_repositori
     b.push_blob(content(LENGTH)).await;
     let good = ScrubResult { read: 1, ..ScrubResult::default() };
     for round in 0..2 {
-        assert_eq!(engine.scrubber().scrub_now(&|_, _| {}).await.unwrap().0, good);
+        assert_eq!(Scrubber::new(&engine).scrub_now(&|_, _| {}).await.unwrap().0, good);
         let prefix = config.root_directory.trim_start_matches('/');
         let listed = objects.list_objects_v2().bucket(BUCKET).prefix(prefix).send().await.unwrap();
         for object in listed.contents().iter().filter(|object| object.size() == Some(LENGTH as i64))
@@ -56,7 +57,7 @@ async fn a_damaged_object_is_not_served_and_a_push_repairs_it_for_all_repositori
             }
         }
         assert_eq!(
-            engine.scrubber().scrub_now(&|_, _| {}).await.unwrap().0,
+            Scrubber::new(&engine).scrub_now(&|_, _| {}).await.unwrap().0,
             ScrubResult { damaged: 1, ..good }
         );
         for client in [&a, &b] {
@@ -69,7 +70,10 @@ async fn a_damaged_object_is_not_served_and_a_push_repairs_it_for_all_repositori
         }
     }
     assert_eq!(
-        engine.scrubber().scrub(Duration::from_secs(3600), Duration::from_secs(600)).await.unwrap(),
+        Scrubber::new(&engine)
+            .scrub(Duration::from_secs(3600), Duration::from_secs(600))
+            .await
+            .unwrap(),
         good
     );
 }

@@ -7,6 +7,7 @@ use zot_bucket::BucketBlobs;
 use zot_contract::{
     OperationAttempt, OperationId, Registry, RegistryError, UploadChunk, suite::SuiteClient,
 };
+use zot_maintenance::BytesReaper;
 use zot_oci::Digest;
 use zot_ports::{
     Result,
@@ -78,7 +79,7 @@ async fn what_was_acknowledged_of_abandoned_uploads_goes_with_them() {
     assert_eq!(other.upload_manager().reap_saved_uploads(Duration::ZERO).await.unwrap(), 3);
     assert_eq!(places(&store).await.len(), 2);
     // The bucket is not listed, because the places are known.
-    assert_eq!(other.collector().reap_places([]).await.unwrap(), 2);
+    assert_eq!(BytesReaper::new(&other).reap([]).await.unwrap(), 2);
     assert_eq!((places(&store).await, store.staged().await.unwrap()), (Vec::new(), Vec::new()));
 }
 
@@ -120,9 +121,9 @@ async fn blobs_that_a_killed_process_left_are_removed_and_no_others() {
         store.placed(Duration::from_secs(3600), None, 10).await.unwrap(),
         (Vec::new(), None)
     );
-    assert_eq!(alive.collector().reap_places(places(&store).await).await.unwrap(), 0);
+    assert_eq!(BytesReaper::new(&alive).reap(places(&store).await).await.unwrap(), 0);
     assert_eq!(places(&store).await.len(), 4);
-    assert_eq!(alive.collector().reap_places(places(&store).await).await.unwrap(), 3);
+    assert_eq!(BytesReaper::new(&alive).reap(places(&store).await).await.unwrap(), 3);
     assert_eq!(places(&store).await, before);
     assert_eq!(client.read(&digest).await.unwrap(), kept);
     // The blob can be pushed again.

@@ -6,15 +6,14 @@ use futures::{Stream, StreamExt};
 use zot_contract::{BoxError, LastUploadWrite, OperationId, UploadId};
 use zot_oci::{Digest, DigestAlgorithm, DigestHasher};
 use zot_ports::{
-    BlobKey,
-    blobs::{BlobStore, StagedBytes, StagingProperties},
+    blobs::{BlobStore, StagingProperties},
     metadata::INLINE_BYTES_MAX,
     sessions::SessionRecord,
 };
 use zot_runtime::telemetry::chain;
 
 use super::hashing::UploadHasher;
-use crate::{Error, Result, tables::rows::BlobRow};
+use crate::{Error, Result, engine::upload_bytes::UploadBytes};
 
 /// The content of an upload so far.
 #[derive(Debug)]
@@ -31,33 +30,6 @@ pub(crate) struct UploadContent {
     /// be undone.
     damaged: bool,
     pub(super) bytes: UploadBytes,
-}
-
-/// The bytes of an upload, by where they are.
-#[derive(Debug)]
-pub(in crate::engine) enum UploadBytes {
-    Inline(BytesMut),
-    Staged(Box<dyn StagedBytes>),
-    /// The bytes are a blob under this key, but its rows could not be committed yet. If the client
-    /// sends bytes again, they are only hashed: they make the same blob, or none.
-    Placed {
-        key: BlobKey,
-        row: BlobRow,
-        /// The staged bytes from which the blob was made, if another process may have to resume
-        /// them until the rows are committed.
-        staged: Option<Box<dyn StagedBytes>>,
-    },
-    /// The upload can no longer use its bytes.
-    Lost,
-}
-
-impl UploadBytes {
-    /// Removes what the store has besides the blob, once rows refer to the blob.
-    pub(super) fn finish(&mut self) {
-        if let Self::Placed { staged: Some(staged), .. } = self {
-            staged.finish();
-        }
-    }
 }
 
 /// The hasher for an upload. If the store lets an upload resume without reading its bytes again,

@@ -11,7 +11,6 @@
 //! | `handover.rs` | saves and resumes sessions, so that another process can continue |
 //! | `body.rs` | reads the body of a request |
 //! | `content.rs`, `hashing.rs` | store and hash the bytes |
-//! | `publish.rs` | turns the bytes into a blob |
 //! | `quota.rs` | counts the bytes against quotas while the upload is open |
 
 mod activity;
@@ -22,7 +21,7 @@ mod handover;
 mod hashing;
 mod left;
 mod open;
-mod publish;
+
 mod quota;
 mod requests;
 
@@ -36,7 +35,7 @@ use zot_oci::{Digest, RepositoryName};
 use zot_ports::{metadata::CommitOutcome, sessions::UploadSessionStore};
 use zot_runtime::tasks::spawn;
 
-use super::blob_writer::BlobWriter;
+use super::{blob_writer::BlobWriter, upload_bytes::UploadBytes};
 use crate::{content::ContentStore, operations::Operations, quota::Quotas};
 use body::UploadBody;
 use content::{TakeError, UploadCheckpoint, UploadContent};
@@ -45,7 +44,7 @@ use open::{AddedUpload, OpenUpload, UPLOADS_OPEN_MAX};
 use quota::{QuotaReservation, is_over_quota};
 
 pub use activity::UploadActivity;
-pub(super) use content::UploadBytes;
+
 pub(crate) use expiry::remove_unsaved;
 pub(super) use handover::save_all;
 pub(super) use open::OpenUploads;

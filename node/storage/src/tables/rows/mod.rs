@@ -217,7 +217,7 @@ pub struct BlobRow {
 pub struct DamagedRow {
     #[prost(uint64, tag = "1")]
     pub found_unix_ms: u64,
-    /// Whether the links to the blob were checked a second time: see [`crate::scrub`].
+    /// Whether the links to the blob were checked a second time by scrub.
     #[prost(bool, tag = "2")]
     pub is_settled: bool,
 }

@@ -16,14 +16,15 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of, describe},
     },
 };
+use zot_maintenance::{
+    GarbageCollectionResult, GarbageCollector, RetentionRules, Sweeper, UntaggedRules,
+};
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     BlobAddress, BlobKey,
     metadata::{RowCondition, RowKey, RowKind, RowRange, Transaction},
 };
-use zot_storage::{
-    Engine, GarbageCollectionResult, RetentionRules, SCANNER, UntaggedRules, WallClock,
-};
+use zot_storage::{Engine, SCANNER, WallClock};
 
 use super::{
     Stores,
@@ -82,7 +83,7 @@ impl CollectionFixture {
     }
 
     pub(super) async fn collect_by(&self, rules: &dyn RetentionRules) -> GarbageCollectionResult {
-        self.engine().collector().collect(rules, &|_| true, &|_, _| {}).await.unwrap()
+        GarbageCollector::new(&self.engine()).collect(rules, &|_| true, &|_, _| {}).await.unwrap()
     }
 
     /// The time of the engines, in milliseconds since the Unix epoch.
@@ -339,7 +340,7 @@ async fn what_the_registry_attached_itself_goes_with_the_image() {
     }
     client.delete("v1").await.unwrap();
     for _ in 0..2 {
-        scene.engine().collector().sweep(HOUR, 2).await.unwrap();
+        Sweeper::new(&scene.engine()).sweep(HOUR, 2).await.unwrap();
         scene.pass(1);
         scene.collect().await;
     }
@@ -372,7 +373,7 @@ async fn a_sweep_notes_no_signature_of_a_stored_image() {
     client.put(signature).await.unwrap();
     scene.pass(2);
     scene.collect().await;
-    scene.engine().collector().sweep(HOUR, 2).await.unwrap();
+    Sweeper::new(&scene.engine()).sweep(HOUR, 2).await.unwrap();
     assert_eq!(scene.stores.metadata.keys(&RowRange::Candidates(None), 100).await.unwrap(), []);
 }
 
@@ -416,9 +417,9 @@ async fn a_store_of_the_release_before_is_completed_before_blobs_are_removed() {
     scene.pass(1);
     assert_eq!(scene.collect().await, GarbageCollectionResult::default());
     // While older processes run, nothing changes.
-    scene.engine().collector().sweep(HOUR, 1).await.unwrap();
+    Sweeper::new(&scene.engine()).sweep(HOUR, 1).await.unwrap();
     assert_eq!(scene.collect().await, GarbageCollectionResult::default());
-    scene.engine().collector().sweep(HOUR, 2).await.unwrap();
+    Sweeper::new(&scene.engine()).sweep(HOUR, 2).await.unwrap();
     assert_eq!(scene.collect().await.manifests, 1);
     pull(&client, "v2").await;
     assert_eq!(scene.stores.places().len(), 1);

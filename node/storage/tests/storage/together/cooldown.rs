@@ -4,6 +4,7 @@ use zot_contract::{
     CallContext,
     suite::{SuiteClient, content::ManifestBuilder},
 };
+use zot_maintenance::CacheEviction;
 use zot_oci::RepositoryName;
 use zot_storage::{CooldownRecord, Engine};
 
@@ -42,7 +43,7 @@ async fn retention_and_a_full_cache_keep_the_former_image_of_one_that_waits() {
         copies.push_image(seed, &[tag]).await;
     }
     need(&engine, 5).await;
-    assert_eq!(engine.collector().trim_copies().await.unwrap().tags, 1);
+    assert_eq!(CacheEviction::new(&engine).trim_copies().await.unwrap().tags, 1);
     assert_eq!(copies.tags().await, ["v1"]);
 
     copies.push_image(3, &["v3"]).await;

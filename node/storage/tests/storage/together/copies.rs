@@ -9,9 +9,10 @@ use std::{
 };
 
 use zot_contract::{CallContext, Registry, suite::SuiteClient};
+use zot_maintenance::{CacheEviction, GarbageCollector, TrimmedCopies};
 use zot_oci::Digest;
 use zot_ports::metadata::{RowCondition, RowKey, Transaction};
-use zot_storage::{Engine, TrimmedCopies, WallClock};
+use zot_storage::{Engine, WallClock};
 
 use super::{Stores, collect::NoRetention};
 
@@ -57,7 +58,7 @@ async fn copies_that_were_not_pulled_for_longest_make_room_and_pushed_images_sta
         copies.push_image(seed, &[&format!("v{seed}")]).await;
     }
     assert_eq!(
-        engine.collector().trim_copies().await.unwrap(),
+        CacheEviction::new(&engine).trim_copies().await.unwrap(),
         TrimmedCopies::default(),
         "what the pushed image has too does not count"
     );
@@ -71,7 +72,7 @@ async fn copies_that_were_not_pulled_for_longest_make_room_and_pushed_images_sta
     engine.pulls.save_pulls().await.unwrap();
     // Room for a tenth more is made: five of seven images stay.
     assert_eq!(
-        engine.collector().trim_copies().await.unwrap(),
+        CacheEviction::new(&engine).trim_copies().await.unwrap(),
         TrimmedCopies { tags: 3, bytes: 2 * IMAGE }
     );
     assert_eq!(
@@ -80,7 +81,7 @@ async fn copies_that_were_not_pulled_for_longest_make_room_and_pushed_images_sta
         "`v1` was pulled, `v2` only by this registry itself, and `of-own` is the oldest"
     );
     assert_eq!((more.tags().await.len(), own.tags().await.len()), (2, 2));
-    assert_eq!(engine.collector().trim_copies().await.unwrap(), TrimmedCopies::default());
+    assert_eq!(CacheEviction::new(&engine).trim_copies().await.unwrap(), TrimmedCopies::default());
 }
 
 /// An engine that collects garbage, with a clock in hours.
@@ -100,7 +101,11 @@ async fn collecting(size: Option<u64>) -> (Engine, Arc<AtomicU64>) {
 /// Returns how many manifests garbage collection removes some hours later.
 async fn collected_after(engine: &Engine, clock: &AtomicU64, hours: u64) -> usize {
     clock.fetch_add(hours, Ordering::Relaxed);
-    engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap().manifests
+    GarbageCollector::new(engine)
+        .collect(&NoRetention, &|_| true, &|_, _| {})
+        .await
+        .unwrap()
+        .manifests
 }
 
 /// Resolves an image as a container runtime does.
@@ -135,11 +140,11 @@ async fn an_image_counts_although_the_cache_was_measured_before_its_manifest_cam
     let manifest = copies.image(2).await;
     // This stores what has been counted so far.
     engine.cache_size.replace(Some(2 * IMAGE - 1)).await;
-    assert_eq!(engine.collector().trim_copies().await.unwrap(), TrimmedCopies::default());
+    assert_eq!(CacheEviction::new(&engine).trim_copies().await.unwrap(), TrimmedCopies::default());
     copies.put(manifest.push(&["v2"])).await.unwrap();
     // By then, the process reads the corrected count.
     tokio::time::advance(Duration::from_secs(10)).await;
-    engine.collector().trim_copies().await.unwrap();
+    CacheEviction::new(&engine).trim_copies().await.unwrap();
     assert_eq!(copies.tags().await, ["v2"]);
 }
 
@@ -153,7 +158,7 @@ async fn in_a_cache_with_a_size_it_stays_until_the_room_is_needed() {
         images.push(copies.push_image(seed, tags).await.digest);
         run(&engine, images[images.len() - 1]).await;
     }
-    let trimmed = engine.collector().trim_copies().await.unwrap();
+    let trimmed = CacheEviction::new(&engine).trim_copies().await.unwrap();
     assert_eq!(trimmed, TrimmedCopies { tags: 1, bytes: IMAGE });
     assert_eq!(collected_after(&engine, &clock, 2).await, 1);
     assert!(copies.stat_manifest(images[0]).await.is_err());
@@ -162,7 +167,7 @@ async fn in_a_cache_with_a_size_it_stays_until_the_room_is_needed() {
     run(&engine, copies.push_image(4, &[]).await.digest).await;
     engine.cache_size.replace(Some(3 * IMAGE - 2)).await;
     clock.fetch_add(1, Ordering::Relaxed);
-    assert_eq!(engine.collector().trim_copies().await.unwrap().tags, 1);
+    assert_eq!(CacheEviction::new(&engine).trim_copies().await.unwrap().tags, 1);
     assert_eq!(collected_after(&engine, &clock, 2).await, 1);
     assert!(copies.tags().await.is_empty() && copies.stat_manifest(images[2]).await.is_ok());
 }

@@ -9,12 +9,13 @@ use std::{
 };
 
 use zot_contract::{Registry, suite::SuiteClient};
+use zot_maintenance::{
+    GarbageCollector, KnownTimes, Retention, RetentionDecision, RetentionRules, RulesInForce,
+    Sweeper, UntaggedRules,
+};
 use zot_oci::RepositoryName;
 use zot_ports::metadata::{RowCondition, RowKey, Transaction};
-use zot_storage::{
-    Engine, ImageTimes, KnownTimes, RestoredTags, RetentionDecision, RetentionRules, RulesInForce,
-    UntaggedRules, WallClock,
-};
+use zot_storage::{Engine, ImageTimes, RestoredTags, WallClock};
 
 use super::Stores;
 
@@ -47,12 +48,12 @@ impl RetentionRules for KeepLetter {
     }
 
     fn in_force(&self, _: &RepositoryName) -> Option<RulesInForce> {
-        let id = zot_storage::rules_id(&format!("{} {}", self.letter, self.keeps_untagged));
+        let id = zot_maintenance::rules_id(&format!("{} {}", self.letter, self.keeps_untagged));
         Some(RulesInForce {
             id,
             since_unix_ms: self.since * HOUR_MS,
             held_for: 72 * HOUR,
-            place: "policies[0]".to_owned(),
+            config_path: "policies[0]".to_owned(),
         })
     }
 
@@ -119,7 +120,7 @@ impl HeldImageFixture {
     async fn run(&self, hours: u64, rules: KeepLetter) -> (usize, usize) {
         let now = self.hours.fetch_add(hours, Ordering::Relaxed) + hours;
         let rules = KeepLetter { since: if rules.since == 0 { now } else { rules.since }, ..rules };
-        let retained = self.engine().collector().retain(&rules, &|_| true).await.unwrap();
+        let retained = Retention::new(&self.engine()).retain(&rules, &|_| true).await.unwrap();
         (retained.tags, retained.held)
     }
 }
@@ -150,9 +151,13 @@ async fn a_person_who_confirms_the_rules_need_not_wait() {
     }
     let (rules, name) = (KeepLetter::new('a'), "a".parse().unwrap());
     assert_eq!(scene.run(1, rules).await, (0, 1));
-    let hold = scene.engine().collector().confirm_retention(&rules, &name).await.unwrap().unwrap();
+    let hold =
+        Retention::new(&scene.engine()).confirm_retention(&rules, &name).await.unwrap().unwrap();
     assert_eq!((hold.tags, hold.reason.as_str()), ((2, 3), "a pattern"));
-    assert_eq!(scene.engine().collector().confirm_retention(&rules, &name).await.unwrap(), None);
+    assert_eq!(
+        Retention::new(&scene.engine()).confirm_retention(&rules, &name).await.unwrap(),
+        None
+    );
     assert_eq!(scene.run(1, rules).await, (2, 0));
 }
 
@@ -175,8 +180,12 @@ async fn images_without_tags_stay_at_first_if_the_rules_no_longer_keep_them() {
     let removing = KeepLetter::new('a');
     let collect = async || {
         let engine = scene.engine();
-        engine.collector().sweep(HOUR, 2).await.unwrap();
-        engine.collector().collect(&removing, &|_| true, &|_, _| {}).await.unwrap().manifests
+        Sweeper::new(&engine).sweep(HOUR, 2).await.unwrap();
+        GarbageCollector::new(&engine)
+            .collect(&removing, &|_| true, &|_, _| {})
+            .await
+            .unwrap()
+            .manifests
     };
     assert_eq!(scene.run(48, keeping).await, (0, 0));
     for hours in [1, 70] {
@@ -227,8 +236,8 @@ async fn a_removal_through_a_fault_waits_for_a_confirmation_and_others_go_on() {
     }
     let faulty = KeepLetter { missed: Some('v'), ..KeepLetter::new('a') };
     assert_eq!([scene.run(1, faulty).await, scene.run(9000, faulty).await], [(1, 1), (0, 1)]);
-    let (collector, name) = (scene.engine().collector(), "a".parse().unwrap());
-    let hold = collector.confirm_retention(&faulty, &name).await.unwrap().unwrap();
+    let (retention, name) = (Retention::new(&scene.engine()), "a".parse().unwrap());
+    let hold = retention.confirm_retention(&faulty, &name).await.unwrap().unwrap();
     assert_eq!(hold.tags, (1, 4));
     assert_eq!(scene.run(1, faulty).await, (1, 0));
     scene.client().push_image(6, &["v2"]).await;

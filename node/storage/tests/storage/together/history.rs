@@ -10,8 +10,8 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of, describe},
     },
 };
+use zot_maintenance::{GarbageCollector, RetentionRules, UntaggedRules};
 use zot_oci::{ManifestReference, RepositoryName};
-use zot_storage::{RetentionRules, UntaggedRules};
 
 use super::{
     collect::{CollectionFixture, HOUR, LARGE, pull, push},
@@ -224,7 +224,7 @@ async fn what_a_client_deleted_is_remembered_after_the_image_is_gone() {
         push(&client, image, tag).await;
     }
     let engine = scene.engine();
-    let collector = engine.collector().with_deletions(true);
+    let collector = GarbageCollector::new(&engine).with_deletions(true);
     let were_deleted = async || {
         let tags = ["v1", "v2", "copied"].map(|tag| ManifestReference::Tag(tag.parse().unwrap()));
         let all = tags.into_iter().chain([old.into()]).collect::<Vec<_>>();

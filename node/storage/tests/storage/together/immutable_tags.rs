@@ -11,17 +11,18 @@ use std::{
 };
 
 use futures::FutureExt;
+use zot_adoption::{AdoptionContext, DistributionAdoption};
 use zot_contract::{
     CallContext, ManifestPush, RegistryError, TagProtection, TagPush, TagRule,
     suite::{SuiteClient, content},
 };
 use zot_local::DistributionDirectory;
 use zot_macros::boxed;
+use zot_maintenance::{CacheEviction, Retention};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_ports::{distribution::REPOSITORIES, layouts::MemoryLayouts, metadata::MemoryMetadata};
 use zot_storage::{
     ComparedTag, Engine, Error, ImmutableTagRules, LocalEngine, LocalOptions, Result,
-    adoption::{AdoptionContext, DistributionAdoption},
 };
 
 use super::{
@@ -194,9 +195,9 @@ async fn retention_and_undo_keep_to_the_rules() {
     let client = client(&engine);
     let old = client.push_image(1, &["both", "free", "undeletable", "unmovable"]).await.digest;
     scene.pass(4);
-    let plan = engine.collector().plan_retention(&RECENT, &client.repository).await.unwrap();
+    let plan = Retention::new(&engine).plan_retention(&RECENT, &client.repository).await.unwrap();
     assert_eq!(plan.iter().map(|it| it.keeps).collect::<Vec<_>>(), [true, false, true, false]);
-    assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().tags, 2);
+    assert_eq!(Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap().tags, 2);
     assert_eq!(client.tags().await, ["both", "undeletable"]);
 
     let (new, name) = (client.push_image(2, &["new"]).await.digest, &client.repository);
@@ -246,7 +247,7 @@ async fn a_full_cache_keeps_an_undeletable_tag_and_evicts_newer_ones_instead() {
         copies.push_image(seed, &[tag]).await;
         scene.pass(2);
     }
-    assert_eq!(engine.collector().trim_copies().await.unwrap().tags, 1);
+    assert_eq!(CacheEviction::new(&engine).trim_copies().await.unwrap().tags, 1);
     assert_eq!(copies.tags().await, ["free", "undeletable"]);
 }
 

@@ -20,6 +20,7 @@ use zot_contract::{
     },
 };
 use zot_macros::boxed;
+use zot_maintenance::GarbageCollector;
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     BlobKey,
@@ -128,8 +129,10 @@ async fn what_repositories_shared_stays_for_the_others_after_a_rebuild_without_d
             .with_wall_clock(WallClock::new(move || SystemTime::now() + HOUR * hours))
     };
     client(&later(10), "a").delete(image.digest).await.unwrap();
-    let collected =
-        later(20).collector().collect(&collect::NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+    let collected = GarbageCollector::new(&later(20))
+        .collect(&collect::NoRetention, &|_| true, &|_, _| {})
+        .await
+        .unwrap();
     assert_eq!((collected.manifests, collected.blobs), (1, 2));
     for (digest, bytes) in [(described[0].digest, config), (described[1].digest, layer)] {
         assert_eq!(client(&engine, "b").read(&digest).await.unwrap(), bytes);

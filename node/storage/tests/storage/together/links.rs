@@ -2,15 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use zot_blob_cache::{BlobCache, CachedBlobs};
 use zot_contract::{
     BlobRequest, FetchedBlob, Registry, RegistryError,
     suite::{SuiteClient, content::blob_of},
 };
 use zot_ports::{BlobAddress, BlobKey, blobs::BlobStore};
-use zot_storage::{
-    Engine,
-    blob_cache::{BlobCache, CachedBlobs},
-};
+use zot_storage::Engine;
 
 use super::Stores;
 

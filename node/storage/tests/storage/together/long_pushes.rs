@@ -6,6 +6,7 @@ use zot_contract::{
     Registry,
     suite::{SuiteClient, content::blob_of},
 };
+use zot_maintenance::GarbageCollector;
 use zot_storage::Engine;
 
 use super::collect::{CollectionFixture, NoRetention};
@@ -22,7 +23,8 @@ async fn upload_hourly(
     for hour in 1..=hours {
         scene.pass(1);
         client.push_blob(blob_of(1000 + hour, 100)).await;
-        let collected = engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await;
+        let collected =
+            GarbageCollector::new(engine).collect(&NoRetention, &|_| true, &|_, _| {}).await;
         removed.push(collected.unwrap().blobs);
     }
     removed
@@ -43,7 +45,8 @@ async fn uploads_keep_earlier_blobs_for_a_day_at_most() {
     assert_eq!(removed, [vec![0; 24], vec![1]].concat());
     assert!(!client.has_blob(&first).await);
     scene.pass(1);
-    let collected = engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await;
+    let collected =
+        GarbageCollector::new(&engine).collect(&NoRetention, &|_| true, &|_, _| {}).await;
     assert_eq!(collected.unwrap().blobs, 25, "the push was abandoned");
 }
 

@@ -11,6 +11,7 @@ use zot_contract::{
         content::{LAYER, ManifestBuilder, blob_of, describe},
     },
 };
+use zot_maintenance::{BytesReaper, GarbageCollector, Sweeper};
 use zot_oci::Digest;
 use zot_ports::{
     layouts::{LayoutStore, MemoryLayouts},
@@ -115,7 +116,7 @@ async fn a_backup_that_is_restored_while_the_registry_runs_loses_nothing_that_is
     let engine = scene.start().await;
     engine.layouts.take_over_layouts().await.unwrap();
     // Afterwards, the process has compared everything.
-    engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+    GarbageCollector::new(&engine).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     scene.rows.restore(&backup);
     push_large(&client(&engine, "app"), 4, &["c"]).await;
     engine.layouts.project().await.unwrap();
@@ -175,7 +176,7 @@ async fn clients_get_newer_images_at_once() {
 
     // The same without a start.
     let backup = scene.rows.backup();
-    engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+    GarbageCollector::new(&engine).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     push_large(&client(&engine, "app"), 5, &["last"]).await;
     engine.layouts.project().await.unwrap();
     scene.rows.lose_changes_since(&backup);
@@ -209,9 +210,9 @@ async fn nothing_is_collected_before_the_comparison() {
         let engine = scene.start().await.with_collection(HOUR);
         let engine =
             engine.with_wall_clock(WallClock::new(move || SystemTime::now() + HOUR * hours));
-        engine.collector().sweep(HOUR, u32::MAX).await.unwrap();
-        engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
-        engine.collector().reap_places(scene.stores.places()).await.unwrap();
+        Sweeper::new(&engine).sweep(HOUR, u32::MAX).await.unwrap();
+        GarbageCollector::new(&engine).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+        BytesReaper::new(&engine).reap(scene.stores.places()).await.unwrap();
     }
     let engine = scene.start().await;
     pulls(&client(&engine, "app"), 1, "a").await;
@@ -228,18 +229,18 @@ async fn all_processes_compare_again_before_they_collect() {
     let [one, other] =
         [scene.start().await, scene.start().await].map(|engine| engine.with_collection(HOUR));
     for engine in [&one, &other] {
-        engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+        GarbageCollector::new(engine).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
         assert!(engine.layouts.has_all_rows());
     }
     scene.rows.restore(&backup);
     push_large(&client(&one, "app"), 4, &["c"]).await;
     one.layouts.project().await.unwrap();
     assert!(!one.layouts.has_all_rows());
-    one.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+    GarbageCollector::new(&one).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     // One that looks again finds nothing, so that the processes do not wake each other for ever.
     for engine in [&other, &one, &other] {
         let before = scene.rows.get(&RowKey::Schema).await.unwrap();
-        engine.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+        GarbageCollector::new(engine).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
         assert_eq!(scene.rows.get(&RowKey::Schema).await.unwrap(), before);
     }
     pulls(&client(&other, "new/app"), 3, "v1").await;
@@ -295,7 +296,7 @@ async fn an_image_whose_bytes_are_gone_does_not_come_back_half() {
     // An older release beside this one takes all bytes for garbage that the rows lack.
     let engine = scene.stores.engine();
     for _ in 0..2 {
-        engine.collector().reap_places(scene.stores.places()).await.unwrap();
+        BytesReaper::new(&engine).reap(scene.stores.places()).await.unwrap();
     }
     assert_eq!(scene.stores.places().len(), 1);
     let engine = scene.start().await;
@@ -321,7 +322,7 @@ async fn what_garbage_collection_removed_does_not_come_back() {
         let later = engine
             .clone()
             .with_wall_clock(WallClock::new(move || SystemTime::now() + HOUR * hours));
-        later.collector().collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
+        GarbageCollector::new(&later).collect(&NoRetention, &|_| true, &|_, _| {}).await.unwrap();
     }
     // The process dies before it projects that. So the layouts still list everything.
     assert_eq!(scene.layouts.repositories().await.unwrap().len(), 2);

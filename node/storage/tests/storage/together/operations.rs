@@ -14,6 +14,7 @@ use zot_contract::{
         content::{blob_of, repository},
     },
 };
+use zot_maintenance::Sweeper;
 use zot_oci::Digest;
 use zot_ports::metadata::{MetadataStore, RowRange};
 use zot_storage::WallClock;
@@ -273,22 +274,19 @@ async fn it_is_forgotten_what_ended_long_ago() {
     );
     let there = async || stores.metadata.scan(&RowRange::Operations(None), 10).await.unwrap().len();
     assert_eq!(
-        (stores.engine().collector().forget_operations().await.unwrap(), there().await),
+        (Sweeper::new(&stores.engine()).forget_operations().await.unwrap(), there().await),
         (0, 1)
     );
     let later = |days: u64| {
         WallClock::new(move || SystemTime::now() + Duration::from_secs(days * 24 * 60 * 60))
     };
     assert_eq!(
-        stores.engine().with_wall_clock(later(6)).collector().forget_operations().await.unwrap(),
+        Sweeper::new(&stores.engine().with_wall_clock(later(6))).forget_operations().await.unwrap(),
         0
     );
     assert_eq!(
         (
-            stores
-                .engine()
-                .with_wall_clock(later(8))
-                .collector()
+            Sweeper::new(&stores.engine().with_wall_clock(later(8)))
                 .forget_operations()
                 .await
                 .unwrap(),

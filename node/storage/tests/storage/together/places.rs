@@ -12,12 +12,12 @@ use zot_contract::{
         content::{ManifestBuilder, blob_of},
     },
 };
+use zot_maintenance::BytesReaper;
 use zot_oci::Digest;
 use zot_ports::{
     BlobAddress, BlobKey,
     metadata::{MetadataStore, RowCondition, RowKey, RowRange, Transaction},
 };
-use zot_storage::GarbageCollector;
 
 use super::{
     Stores,
@@ -80,15 +80,15 @@ impl Stopped {
 }
 
 /// Stores that are complete, and what removes bytes that no row refers to.
-async fn scene() -> (Stores, GarbageCollector, SuiteClient) {
+async fn scene() -> (Stores, BytesReaper, SuiteClient) {
     let stores = Stores::new();
     let mut transaction = Transaction::new();
     transaction.put(RowKey::Schema, RowCondition::Absent, vec![0x08, 0x01]);
     stores.metadata.commit(transaction).await.unwrap();
     let engine = stores.engine();
-    let collector = engine.collector();
+    let reaper = BytesReaper::new(&engine);
     let registry: Arc<dyn Registry> = Arc::new(engine);
-    (stores, collector, SuiteClient::new(&registry, "a"))
+    (stores, reaper, SuiteClient::new(&registry, "a"))
 }
 
 async fn is_there(stores: &Stores, place: &str) -> bool {
@@ -98,7 +98,7 @@ async fn is_there(stores: &Stores, place: &str) -> bool {
 
 #[tokio::test]
 async fn what_a_killed_process_left_is_removed_in_two_steps_and_nothing_else() {
-    let (stores, collector, client) = scene().await;
+    let (stores, reaper, client) = scene().await;
     let kept = client.push_blob(blob_of(1, LARGE)).await;
     let before = stores.places();
     let stopped = Stopped::push(&stores, 2).await;
@@ -106,11 +106,11 @@ async fn what_a_killed_process_left_is_removed_in_two_steps_and_nothing_else() {
         stores.places().into_iter().filter(|place| !before.contains(place)).collect();
     assert_eq!((before.len(), left.len()), (1, 1));
 
-    assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+    assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
     assert!(is_there(&stores, &left[0]).await, "it is condemned, and no more");
-    assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 1);
+    assert_eq!(reaper.reap(stores.places()).await.unwrap(), 1);
     assert!(!is_there(&stores, &left[0]).await);
-    assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+    assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
     assert_eq!(client.read(&kept).await.unwrap(), blob_of(1, LARGE));
 
     // It was not killed but only stopped: it does not get to say that the bytes are there, however
@@ -124,7 +124,7 @@ async fn what_a_killed_process_left_is_removed_in_two_steps_and_nothing_else() {
 
 #[tokio::test]
 async fn a_push_that_succeeds_between_the_steps_keeps_its_bytes() {
-    let (stores, collector, client) = scene().await;
+    let (stores, reaper, client) = scene().await;
     // It commits after the rows were read and before the place is condemned.
     let stopped = Stopped::push(&stores, 3).await;
     let event: Event = Box::new(move || {
@@ -136,10 +136,10 @@ async fn a_push_that_succeeds_between_the_steps_keeps_its_bytes() {
     });
     let metadata = Arc::new(EventfulMetadata::new(&stores.metadata, 0, event));
     let late = Stores { metadata: metadata.clone(), ..stores.clone() }.engine();
-    assert_eq!(late.collector().reap_places(stores.places()).await.unwrap(), 0);
+    assert_eq!(BytesReaper::new(&late).reap(stores.places()).await.unwrap(), 0);
     assert!(metadata.happened());
     for _ in 0..2 {
-        assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+        assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
     }
     let digest = Digest::sha256(&blob_of(3, LARGE));
     assert_eq!(client.read(&digest).await.unwrap(), blob_of(3, LARGE));
@@ -149,23 +149,23 @@ async fn a_push_that_succeeds_between_the_steps_keeps_its_bytes() {
 
 #[tokio::test]
 async fn an_in_flight_push_fails_once_its_data_is_marked_for_deletion() {
-    let (stores, collector, client) = scene().await;
+    let (stores, reaper, client) = scene().await;
     let stopped = Stopped::push(&stores, 4).await;
     // Condemned only: its bytes are there, and it fails all the same, because the next step may
     // come at any time.
-    assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+    assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
     let (digest, pushed) = stopped.resumed().await;
     assert!(matches!(pushed, Err(RegistryError::Unavailable { .. })), "{pushed:?}");
     client.push_blob(blob_of(4, LARGE)).await;
     for _ in 0..3 {
-        collector.reap_places(stores.places()).await.unwrap();
+        reaper.reap(stores.places()).await.unwrap();
         assert_eq!(client.read(&digest).await.unwrap(), blob_of(4, LARGE));
     }
 }
 
 #[tokio::test]
 async fn nothing_is_removed_while_the_rows_are_being_made() {
-    let (stores, collector, client) = scene().await;
+    let (stores, reaper, client) = scene().await;
     let digest = client.push_blob(blob_of(5, LARGE)).await;
     let link = RowKey::Link("a".parse().unwrap(), digest);
     let row = |key: RowKey| {
@@ -179,7 +179,7 @@ async fn nothing_is_removed_while_the_rows_are_being_made() {
     rows.iter().for_each(|(key, _)| transaction.delete(key.clone(), RowCondition::Present));
     stores.metadata.commit(transaction).await.unwrap();
     for _ in 0..3 {
-        assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+        assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
     }
     let mut transaction = Transaction::new();
     rows.into_iter().for_each(|(key, value)| transaction.put(key, RowCondition::Absent, value));
@@ -189,9 +189,9 @@ async fn nothing_is_removed_while_the_rows_are_being_made() {
 
 #[tokio::test]
 async fn rows_that_speak_of_nothing_are_not_believed() {
-    let (stores, collector, _) = scene().await;
+    let (stores, reaper, _) = scene().await;
     let places = |count: usize| (0..count).map(|number| format!("_uploaded/{number}"));
-    let error = collector.reap_places(places(101)).await.unwrap_err();
+    let error = reaper.reap(places(101)).await.unwrap_err();
     let why = std::error::Error::source(&error).unwrap().to_string();
     assert!(
         why.starts_with("no row refers to 101 of 101 old objects")
@@ -199,20 +199,20 @@ async fn rows_that_speak_of_nothing_are_not_believed() {
         "{why}"
     );
     assert_eq!(stores.metadata.scan(&RowRange::Condemned(None), 1).await.unwrap(), []);
-    collector.reap_places(places(100)).await.unwrap();
+    reaper.reap(places(100)).await.unwrap();
     assert_eq!(stores.metadata.scan(&RowRange::Condemned(None), 1000).await.unwrap().len(), 100);
 }
 
 #[tokio::test]
 async fn places_may_be_shown_a_page_at_a_time() {
-    let (stores, collector, client) = scene().await;
+    let (stores, reaper, client) = scene().await;
     let kept = client.push_blob(blob_of(6, LARGE)).await;
     let _stopped = [
         Stopped::push(&stores, 7).await,
         Stopped::push(&stores, 8).await,
         Stopped::push(&stores, 9).await,
     ];
-    let page = async |place: String| collector.reap_places([place]).await.unwrap();
+    let page = async |place: String| reaper.reap([place]).await.unwrap();
     for _ in 0..2 {
         for place in stores.places() {
             page(place).await;
@@ -239,13 +239,13 @@ fn large_manifest() -> ManifestPush {
 
 #[tokio::test]
 async fn a_manifest_that_a_killed_process_left_is_removed_and_can_be_pushed_again() {
-    let (stores, collector, client) = scene().await;
+    let (stores, reaper, client) = scene().await;
     let push = large_manifest();
     let stopped = Stopped::push_manifest(&stores, push.clone()).await;
     let left = stores.places();
     assert_eq!(left, [BlobKey::own(&"a".parse().unwrap(), &push.digest).as_str()]);
-    assert_eq!(collector.reap_places(left.clone()).await.unwrap(), 0);
-    assert_eq!(collector.reap_places(left.clone()).await.unwrap(), 1);
+    assert_eq!(reaper.reap(left.clone()).await.unwrap(), 0);
+    assert_eq!(reaper.reap(left.clone()).await.unwrap(), 1);
     assert_eq!(stores.places(), Vec::<String>::new());
 
     let (digest, pushed) = stopped.resumed().await;
@@ -254,24 +254,24 @@ async fn a_manifest_that_a_killed_process_left_is_removed_and_can_be_pushed_agai
     // Under the key, a removal that comes late would meet it.
     assert!(!is_there(&stores, &left[0]).await);
     for _ in 0..3 {
-        assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+        assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
         assert_eq!(client.get(digest).await.unwrap().bytes, push.bytes);
     }
 
     delete_for_good(&stores, &client, digest).await;
-    assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
-    assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 1);
+    assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
+    assert_eq!(reaper.reap(stores.places()).await.unwrap(), 1);
     assert_eq!(stores.places(), Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn who_was_relieved_removes_nothing_that_was_pushed_since() {
     for pardoned in [true, false] {
-        let (stores, collector, client) = scene().await;
+        let (stores, reaper, client) = scene().await;
         let push = large_manifest();
         client.put(push.clone()).await.unwrap();
         delete_for_good(&stores, &client, push.digest).await;
-        assert_eq!(collector.reap_places(stores.places()).await.unwrap(), 0);
+        assert_eq!(reaper.reap(stores.places()).await.unwrap(), 0);
         // It is stopped before it says that it removes what it has found to be of no use.
         let places = stores.places();
         let (others, other, again) = (stores.clone(), client.clone(), push.clone());
@@ -285,7 +285,7 @@ async fn who_was_relieved_removes_nothing_that_was_pushed_since() {
                     );
                     others.metadata.commit(pardon).await.unwrap();
                 } else {
-                    others.engine().collector().reap_places(others.places()).await.unwrap();
+                    BytesReaper::new(&others.engine()).reap(others.places()).await.unwrap();
                 }
                 other.put(again).await.unwrap();
                 Ok(())
@@ -294,7 +294,7 @@ async fn who_was_relieved_removes_nothing_that_was_pushed_since() {
         });
         let metadata = Arc::new(EventfulMetadata::new(&stores.metadata, 0, event));
         let relieved = Stores { metadata: metadata.clone(), ..stores.clone() }.engine();
-        assert_eq!(relieved.collector().reap_places(places).await.unwrap(), 0);
+        assert_eq!(BytesReaper::new(&relieved).reap(places).await.unwrap(), 0);
         assert!(metadata.happened());
         assert_eq!(client.get(push.digest).await.unwrap().bytes, push.bytes);
     }

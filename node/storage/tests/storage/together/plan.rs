@@ -10,12 +10,12 @@ use zot_contract::suite::{
     SuiteClient,
     content::{ManifestBuilder, blob_of, describe},
 };
+use zot_maintenance::{
+    GarbageCollectionPlan, GarbageCollector, PlannedRemoval, RemovalReason, RetentionRules,
+    TagDecision, UntaggedRules,
+};
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::metadata::{RowKey, RowKind, RowRange};
-use zot_storage::{
-    GarbageCollectionPlan, PlannedRemoval, RemovalReason, RetentionRules, TagDecision,
-    UntaggedRules,
-};
 
 use super::collect::{CollectionFixture, HOUR, push};
 
@@ -180,7 +180,11 @@ async fn compare(scene: &CollectionFixture, hours: u64) {
 }
 
 async fn plan(scene: &CollectionFixture) -> GarbageCollectionPlan {
-    scene.engine().collector().plan_collection(&LongDelay, &|_| true).await.unwrap().unwrap()
+    GarbageCollector::new(&scene.engine())
+        .plan_collection(&LongDelay, &|_| true)
+        .await
+        .unwrap()
+        .unwrap()
 }
 
 proptest! {
@@ -224,7 +228,10 @@ async fn compare_untagging(scene: &CollectionFixture, client: &SuiteClient, keep
             needs_confirmation: false,
         });
     }
-    let planned = scene.engine().collector().freed_by(&LongDelay, &name, &decisions).await.unwrap();
+    let planned = GarbageCollector::new(&scene.engine())
+        .freed_by(&LongDelay, &name, &decisions)
+        .await
+        .unwrap();
     assert!(
         decisions.iter().zip(&planned).all(|(decision, bytes)| !decision.keeps || *bytes == 0),
         "{planned:?}"
@@ -281,7 +288,10 @@ async fn there_is_no_plan_before_the_first_sweep_of_an_older_store() {
     let scene = CollectionFixture::new(usize::MAX).await;
     scene.make_older().await;
     assert_eq!(
-        scene.engine().collector().plan_collection(&LongDelay, &|_| true).await.unwrap(),
+        GarbageCollector::new(&scene.engine())
+            .plan_collection(&LongDelay, &|_| true)
+            .await
+            .unwrap(),
         None
     );
 }

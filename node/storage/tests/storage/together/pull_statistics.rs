@@ -12,8 +12,9 @@ use zot_contract::{
     Registry,
     suite::{SuiteClient, content::describe},
 };
+use zot_maintenance::{GarbageCollector, Retention, RetentionResult, Sweeper};
 use zot_ports::metadata::{RowCondition, RowKey, Transaction};
-use zot_storage::{LocalEngine, LocalOptions, RetentionResult};
+use zot_storage::{LocalEngine, LocalOptions};
 
 use super::retention::{AllUntagged, HOUR, RECENT, RetentionFixture, client, counts, files};
 
@@ -70,13 +71,13 @@ async fn signatures_are_not_counted_and_statistics_go_with_their_image() {
     assert_eq!(counts(&engine).await, expected);
     client.delete("v2").await.unwrap();
     scene.pass(1);
-    engine.collector().collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
+    GarbageCollector::new(&engine).collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
     assert_eq!(counts(&engine).await, expected);
     client.delete("v1").await.unwrap();
     // It is saved too late.
     client.get(image.digest).await.unwrap();
     scene.pass(1);
-    engine.collector().collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
+    GarbageCollector::new(&engine).collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
     engine.pulls.save_pulls().await.unwrap();
     assert_eq!(counts(&engine).await, BTreeMap::new());
 }
@@ -93,7 +94,7 @@ async fn statistics_begin_when_a_store_of_the_release_before_is_upgraded() {
     scene.stores.metadata.commit(older).await.unwrap();
     let now = || (scene.hours.load(Ordering::Relaxed) * 3_600_000).to_string();
     let since = async || {
-        engine.collector().plan_retention(&RECENT, &client.repository).await.unwrap()[0]
+        Retention::new(&engine).plan_retention(&RECENT, &client.repository).await.unwrap()[0]
             .reason
             .clone()
     };
@@ -103,7 +104,7 @@ async fn statistics_begin_when_a_store_of_the_release_before_is_upgraded() {
         assert_eq!(since().await, now());
         assert_eq!(scene.retain(RECENT).await, RetentionResult::default());
     }
-    engine.collector().sweep(HOUR, 2).await.unwrap();
+    Sweeper::new(&engine).sweep(HOUR, 2).await.unwrap();
     let upgraded = now();
     scene.pass(5);
     assert_eq!(since().await, upgraded);
@@ -118,7 +119,7 @@ async fn pulls_known_since(directory: &Path) -> u64 {
     let client = client(&local.engine);
     client.push_image(1, &["v1"]).await;
     let planned =
-        local.engine.collector().plan_retention(&RECENT, &client.repository).await.unwrap();
+        Retention::new(&local.engine).plan_retention(&RECENT, &client.repository).await.unwrap();
     local.engine.close(Duration::MAX).await.unwrap();
     planned[0].reason.parse().unwrap()
 }
@@ -161,9 +162,7 @@ async fn statistics_begin_again_when_a_layout_is_copied_in() {
     client(&local.engine).push_image(1, &["v1"]).await;
     local.engine.layouts.project().await.unwrap();
     let since = async |repository: &str| {
-        let planned = local
-            .engine
-            .collector()
+        let planned = Retention::new(&local.engine)
             .plan_retention(&RECENT, &repository.parse().unwrap())
             .await
             .unwrap();

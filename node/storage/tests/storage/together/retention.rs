@@ -18,12 +18,13 @@ use zot_contract::{
         content::{ManifestBuilder, describe},
     },
 };
+use zot_maintenance::{
+    GarbageCollector, KnownTimes, Retention, RetentionDecision, RetentionResult, RetentionRules,
+    UntaggedRules,
+};
 use zot_oci::RepositoryName;
 use zot_ports::metadata::{RowCondition, RowKey, Transaction};
-use zot_storage::{
-    Engine, ImageTimes, KnownTimes, LocalEngine, LocalOptions, RetentionDecision, RetentionResult,
-    RetentionRules, UntaggedRules, WallClock,
-};
+use zot_storage::{Engine, ImageTimes, LocalEngine, LocalOptions, WallClock};
 
 use super::{
     Stores,
@@ -125,7 +126,7 @@ impl RetentionFixture {
     }
 
     pub(super) async fn retain(&self, rules: KeepRecent) -> RetentionResult {
-        self.engine().collector().retain(&rules, &|_| true).await.unwrap()
+        Retention::new(&self.engine()).retain(&rules, &|_| true).await.unwrap()
     }
 }
 
@@ -166,10 +167,10 @@ async fn tags_that_no_client_used_go_and_can_be_restored() {
         client.get("by-tag").await.unwrap();
         scene.pass(1);
         assert_eq!(
-            engine.collector().retain(&RECENT, &|_| false).await.unwrap(),
+            Retention::new(&engine).retain(&RECENT, &|_| false).await.unwrap(),
             RetentionResult::default()
         );
-        assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().tags, 2);
+        assert_eq!(Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap().tags, 2);
         assert_eq!(client.tags().await, ["by-digest", "by-tag", "new"]);
         let past = engine.tag_history().past_tags(&client.repository, None).await.unwrap();
         assert!(
@@ -185,7 +186,7 @@ async fn tags_that_no_client_used_go_and_can_be_restored() {
             .unwrap();
         assert_eq!(client.resolve("unused").await, Some(old));
         assert_eq!(
-            engine.collector().retain(&RECENT, &|_| true).await.unwrap(),
+            Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap(),
             RetentionResult::default()
         );
     }
@@ -201,12 +202,12 @@ async fn only_rules_for_untagged_images_remove_a_pinned_one() {
     client.put(pinned.clone()).await.unwrap();
     client.push_image(2, &[]).await;
     scene.pass(48);
-    let collector = engine.collector();
-    let planned = collector.plan_retention(&AllUntagged, &client.repository).await.unwrap();
+    let retention = Retention::new(&engine);
+    let planned = retention.plan_retention(&AllUntagged, &client.repository).await.unwrap();
     assert!(planned.iter().all(|image| image.keeps == (image.digest == pinned.digest)));
-    let collected = collector.collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
+    let collected = retention.collector.collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
     assert_eq!((planned.len(), collected.manifests), (2, 1));
-    assert_eq!(collector.retain(&RECENT, &|_| true).await.unwrap().collected.manifests, 1);
+    assert_eq!(retention.retain(&RECENT, &|_| true).await.unwrap().collected.manifests, 1);
     assert!(client.get(pinned.digest).await.is_err());
 }
 
@@ -257,7 +258,7 @@ async fn manifests_without_tags_go_by_their_own_rules() {
     engine.pulls.save_pulls().await.unwrap();
     let untagged = client.resolve("moved").await.unwrap();
     client.push_image(5, &["moved"]).await;
-    let retained = engine.collector().retain(&RECENT, &|_| true).await.unwrap();
+    let retained = Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap();
     assert_eq!((retained.tags, retained.collected.manifests, retained.collected.blobs), (0, 1, 2));
     assert!(client.get(unused).await.is_err());
     for kept in [pulled, child.digest, untagged] {
@@ -265,7 +266,10 @@ async fn manifests_without_tags_go_by_their_own_rules() {
     }
     // It lost its tag an hour ago, which is the delay.
     scene.pass(1);
-    assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().collected.manifests, 1);
+    assert_eq!(
+        Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap().collected.manifests,
+        1
+    );
     assert!(client.get(untagged).await.is_err());
 }
 
@@ -284,13 +288,16 @@ async fn images_of_a_removed_index_go_by_their_own_pulls() {
     scene.pass(3);
     client.get(pulled.digest).await.unwrap();
     scene.pass(2);
-    assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().collected.manifests, 2);
+    assert_eq!(
+        Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap().collected.manifests,
+        2
+    );
     for removed in [index.digest, unused.digest] {
         assert!(client.stat_manifest(removed).await.is_err());
     }
     client.stat_manifest(pulled.digest).await.unwrap();
     scene.pass(2);
-    engine.collector().retain(&RECENT, &|_| true).await.unwrap();
+    Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap();
     assert!(client.stat_manifest(pulled.digest).await.is_err());
 }
 
@@ -305,15 +312,15 @@ async fn signatures_stay_with_their_image_and_go_with_it_if_the_policy_says_so()
     scene.pass(5);
     client.get("v1").await.unwrap();
     for _ in 0..2 {
-        engine.collector().retain(&with_referrers, &|_| true).await.unwrap();
+        Retention::new(&engine).retain(&with_referrers, &|_| true).await.unwrap();
         assert!(client.resolve(&signature).await.is_some());
         // A user can still restore the image.
         client.delete(image).await.ok();
     }
     scene.pass(1);
-    engine.collector().collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
-    assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().tags, 0);
-    assert_eq!(engine.collector().retain(&with_referrers, &|_| true).await.unwrap().tags, 1);
+    GarbageCollector::new(&engine).collect(&AllUntagged, &|_| true, &|_, _| {}).await.unwrap();
+    assert_eq!(Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap().tags, 0);
+    assert_eq!(Retention::new(&engine).retain(&with_referrers, &|_| true).await.unwrap().tags, 1);
     assert_eq!(client.resolve(&signature).await, None);
 }
 
@@ -327,13 +334,13 @@ async fn an_image_whose_tag_is_a_digest_is_kept_and_removed_like_any_other() {
     client.push_image(1, &[&tags[0], &tags[1]]).await;
     scene.pass(2);
     let with_referrers = KeepRecent { removes_referrers: true, ..RECENT };
-    engine.collector().retain(&with_referrers, &|_| true).await.unwrap();
+    Retention::new(&engine).retain(&with_referrers, &|_| true).await.unwrap();
     assert_eq!(client.tags().await, tags);
     client.get(&tags[0]).await.unwrap();
     engine.pulls.save_pulls().await.unwrap();
     assert_eq!(counts(&engine).await.len(), 2, "its pulls count too");
     scene.pass(3);
-    assert_eq!(engine.collector().retain(&RECENT, &|_| true).await.unwrap().tags, 2);
+    assert_eq!(Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap().tags, 2);
 }
 
 /// The content of all files below a directory.
@@ -362,12 +369,13 @@ async fn a_dry_run_changes_no_byte() {
     let before = files(directory.path());
     let dry = KeepRecent { is_dry_run: true, ..RECENT };
     assert_eq!(
-        engine.collector().retain(&dry, &|_| true).await.unwrap(),
+        Retention::new(&engine).retain(&dry, &|_| true).await.unwrap(),
         RetentionResult::default()
     );
-    let planned = engine.collector().plan_retention(&RECENT, &"a".parse().unwrap()).await.unwrap();
+    let planned =
+        Retention::new(&engine).plan_retention(&RECENT, &"a".parse().unwrap()).await.unwrap();
     assert!(planned.len() == 2 && planned.iter().all(|decision| !decision.keeps), "{planned:?}");
     assert!(files(directory.path()) == before);
-    let retained = engine.collector().retain(&RECENT, &|_| true).await.unwrap();
+    let retained = Retention::new(&engine).retain(&RECENT, &|_| true).await.unwrap();
     assert_eq!((retained.tags, retained.collected.manifests), (1, 1));
 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, HashSet};
 use parking_lot::Mutex;
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::metadata::Stored;
-use zot_timing::{printable_time, unix_ms};
+use zot_timing::unix_ms;
 
 use super::Projector;
 use crate::{
@@ -243,7 +243,7 @@ impl Projector {
         self.journal.0.lock().remove(name, |_, push| push.state == JournaledPushState::Lost);
         if taken.newer + damaged > 0 {
             let since = images.first().map_or(0, |image| image.pushed_unix_ms);
-            let since = humantime::format_rfc3339_millis(printable_time(since));
+            let since = zot_timing::rfc3339_millis(since);
             tracing::warn!(
                 repository = %name, pushes = images.len(), damaged, %since,
                 "the database lost acknowledged pushes; restored them from memory. Deletions since that time may be undone"
