@@ -6,15 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_nothing, is_product, sources};
 
 /// The folders whose modules are in layers.
-const LAYERED: [&str; 14] = [
+const LAYERED: [&str; 20] = [
     "cluster/foundation/config/src",
     "gateway/auth/src",
     "gateway/src/http",
     "node/src",
+    "node/storage/azure/src",
     "node/storage/blob_cache/src",
+    "node/storage/bucket/src",
+    "node/storage/dynamodb/src",
     "node/storage/local/src",
     "node/storage/maintenance/src",
     "node/storage/ports/src",
+    "node/storage/postgresql/src",
+    "node/storage/redis/src",
+    "node/storage/s3/src",
     "node/storage/src",
     "node/transfer/adoption/src",
     "node/transfer/backup/src",

@@ -119,6 +119,6 @@ impl JsonRequests {
     /// Corrects the clock by the headers of a refusal. Returns whether to sign the request again.
     pub fn is_late(&self, headers: &HeaderMap) -> bool {
         let date = headers.get(DATE).and_then(|date| date.to_str().ok());
-        date.is_some_and(|date| self.clock.put_right(date, self.clock.ahead_seconds()))
+        date.is_some_and(|date| self.clock.correct(date, self.clock.ahead_seconds()))
     }
 }

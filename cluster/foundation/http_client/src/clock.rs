@@ -41,7 +41,7 @@ impl SigningClock {
     /// Corrects the clock by the `Date` of a refusal. `ahead` is its value when the request was
     /// signed. Returns whether to sign the request again.
     #[must_use]
-    pub fn put_right(&self, date: &str, ahead: i64) -> bool {
+    pub fn correct(&self, date: &str, ahead: i64) -> bool {
         let Ok(theirs) = httpdate::parse_http_date(date) else { return false };
         let right = unix_seconds(theirs) - unix_seconds(SystemTime::now());
         if (right - self.ahead_seconds()).abs() >= APART_SECONDS_MIN {
@@ -90,10 +90,10 @@ mod tests {
         let clock = SigningClock::of("a service");
         for far in [3600, -3600, 0] {
             let before = clock.ahead_seconds();
-            assert!(clock.put_right(&date(far), before), "{far}");
-            assert!(clock.put_right(&date(far), before), "{far}: for all that were signed before");
+            assert!(clock.correct(&date(far), before), "{far}");
+            assert!(clock.correct(&date(far), before), "{far}: for all that were signed before");
             assert!(
-                !clock.put_right(&date(far), clock.ahead_seconds()),
+                !clock.correct(&date(far), clock.ahead_seconds()),
                 "{far}: nothing is gained by asking again"
             );
             assert!((ahead(&clock) - far).abs() <= 2, "{far}: {}", ahead(&clock));
@@ -104,7 +104,7 @@ mod tests {
     fn small_differences_and_what_is_no_time_change_nothing() {
         let clock = SigningClock::of("a service");
         for date in [date(20), date(-20), String::new(), "yesterday".to_owned()] {
-            assert!(!clock.put_right(&date, 0), "{date}");
+            assert!(!clock.correct(&date, 0), "{date}");
         }
         assert!(ahead(&clock).abs() <= 1);
     }

@@ -157,7 +157,7 @@ impl AzureClient {
                     let text =
                         |name| response.headers().get(name).and_then(|text| text.to_str().ok());
                     if response.status() == StatusCode::FORBIDDEN
-                        && self.clock.put_right(text(DATE).unwrap_or_default(), signed)
+                        && self.clock.correct(text(DATE).unwrap_or_default(), signed)
                     {
                         continue;
                     }

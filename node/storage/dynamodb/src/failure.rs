@@ -89,7 +89,7 @@ impl DynamoFailureKind {
         let SdkError::ServiceError(refusal) = error else { return None };
         let is_unsigned = refusal.err().code().is_some_and(|code| UNSIGNED.contains(&code));
         let date = refusal.raw().headers().get("date").unwrap_or_default();
-        (is_unsigned && clock.put_right(date, ahead)).then_some(Self::Untimely)
+        (is_unsigned && clock.correct(date, ahead)).then_some(Self::Untimely)
     }
 
     /// Returns the kind of a failed transaction. DynamoDB gives a reason for each of its items.

@@ -58,13 +58,13 @@ pub(crate) struct S3HttpClient {
 impl S3HttpClient {
     pub(crate) fn new(
         trust: CertificateTrust,
-        patience: S3Timeouts,
+        timeouts: S3Timeouts,
         user_agent: Option<HeaderValue>,
         counters: Arc<RequestCounters>,
     ) -> std::io::Result<Self> {
         Ok(Self {
-            client: ServiceHttpClient::new(trust, patience.connect)?,
-            stall: patience.stall,
+            client: ServiceHttpClient::new(trust, timeouts.connect)?,
+            stall: timeouts.stall,
             user_agent,
             counters,
             google: None,
@@ -144,7 +144,7 @@ impl S3HttpClient {
             HttpFailure::Broken(error) => ConnectorError::io(error.into()),
         })?;
         if response.status() == StatusCode::FORBIDDEN
-            && self.clock.put_right(date(response.headers()), signed)
+            && self.clock.correct(date(response.headers()), signed)
         {
             return Err(ConnectorError::io(
                 "the clock of this machine differs from that of S3: the request is signed again with the time of S3".into(),

@@ -27,10 +27,11 @@
 mod bucket;
 mod credentials;
 mod driver;
+mod gcs_driver;
 mod google;
 mod http;
 mod open;
 
 pub use driver::S3Driver;
-pub use google::driver::GcsDriver;
+pub use gcs_driver::GcsDriver;
 pub use open::{S3OpenError, open_s3_bucket};

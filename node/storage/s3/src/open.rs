@@ -158,9 +158,9 @@ async fn bucket(
         .filter(|name| !name.is_empty())
         .map(HeaderValue::from_str)
         .transpose()?;
-    let patience = S3Timeouts { connect: limits.connect, stall: limits.stall };
+    let timeouts = S3Timeouts { connect: limits.connect, stall: limits.stall };
     let http =
-        S3HttpClient::new(trust(config, &endpoint), patience, user_agent, Arc::clone(&counters))
+        S3HttpClient::new(trust(config, &endpoint), timeouts, user_agent, Arc::clone(&counters))
             .map_err(S3OpenError::Client)?
             .with_google(options.google.clone());
     let (clock, logins, signer) = (

@@ -3,12 +3,11 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use futures::future::{join_all, try_join_all};
-use prost::Message as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use zot_contract::LeaseRevocation;
 use zot_oci::RepositoryName;
 use zot_ports::metadata::{
-    CommitOutcome, ConflictRetries, MetadataStore, Row, RowChange, RowCondition, RowKey,
+    CommitOutcome, ConflictRetries, MetadataStore, Row, RowChange, RowCondition, RowKey, RowValue,
     Transaction,
 };
 
@@ -141,7 +140,7 @@ impl MetadataCache {
             }
             must_close = true;
             let mut closing = Transaction::new();
-            closing.put(key.clone(), expect, LeaseRow { is_closed: true, ..lease }.encode_to_vec());
+            closing.put(key.clone(), expect, LeaseRow { is_closed: true, ..lease }.to_row());
             if self.observed(self.database.commit(closing).await)? == CommitOutcome::Conflict {
                 attempts.again().await?;
             }

@@ -1,4 +1,4 @@
-//! The driver of `storageDriver` with the name `gcs`: a bucket of Google Cloud Storage.
+//! Google Cloud Storage, for `storageDriver` with the name `gcs`.
 //!
 //! Google's XML API takes the requests of S3, with its multipart uploads, ranges and lists. Only
 //! authentication differs: requests have an access token in place of a signature, and no Amazon
@@ -12,7 +12,6 @@
 //!   `_zot/holder.json` is written so soon after another, when a process starts and stops at once.
 
 mod credentials;
-pub(crate) mod driver;
 mod escaping;
 mod external_account;
 mod link;

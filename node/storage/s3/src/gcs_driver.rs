@@ -14,9 +14,9 @@ use zot_ports::{
     drivers::{BackupAccess, BucketDriver, ImageBucket, OpenBucketError},
 };
 
-use super::login::{ACCESS_ADVICE, GoogleLogin};
 use crate::{
     S3OpenError,
+    google::{ACCESS_ADVICE, GoogleLogin},
     open::{ServiceOptions, open_bucket},
 };
 
