@@ -102,7 +102,7 @@ impl EventHub {
         // A directory holds the default store, which would then never be dropped.
         let projects = self.projects.is_enabled().then(|| self.projects.clone());
         let router = (!sinks.is_empty() || projects.is_some())
-            .then(|| Arc::new(FilteringRouter { sinks, projects }) as Arc<dyn EventRouter>);
+            .then(|| Arc::new(FilteringRouter::new(sinks, projects)) as Arc<dyn EventRouter>);
         let receivers = receivers.into_values().collect();
         *self.configured.lock() = ConfiguredSinks { receivers, format };
         self.stores.iter().for_each(|store| store.events.replace_event_router(router.clone()));

@@ -301,3 +301,31 @@ fn harbors_format_reports_a_scan_of_an_untagged_image() {
     }});
     assert_eq!(format.message(&event, None).unwrap().unwrap().data, expected);
 }
+
+#[tokio::test]
+async fn a_webhook_gets_no_event_of_a_quota_in_the_file() {
+    let settings = ProjectWebhook { types: vec![SinkEventType::QuotaFull], ..Default::default() };
+    let hub = hub_with_settings(&engine().await, &[port::free()], &["127.0.0.1"], &settings);
+    let project = Arc::clone(hub.projects.current().project("p0").unwrap());
+    let filter = WebhookFilter { id: queue(&hub, "p0"), project, projects: hub.projects.clone() };
+    for (quota, is_sent) in
+        [("project p0", true), ("manifests of project p0", true), ("others/**, p0", false)]
+    {
+        let kind = EventKind::Quota {
+            name: quota.to_owned(),
+            is_full: true,
+            used_bytes: 1,
+            limit_bytes: 1,
+        };
+        let event = Event {
+            id: String::new(),
+            unix_ms: 0,
+            repository: "p0".parse().unwrap(),
+            number: 0,
+            kind,
+            actor: String::new(),
+            client: None,
+        };
+        assert_eq!(filter.admits(&event).await.unwrap(), is_sent, "{quota}");
+    }
+}

@@ -1,27 +1,45 @@
 //! Decides which sinks and webhooks get the events of a repository.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use zot_config::{
     RepositoryPatternList,
     extensions::{EventSink, SinkEventType},
     projects::below_project,
 };
-use zot_contract::BoxError;
+use zot_contract::{BoxError, RegistryError};
 use zot_events::OpenSinkError;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::{ProjectDirectory, ProjectEntry, WebhookEntry};
-use zot_storage::{Event, EventQueue, EventRouter, EventType};
+use zot_storage::{Event, EventKind, EventQueue, EventRouter, EventType};
+use zot_timing::ExpiringCache;
 
 use super::message::filtered_type;
+
+/// How many repositories outside projects are remembered, and for how long.
+const OUTSIDE_PROJECTS_MAX: usize = 10_000;
+const OUTSIDE_PROJECTS_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The filters of the file's sinks, and the webhooks of projects.
 #[derive(Debug)]
 pub(super) struct FilteringRouter {
-    pub(super) sinks: Vec<SinkFilter>,
+    sinks: Vec<SinkFilter>,
     /// Absent if the registry has no projects.
-    pub(super) projects: Option<ProjectDirectory>,
+    projects: Option<ProjectDirectory>,
+    /// The repositories that a refresh found in no project.
+    outside_projects: Mutex<ExpiringCache<RepositoryName, ()>>,
+}
+
+impl FilteringRouter {
+    pub(super) fn new(sinks: Vec<SinkFilter>, projects: Option<ProjectDirectory>) -> Self {
+        Self {
+            sinks,
+            projects,
+            outside_projects: Mutex::new(ExpiringCache::new(OUTSIDE_PROJECTS_MAX)),
+        }
+    }
 }
 
 /// The events that a sink of the file gets.
@@ -67,6 +85,13 @@ impl WebhookFilter {
     }
 
     fn selects(&self, project: &ProjectEntry, event: &Event) -> bool {
+        // A quota of the file may cover the repository that has the project's name, and those of others.
+        if let EventKind::Quota { name: quota, .. } = &event.kind
+            && quota.strip_prefix(RegistryError::MANIFESTS_OF).unwrap_or(quota)
+                != format!("project {}", project.name())
+        {
+            return false;
+        }
         // Even if the identifiers of two webhooks collide, a project sees only its own events.
         let relative = below_project(project.name(), event.repository.as_str());
         let Some((kind, relative)) = filtered_type(event).zip(relative) else { return false };
@@ -87,9 +112,20 @@ impl EventRouter for FilteringRouter {
         // Another process may just have acknowledged a webhook, even with its project, and an event
         // that is not queued now is lost. A registry that allows no webhooks saves this read.
         let allows_webhooks = !projects.current().config().limits.webhook_hosts.is_empty();
-        let snapshot =
-            if allows_webhooks { projects.refresh().await? } else { projects.fresh().await? };
-        let Some((project, relative)) = snapshot.project_of(name) else { return Ok(queues) };
+        // The audit log needs the project too, so the first change of a repository without one asks again.
+        let may_be_new = projects.current().project_of(name).is_none()
+            && self.outside_projects.lock().get(repository).is_none();
+        let snapshot = if allows_webhooks || may_be_new {
+            projects.refresh().await?
+        } else {
+            projects.fresh().await?
+        };
+        let Some((project, relative)) = snapshot.project_of(name) else {
+            if may_be_new {
+                self.outside_projects.lock().insert(repository.clone(), (), OUTSIDE_PROJECTS_FOR);
+            }
+            return Ok(queues);
+        };
         for entry in project.webhooks() {
             add(&mut queues, entry.id, stored_types(|kind| webhook_wants(entry, kind, relative)));
         }

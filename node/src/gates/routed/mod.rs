@@ -6,8 +6,8 @@ mod hidden;
 use std::collections::BTreeMap;
 
 use zot_contract::{
-    Blobs as _, CallContext, Catalog as _, ListPage, PageRequest, Registry, RegistryCall,
-    RegistryGate, Result,
+    Blobs as _, CallContext, Catalog as _, ImageAuditEntry, ListPage, PageRequest, Registry,
+    RegistryAdministration, RegistryCall, RegistryGate, Result,
 };
 use zot_oci::{Digest, RepositoryName};
 use zot_replication::RoutedEngines;
@@ -98,14 +98,26 @@ impl RegistryGate for RoutedRegistry {
         }
         Ok(merge(pages, page.entries_max))
     }
+
+    async fn list_image_audit_entries(
+        &self,
+        cx: &CallContext,
+        log: &str,
+        page: &PageRequest,
+    ) -> Result<ListPage<ImageAuditEntry>> {
+        let mut pages = Vec::new();
+        for store in self.stores() {
+            pages.push(store.list_image_audit_entries(cx, log, page).await?);
+        }
+        Ok(merge(pages, page.entries_max))
+    }
 }
 
 /// The first `entries_max` entries of all result pages. Each page has that many entries of its
 /// store, so none is missing.
-fn merge(pages: Vec<ListPage<RepositoryName>>, entries_max: usize) -> ListPage<RepositoryName> {
+fn merge<T: Ord>(pages: Vec<ListPage<T>>, entries_max: usize) -> ListPage<T> {
     let more = pages.iter().any(|page| page.more);
-    let mut entries: Vec<RepositoryName> =
-        pages.into_iter().flat_map(|page| page.entries).collect();
+    let mut entries: Vec<T> = pages.into_iter().flat_map(|page| page.entries).collect();
     entries.sort_unstable();
     entries.dedup();
     let more = more || entries.len() > entries_max;

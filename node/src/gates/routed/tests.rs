@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use zot_contract::{
-    Registry,
+    BoxError, Registry,
     suite::{RegistryFixture, SuiteClient, content::blob_of, registry_suite},
 };
+use zot_macros::boxed;
+use zot_storage::{EventQueue, EventRouter};
 
 use super::*;
 
@@ -47,4 +49,33 @@ async fn names(registry: &Arc<dyn Registry>) -> Vec<String> {
     let page =
         registry.list_repositories(&zot_contract::CallContext::internal(), &page).await.unwrap();
     page.entries.iter().map(ToString::to_string).collect()
+}
+
+/// Gives all repositories one audit log.
+#[derive(Debug)]
+struct OneLog;
+
+#[boxed]
+impl EventRouter for OneLog {
+    async fn queues(&self, _: &RepositoryName) -> std::result::Result<Vec<EventQueue>, BoxError> {
+        Ok(Vec::new())
+    }
+
+    fn audit_log(&self, _: &RepositoryName) -> Option<String> {
+        Some("log".to_owned())
+    }
+}
+
+#[tokio::test]
+async fn an_audit_log_has_the_pushes_of_all_stores() {
+    let registry = routed();
+    registry.stores().for_each(|store| store.events.replace_event_router(Some(Arc::new(OneLog))));
+    let registry: Arc<dyn Registry> = Arc::new(registry);
+    for name in ["a", "a/x", "b/x"] {
+        SuiteClient::new(&registry, name).push_image(1, &["latest"]).await;
+    }
+    let listed = registry
+        .list_image_audit_entries(&CallContext::internal(), "log", &PageRequest::first(10))
+        .await;
+    assert_eq!(listed.unwrap().entries.len(), 3);
 }

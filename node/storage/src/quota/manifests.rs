@@ -1,6 +1,8 @@
 //! The manifest allowance of each quota. Manifests have a counter of their own, so that a full quota
 //! still takes a release of stored layers. Its row is separate too: earlier releases drop unknown fields.
 
+use std::collections::HashMap;
+
 use zot_contract::RegistryError;
 use zot_oci::{Digest, RepositoryName};
 
@@ -32,7 +34,8 @@ impl Quotas {
             }
             quotas.used(counter, metadata).await;
             let used = counter.used_at_least();
-            if !fits(used) && !metadata.exists(ManifestTable::key(repository, digest)).await? {
+            if !fits(used) && self.content.restorable_manifest(repository, digest).await?.is_none()
+            {
                 let quota = counter.quota.name.clone();
                 self.note_refusal(repository, &quota);
                 tracing::info!(%repository, quota, limit, used, needed, "manifest exceeds the allowance of its quota, rejecting it");
@@ -80,15 +83,17 @@ impl Quotas {
     }
 
     pub(super) async fn manifest_bytes(&self, repository: &RepositoryName) -> Result<u64> {
-        let (metadata, mut bytes) = (&self.content.metadata, 0);
+        let metadata = &self.content.metadata;
+        // A manifest that was deleted and pushed again has both rows.
+        let mut sizes = HashMap::new();
         let mut stored = metadata.rows(ManifestTable::after(repository, None), PAGE);
-        while let Some((_, row)) = stored.next().await? {
-            bytes += row.size;
+        while let Some(((_, digest), row)) = stored.next().await? {
+            sizes.insert(digest, row.size);
         }
         let mut deleted = metadata.rows(DeletedManifestTable::in_repository(repository), PAGE);
-        while let Some((_, row)) = deleted.next().await? {
-            bytes += row.manifest.size;
+        while let Some(((_, digest), row)) = deleted.next().await? {
+            sizes.insert(digest, row.manifest.size);
         }
-        Ok(bytes)
+        Ok(sizes.values().sum())
     }
 }

@@ -56,7 +56,8 @@ use crate::{
     changes::{ChangeOrigin, CheckedTag, PushRows, PushTransactions, TagPlanner, TagTarget},
     content::uncondemned,
     tables::{
-        BlobTable, LinkTable, ManifestTable, RepositoryTable, TagTable, projection_mark,
+        BlobTable, DeletedManifestTable, LinkTable, ManifestTable, RepositoryTable, TagTable,
+        projection_mark,
         rows::{BytesLocation, ImageOrigin, LinkRow, ManifestRow, RepositoryRow, TagRow},
     },
 };
@@ -143,7 +144,10 @@ impl ManifestWriter {
             transaction.push(mark);
             planner.commit(transaction).await?
         };
-        if is_new && outcome == CommitOutcome::Committed {
+        // A deleted manifest counts until garbage collection removes it.
+        let was_counted =
+            !is_new || found.contains(DeletedManifestTable::key(repository, &push.digest));
+        if !was_counted && outcome == CommitOutcome::Committed {
             self.quotas.count_added_manifest(repository, row.size);
         }
         if let Some(pending) = pending.filter(|_| outcome == CommitOutcome::Committed) {
@@ -170,7 +174,14 @@ impl ManifestWriter {
             ManifestTable::key(repository, &push.digest).raw,
             RepositoryTable::key(repository).raw,
         ];
-        self.content.metadata.read_set(tags.chain(blobs).chain(children).chain(own).collect()).await
+        let deleted = self
+            .quotas
+            .has_quotas()
+            .then(|| DeletedManifestTable::key(repository, &push.digest).raw);
+        self.content
+            .metadata
+            .read_set(tags.chain(blobs).chain(children).chain(own).chain(deleted).collect())
+            .await
     }
 
     /// Writes the rows of all blobs that the manifest needs again, so that a concurrent deletion of

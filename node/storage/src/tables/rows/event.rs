@@ -101,7 +101,7 @@ pub struct EventRecordRow {
     pub deliveries: Vec<DeliveryField>,
 }
 
-/// A [`WebhookDelivery`] within a row.
+/// A [`zot_contract::WebhookDelivery`] within a row.
 #[derive(Clone, PartialEq, Message)]
 pub struct DeliveryField {
     #[prost(uint64, tag = "1")]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zot_contract::{
-    ManifestOrigin, ManifestPush, QuotaKind, RegistryError, UploadChunk,
+    ManifestCollisionPolicy, ManifestOrigin, ManifestPush, QuotaKind, RegistryError, UploadChunk,
     suite::{
         SuiteClient,
         content::{ManifestBuilder, blob_of},
@@ -167,4 +167,29 @@ async fn two_processes_announce_each_crossing_once() {
     assert_eq!(announced().await, [false, true]);
     clients[1].push_blob(blob_of(3, 9900)).await;
     assert_eq!(announced().await, [false, true, false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_that_is_deleted_and_pushed_again_counts_once() {
+    let index = || ManifestBuilder::index(&[]).push(&["v1"]);
+    let size = index().bytes.len() as u64;
+    let quotas = quotas().map(|it| it.with_manifest_allowance(Some(2 * size)));
+    let engine = counted(true).await.engine().with_quotas(quotas);
+    let again = client(&engine, "a/again");
+    let SuiteClient { registry, cx, repository, .. } = &again;
+    for _ in 0..3 {
+        again.put(index()).await.unwrap();
+        registry
+            .delete_manifest(
+                cx,
+                repository,
+                &index().digest.into(),
+                ManifestCollisionPolicy::Accepted,
+            )
+            .await
+            .unwrap();
+    }
+    again.put(index()).await.unwrap();
+    assert!(engine.quotas.recount_quotas(Duration::ZERO).await.unwrap());
+    client(&engine, "a/other").put(index()).await.unwrap();
 }
