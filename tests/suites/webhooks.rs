@@ -170,11 +170,6 @@ async fn only_allowed_hosts_are_reached(registry: &Registry, hook: &Webhook) {
     let denied = "the host is not in `projects.limits.webhookHosts`";
     let is_denied = async || test(&client, "projects/team/webhooks/harbor").await.contains(denied);
     wait::until("the address is denied", is_denied).await;
-    let named = json!({"name": "named", "url": format!("http://localhost:{port}/named")});
-    api(client.post(&path), named).await.expect(200);
-    let tested = test(&client, "projects/team/webhooks/named").await;
-    assert!(tested.starts_with("failed: the host has an internal address"), "{tested}");
-    assert!(received(hook, "/named").is_empty());
     // The node of the repository may apply the file later than the one that ran the test.
     let mut number = 0;
     let is_listed = async || {
@@ -186,6 +181,11 @@ async fn only_allowed_hosts_are_reached(registry: &Registry, hook: &Webhook) {
         all.any(|it| it["eventType"] == "image.updated" && it["response"] == denied)
     };
     wait::until("an event is denied", is_listed).await;
+    let named = json!({"name": "named", "url": format!("http://localhost:{port}/named")});
+    api(client.post(&path), named).await.expect(200);
+    let tested = test(&client, "projects/team/webhooks/named").await;
+    assert!(tested.starts_with("failed: the host has an internal address"), "{tested}");
+    assert!(received(hook, "/named").is_empty());
 }
 
 async fn story(shape: Shape, settings: Settings) {
