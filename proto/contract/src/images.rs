@@ -1,6 +1,7 @@
 //! The types of the role [`Images`](crate::Images).
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use zot_oci::{Descriptor, Digest, MediaType, Tag};
 
 /// The most earlier values of tags in one response.
@@ -68,7 +69,7 @@ impl TaggedImage {
 }
 
 /// An earlier value of a tag.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastTag {
     /// The tag.
     pub tag: Tag,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io};
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::Digest;
 
@@ -19,7 +19,6 @@ pub struct Descriptor {
     /// The media type of the content.
     pub media_type: String,
     /// The digest of the content.
-    #[serde(serialize_with = "as_text", deserialize_with = "from_text")]
     pub digest: Digest,
     /// The size of the content, in bytes.
     pub size: u64,
@@ -59,14 +58,7 @@ impl io::Write for ByteCounter {
     }
 }
 
-fn as_text<S: Serializer>(digest: &Digest, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(digest)
-}
 
-fn from_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Digest, D::Error> {
-    let text = std::borrow::Cow::<str>::deserialize(deserializer)?;
-    text.parse().map_err(serde::de::Error::custom)
-}
 
 /// Reads `null` as an empty collection, because Go's encoder writes it for one.
 pub(crate) fn null_is_empty<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(

@@ -17,8 +17,8 @@ mod properties;
 mod range;
 mod reference;
 mod referrer;
+mod serde_text;
 mod tag;
-mod text_value;
 mod version;
 
 pub use descriptor::{Annotations, Descriptor};
@@ -32,5 +32,4 @@ pub use range::{ByteRange, RangeError, RangeRequest};
 pub use reference::{InvalidReference, ManifestReference};
 pub use referrer::{COSIGN_SIGNATURE_PREDICATE, ReferrerKind};
 pub use tag::{InvalidTag, TAG_LENGTH_MAX, Tag};
-pub use text_value::TextValue;
 pub use version::{TagVersion, natural_order};

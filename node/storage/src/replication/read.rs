@@ -330,6 +330,8 @@ impl StampedChange {
     }
 }
 
+zot_oci::serde_as_text!(ChangeCursor);
+
 impl Default for ChangeCursor {
     fn default() -> Self {
         Self::Tags(None)

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::{sync::Semaphore, time::timeout};
 use zot_contract::{CallSubject, RegistryError, Result};
-use zot_oci::{ManifestReference, RepositoryName, TextValue};
+use zot_oci::{ManifestReference, RepositoryName};
 use zot_registry_client::PeerError;
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
 use zot_storage::KnownChange;
@@ -98,9 +98,9 @@ impl Replicator {
                 let changes = own.last_changes(repository, &distinct(named)).await?;
                 SiteResult::Changes(page(site, changes))
             }
-            SiteRequest::List(TextValue(from)) => {
+            SiteRequest::List(from) => {
                 let (changes, next) = own.all_changes(repository, from).await?;
-                SiteResult::Changes(ChangePage { next: next.map(TextValue), ..page(site, changes) })
+                SiteResult::Changes(ChangePage { next, ..page(site, changes) })
             }
             SiteRequest::Notice(ChangeNotice { references, number }) => {
                 let job = self.begin_taking(site, repository, references.map(distinct), number);
@@ -141,9 +141,9 @@ impl Replicator {
 }
 
 /// Returns each reference once, in their order.
-fn distinct(named: Vec<TextValue<ManifestReference>>) -> Vec<ManifestReference> {
+fn distinct(named: Vec<ManifestReference>) -> Vec<ManifestReference> {
     let mut references = Vec::with_capacity(named.len());
-    for TextValue(reference) in named {
+    for reference in named {
         if !references.contains(&reference) {
             references.push(reference);
         }

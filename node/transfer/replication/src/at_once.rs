@@ -13,7 +13,7 @@ use zot_config::extensions::{PullAtOnce, ReplicationAction};
 use zot_contract::{BlobBody, ManifestInfo, StoredManifest};
 use zot_graph::GraphManifest;
 use zot_oci::{
-    ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName, TextValue,
+    ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName,
 };
 use zot_registry_client::PeerError;
 use zot_storage::KnownChange;
@@ -169,7 +169,7 @@ impl Replicator {
         if !site.peer.selection.may_have(reference) {
             return None;
         }
-        let request = SiteRequest::Read(vec![TextValue(reference.clone())]);
+        let request = SiteRequest::Read(vec![reference.clone()]);
         let page =
             in_time(site, repository, current.is_some(), self.read_at(site, repository, request))
                 .await?;
@@ -287,7 +287,7 @@ impl Replicator {
         referrers.first()?;
         let references: Vec<ManifestReference> =
             referrers.iter().map(|entry| entry.digest.into()).collect();
-        let request = SiteRequest::Read(references.iter().cloned().map(TextValue).collect());
+        let request = SiteRequest::Read(references.to_vec());
         let page =
             in_time(site, repository, false, self.read_at(site, repository, request)).await?;
         let here = self

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use zot_oci::{Digest, ManifestReference, MediaType, TextValue};
+use zot_oci::{Digest, ManifestReference, MediaType};
 use zot_storage::{ChangeCursor, KnownChange, StampedChange};
 
 /// The most tags and manifests that a message names.
@@ -28,9 +28,9 @@ pub(super) struct SiteMessage {
 #[serde(rename_all = "camelCase")]
 pub(super) enum SiteRequest {
     /// Asks for the last changes of these tags and manifests.
-    Read(Vec<TextValue<ManifestReference>>),
+    Read(Vec<ManifestReference>),
     /// Asks for a result page of all last changes.
-    List(TextValue<ChangeCursor>),
+    List(ChangeCursor),
     /// Says that there are changes to read. The sender repeats it until they are taken.
     Notice(ChangeNotice),
 }
@@ -39,7 +39,7 @@ pub(super) enum SiteRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ChangeNotice {
     /// Any may have changed if this is absent.
-    pub(super) references: Option<Vec<TextValue<ManifestReference>>>,
+    pub(super) references: Option<Vec<ManifestReference>>,
     /// Distinguishes a retry from a notification of later changes of the same tags.
     pub(super) number: u64,
 }
@@ -78,7 +78,7 @@ pub(super) enum SiteResult {
 pub(super) struct ChangePage {
     pub(super) changes: Vec<ChangeEntry>,
     /// The cursor of the next result page, if there is one.
-    pub(super) next: Option<TextValue<ChangeCursor>>,
+    pub(super) next: Option<ChangeCursor>,
     /// Whether the site shares only some tags.
     pub(super) is_partial: bool,
 }
@@ -86,7 +86,7 @@ pub(super) struct ChangePage {
 /// A change that could not be made.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FailedChange {
-    pub(super) reference: TextValue<ManifestReference>,
+    pub(super) reference: ManifestReference,
     pub(super) reason: String,
 }
 
@@ -94,18 +94,18 @@ pub(super) struct FailedChange {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ChangeEntry {
-    reference: TextValue<ManifestReference>,
+    reference: ManifestReference,
     /// Null for a deletion. It may not be left out.
     #[serde(deserialize_with = "Option::deserialize")]
-    digest: Option<TextValue<Digest>>,
-    stored_as: Option<TextValue<MediaType>>,
+    digest: Option<Digest>,
+    stored_as: Option<MediaType>,
     time: u64,
     is_estimated: bool,
     site: String,
     replaced: BTreeMap<String, u64>,
     user: String,
     made_unix_ms: u64,
-    subject: Option<TextValue<Digest>>,
+    subject: Option<Digest>,
 }
 
 impl From<KnownChange> for ChangeEntry {
@@ -122,16 +122,16 @@ impl From<KnownChange> for ChangeEntry {
             subject,
         } = change;
         Self {
-            reference: TextValue(reference),
-            digest: digest.map(TextValue),
-            stored_as: stored_as.map(TextValue),
+            reference,
+            digest,
+            stored_as,
             time,
             is_estimated,
             site,
             replaced,
             user,
             made_unix_ms,
-            subject: subject.map(TextValue),
+            subject,
         }
     }
 }
@@ -139,10 +139,10 @@ impl From<KnownChange> for ChangeEntry {
 impl ChangeEntry {
     /// Returns the change, unless no site can have made it.
     pub(super) fn checked(self, now_unix_ms: u64) -> Result<KnownChange, FailedChange> {
-        let Self { reference, time, is_estimated, site, replaced, user, made_unix_ms, .. } = self;
-        let digest = self.digest.map(|digest| digest.0);
+        let Self { reference, digest, subject, time, is_estimated, site, replaced, user, made_unix_ms, .. } = self;
+        
         let is_long = |name: &String| name.len() > NAME_BYTES_MAX;
-        let fault = match &reference.0 {
+        let fault = match &reference {
             ManifestReference::Digest(own) if digest.is_some_and(|digest| digest != *own) => {
                 Some("it names two manifests")
             }
@@ -162,8 +162,7 @@ impl ChangeEntry {
                 reason: format!("the change is invalid: {fault}"),
             });
         }
-        let reference = reference.0;
-        let subject = self.subject.map(|subject| subject.0);
+        
         Ok(KnownChange {
             change: StampedChange {
                 reference,
@@ -176,7 +175,7 @@ impl ChangeEntry {
                 made_unix_ms,
                 subject,
             },
-            stored_as: self.stored_as.map(|media_type| media_type.0),
+            stored_as: self.stored_as,
         })
     }
 }

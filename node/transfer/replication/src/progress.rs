@@ -209,7 +209,7 @@ impl PeerProgress {
         now_unix_ms: u64,
     ) {
         let failed =
-            result.as_ref().ok().and_then(|failed| Some(failed.first()?.reference.0.clone()));
+            result.as_ref().ok().and_then(|failed| Some(failed.first()?.reference.clone()));
         self.note(repository, result, |progress, failure| {
             let had_failed = progress.taking.is_some();
             match failure {
@@ -241,7 +241,7 @@ impl PeerProgress {
             Err(error) => Some(error.to_string()),
             Ok([]) => None,
             Ok([FailedChange { reference, reason }, ..]) => {
-                Some(format!("{}: {reason}", reference.0))
+                Some(format!("{reference}: {reason}"))
             }
         };
         let repositories = &mut self.noted.lock().repositories;

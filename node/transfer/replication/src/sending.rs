@@ -216,7 +216,7 @@ impl QueueSender<'_> {
             };
             let mut done = Vec::new();
             for (number, reference) in &waiting {
-                match failures.iter().find(|failure| failure.reference.0 == *reference) {
+                match failures.iter().find(|failure| failure.reference == *reference) {
                     Some(failure) => failed.push(failure.clone()),
                     None => done.push(*number),
                 }

@@ -9,7 +9,7 @@ use tokio::{
 use zot_config::extensions::{PullAtOnce, ReplicationDirection, ReplicationSite};
 use zot_contract::BoxError;
 use zot_macros::boxed;
-use zot_oci::{ManifestReference, RepositoryName, TextValue};
+use zot_oci::{ManifestReference, RepositoryName};
 use zot_registry_client::{PeerError, SiteLink};
 
 use super::{
@@ -193,7 +193,7 @@ impl ChangeRecipient for OtherSite {
         references: Option<&[ManifestReference]>,
         number: u64,
     ) -> Result<Vec<FailedChange>, PeerError> {
-        let references = references.map(|all| all.iter().cloned().map(TextValue).collect());
+        let references = references.map(<[_]>::to_vec);
         let notice = ChangeNotice { references, number };
         loop {
             let request = SiteRequest::Notice(notice.clone());

@@ -8,7 +8,7 @@ use std::{
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesOrdered};
 use zot_config::extensions::ReplicationAction;
 use zot_contract::ManifestPush;
-use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue};
+use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_registry_client::PeerError;
 use zot_storage::{ChangeCursor, KnownChange, ReceivedChange, ReceivedOutcome, StampedChange};
 
@@ -94,7 +94,7 @@ impl RepositoryTaking<'_> {
         match references {
             Some(references) => {
                 let request =
-                    SiteRequest::Read(references.iter().cloned().map(TextValue).collect());
+                    SiteRequest::Read(references.to_vec());
                 let page = self.replicator.read_at(self.site, self.repository, request).await?;
                 self.take_page(page).await?;
             }
@@ -112,7 +112,7 @@ impl RepositoryTaking<'_> {
     }
 
     async fn take_all(&mut self) -> Result<(), PeerError> {
-        let mut from = TextValue(ChangeCursor::default());
+        let mut from = ChangeCursor::default();
         for _ in 0..PAGES_MAX {
             let request = SiteRequest::List(from);
             let mut page = self.replicator.read_at(self.site, self.repository, request).await?;
@@ -317,7 +317,7 @@ impl RepositoryTaking<'_> {
     }
 
     fn fail(&mut self, change: &StampedChange, error: &PeerError) {
-        let reference = TextValue(change.reference.clone());
+        let reference = change.reference.clone();
         self.note_failure(FailedChange { reference, reason: error.to_string() });
     }
 

@@ -14,7 +14,7 @@ use zot_config::extensions::{ReplicationAction, ReplicationTarget};
 use zot_contract::BoxError;
 use zot_graph::{GraphOptions, RegistryRepository, RootWrite};
 use zot_macros::boxed;
-use zot_oci::{Digest, ManifestReference, RepositoryName, TextValue, natural_order};
+use zot_oci::{Digest, ManifestReference, RepositoryName, natural_order};
 use zot_registry_client::{PeerError, TargetClient, TargetState};
 use zot_storage::{ChangeCursor, KnownChange, SiteChanges, StampedChange};
 
@@ -181,7 +181,7 @@ impl RepositoryPush<'_> {
                 Err(error) => {
                     metrics::changed(&self.target.peer.name, "failed");
                     if failed.len() < REFERENCES_MAX {
-                        let reference = TextValue(change.reference);
+                        let reference = change.reference;
                         failed.push(FailedChange { reference, reason: error.to_string() });
                     }
                 }
